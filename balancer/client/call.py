@@ -10,6 +10,7 @@ from balancer.client.error_replies import (
     LOST,
     lost_reply,
 )
+from balancer.process import running_request
 from balancer.text.printable_text import quoted
 from balancer.text.units import SECONDS_MAX, checked_seconds
 from balancer.values.payloads import pack_value, unpack_typed
@@ -97,6 +98,8 @@ class PackedRequest:
     request_id: bytes | str | None = None
     """The id by which the balancer recognizes a repeated request. A request with ``once`` but
     without an id ends when its connection is lost."""
+    outer: str | None = None
+    """In a worker: the id of the request whose handler makes this call."""
     extra: Mapping[str, Any] | None = None
     """Further header fields, such as those of a stream."""
     stream: StreamBinding | None = None
@@ -153,7 +156,8 @@ class PackedRequest:
         except Unsendable as error:
             text = f"payload cannot be packed as msgpack: {error}"
             raise error.kind(text) from error.__cause__
-        return cls(packed, timeout_s, once, try_timeout, priority, route, key, id)
+        outer = running_request.find_id[0]()
+        return cls(packed, timeout_s, once, try_timeout, priority, route, key, id, outer)
 
     def timeout_with(self, deadline_s: float) -> float:
         """Return the seconds that the request may take in a cluster with this ``deadline``."""
@@ -234,6 +238,7 @@ class Call(Generic[Owner]):
             route=request.route,
             key=request.key,
             id=request.request_id,
+            outer=request.outer,
             **request.extra or {},
         )
         return [self.id, b"", header, request.payload]

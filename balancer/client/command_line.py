@@ -100,10 +100,22 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m balan
 
 def _run(client: Client, style: Style, requests: Sequence[str]) -> int:
     if requests:
+        _mention_json(style, requests)
         return _send_all(client, style, requests)
     if sys.stdin.isatty():
         return _run_prompt(client, style)
     return _send_lines(client, style)
+
+
+def _mention_json(style: Style, texts: Sequence[str]) -> None:
+    """Name ``--json`` if a request is sent as text, but reads as another value. Only the handler
+    knows which of the two it needs."""
+    for text in () if style.is_json else texts:
+        with suppress(ValueError, RecursionError):
+            if not isinstance(json.loads(text), str):
+                shown = printable_line(excerpt(text))
+                print(f"{shown} is sent as text; --json sends it as a value", file=sys.stderr)
+                return
 
 
 def _send_lines(client: Client, style: Style) -> int:

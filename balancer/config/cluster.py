@@ -65,18 +65,22 @@ class Config(Settings):
         """Return True if the workers of this pool are to be forked from a template process."""
         return pool.handler is not None and (self.preload if pool.preload is None else pool.preload)
 
+    def stops_first(self, pool: PoolConfig) -> bool:
+        """Return True if no slot of this pool may have two processes at a time."""
+        return self.stop_first if pool.stop_first is None else pool.stop_first
+
     def concurrency_of(self, pool: PoolConfig) -> int:
         """Return how many requests each worker that is started for this pool may hold at once."""
         return self.concurrency if pool.concurrency is None else pool.concurrency
 
     def pool_settings(self) -> dict[str, PoolSettings]:
         """Return what the balancer's core must know of each pool, by name and in their order."""
-        settings = {pool.name: pool.settings for pool in self.pools}
-        for pool in self.pools:
-            if pool.workers_min is not None:
-                bounds = WorkerRange(pool.workers_min, self.concurrency_of(pool))
-                settings[pool.name] = replace(pool.settings, range=bounds)
-        return settings
+        return {pool.name: self._settings_of(pool) for pool in self.pools}
+
+    def _settings_of(self, pool: PoolConfig) -> PoolSettings:
+        least = pool.workers_min
+        bounds = None if least is None else WorkerRange(least, self.concurrency_of(pool))
+        return replace(pool.settings, range=bounds, stops_first=self.stops_first(pool))
 
     def pools_keeping_empty(self) -> set[str]:
         """Return the names of the pools where returning None or "" answers and does not decline."""
@@ -131,7 +135,8 @@ def to_toml(config: Config) -> str:
             line = f"{option.name} = {text if option.kind.is_bare else quote(text)}"
             lines.append(f"# {line}" if is_unset else line)
     plain = PoolConfig(name="", handler=None)
-    optional = ("concurrency", "routes", "weight", "policy", "overflow", "on_empty", "preload")
+    optional = ["concurrency", "routes", "weight", "policy", "overflow", "on_empty"]
+    optional += ["preload", "stop_first"]
     for pool in config.pools:
         keys = ["name", "handler", "workers"] if pool.handler else ["name", "endpoints", "probe"]
         keys += [key for key in optional if getattr(pool, key) != getattr(plain, key)]
@@ -285,6 +290,8 @@ def check_workers(config: Config) -> None:
         raise ConfigError("on needs a handler in every pool: remove the pools with endpoints")
     if config.on is not None and not config.restart:
         raise ConfigError("workers on an engine are always restarted: remove --no-restart")
+    if config.on is not None and any(map(config.stops_first, config.pools)):
+        raise ConfigError("stop_first is only for workers on this machine: remove it, or --on")
 
 
 def _check_key(config: Config) -> None:

@@ -86,6 +86,7 @@ class Settings:
     reload: bool = False
     req_rep_only: bool = False
     preload: bool = False
+    stop_first: bool = False
 
 
 _FIELDS = {*Settings.__dataclass_fields__, *Limits.__dataclass_fields__}
@@ -167,6 +168,12 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             SWITCH,
             "load each handler once and fork its workers from that process: they start at once "
             "and share its memory",
+        ),
+        Option(
+            "stop_first",
+            SWITCH,
+            "stop a worker before its replacement starts: for a model that fills its GPU, a port "
+            "or a lock",
         ),
         Option("restart", SWITCH, "start a new worker in place of one that died"),
         Option(

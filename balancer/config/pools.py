@@ -41,6 +41,7 @@ _VALUE_TYPES = {
     "overflow": NAME,
     "on_empty": ON_EMPTY,
     "preload": SWITCH,
+    "stop_first": SWITCH,
 }
 POOL_KEYS = (*_VALUE_TYPES, "env", "worker")
 """The keys of a ``[[pool]]`` table."""
@@ -50,6 +51,7 @@ CONCURRENCY_OF_ENDPOINTS = (
     "and start each with 'worker --concurrency N'"
 )
 
+_KEYS_OF_A_HANDLER = ("workers", "env", "worker", "preload", "stop_first")
 _OWN_KEYS = ("workers", "env", "worker")
 """The keys in which ``[[pool]]`` tables of the same name may differ."""
 
@@ -84,6 +86,8 @@ class PoolConfig:
     """What a declined request does in this pool; None to use the cluster's ``on_empty``."""
     preload: bool | None = None
     """True if its workers are forked from a template; None to use the cluster's ``preload``."""
+    stop_first: bool | None = None
+    """True if a worker ends before its replacement starts; None to use the cluster's option."""
     env: Variables = ()
     """The environment variables for all workers of the pool."""
     worker: tuple[Variables, ...] = ()
@@ -144,7 +148,7 @@ def read_pool(table: Mapping[str, Any], source: str) -> Mapping[str, Any]:
         raise ConfigError(f"{source}: write either a handler or a list of endpoints")
     if is_static and "concurrency" in table:
         raise ConfigError(f"{source}: {CONCURRENCY_OF_ENDPOINTS}")
-    for misplaced in ("workers", "env", "worker", "preload") if is_static else ("probe",):
+    for misplaced in _KEYS_OF_A_HANDLER if is_static else ("probe",):
         if misplaced in table:
             owner = "handler" if is_static else "endpoints"
             raise ConfigError(f"{source}: {misplaced} goes with {owner}; remove it")

@@ -96,6 +96,14 @@ class RetireSlot(TypedDict):
     slot: str
 
 
+class VacateSlot(TypedDict):
+    """Let this process finish its requests, then release it. Expect another one in its slot."""
+
+    op: Literal["vacate"]
+    slot: str
+    incarnation: int
+
+
 class RemoveSlot(TypedDict):
     """Expect no worker in this slot any more."""
 
@@ -237,6 +245,8 @@ class KillRequest(_RestartRequest):
     """The ``try_timeout`` of its ``@task``, if that was the limit."""
     is_blocked: NotRequired[bool]
     """True if it has lanes, and its event loop is blocked."""
+    is_deadlocked: NotRequired[bool]
+    """True if its request has waited for a call to its own pool."""
 
 
 class ReplaceRequest(_RestartRequest):
@@ -351,7 +361,7 @@ class InUse(TypedDict):
 # --- all messages ---------------------------------------------------------------------------------
 
 Query = StatusQuery | TraceQuery
-SlotCommand = AddSlot | RetireSlot | RemoveSlot | SpareSlot | Dial | Exited
+SlotCommand = AddSlot | RetireSlot | VacateSlot | RemoveSlot | SpareSlot | Dial | Exited
 Command = Reconfigure | Watch | Drain | SlotCommand | Query | InUseQuery
 
 Answer = Status | Traces

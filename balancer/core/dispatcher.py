@@ -102,6 +102,7 @@ class Dispatcher:
             ev.SlotAdded: self._on_slot_added,
             ev.SlotRemoved: self._on_slot_removed,
             ev.SlotRetired: self._on_slot_retired,
+            ev.SlotVacated: workers.on_slot_vacated,
             ev.Reconfigured: self._on_reconfigured,
             ev.OnceIdsRestored: self._on_once_ids_restored,
             ev.DrainStarted: self._on_drain_started,
@@ -191,6 +192,10 @@ class Dispatcher:
     def pools(self) -> Pools:
         """Return the pools and their workers, for reading only."""
         return self._core.pools
+
+    @property
+    def limits(self) -> Limits:
+        return self._core.limits
 
     def pools_for(self, route: str | None) -> tuple[Pool, ...]:
         """Return the pools that serve this route, those that match it most closely first."""

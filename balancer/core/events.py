@@ -166,6 +166,8 @@ class RequestArrived:
     """Requests with the same key go to the same worker, if possible."""
     exclusive: bool = False
     """True if the request may run again, but only after its earlier run has ended."""
+    outer: int | None = None
+    """For an *inner call*: the request of this balancer whose handler has sent it."""
 
 
 @record
@@ -261,6 +263,14 @@ class SlotRetired:
     """Event: a pool needs this worker no more. It finishes its requests and gets no new ones."""
 
     slot: str
+
+
+@record
+class SlotVacated:
+    """Event: this process finishes its requests and gets no new ones. Its slot stays, and gets the
+    next process after this one has ended."""
+
+    worker: WorkerId
 
 
 @record
@@ -537,6 +547,7 @@ Event = (
     | SlotAdded
     | SlotRemoved
     | SlotRetired
+    | SlotVacated
     | SlotSpare
     | IdleAnswered
     | Reconfigured

@@ -47,6 +47,8 @@ class PoolSettings:
     """Whether an empty reply excludes the whole pool. None: as ``Limits`` says."""
     range: WorkerRange | None = None
     """None if the number of workers is fixed."""
+    stops_first: bool = False
+    """True if no process starts beside a slow one."""
 
     def is_left_after_empty(self, limits: Limits) -> bool:
         """Return True if a request that one worker declines skips the rest of this pool."""

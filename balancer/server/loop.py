@@ -36,6 +36,7 @@ from balancer.core.events import (
     SlotRemoved,
     SlotRetired,
     SlotSpare,
+    SlotVacated,
     WorkerConnected,
     WorkerLost,
     WorkerReady,
@@ -206,6 +207,8 @@ class Server:
                 self._transport.emit(SlotAdded(command["slot"], command["pool"]))
             case "retire":
                 self._transport.emit(SlotRetired(command["slot"]))
+            case "vacate":
+                self._transport.emit(SlotVacated(worker_of(command)))
             case "removed":
                 self._transport.emit(SlotRemoved(command["slot"]))
             case "spare":

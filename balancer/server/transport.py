@@ -96,6 +96,7 @@ class Transport:
             on_full=on_full,
             log_refusal=log_refusal,
             request_name=self.request_name,
+            boot=boot,
         )
         self._clients = self.frontend.connections
         self.links = Links(

@@ -9,6 +9,7 @@ from dataclasses import replace
 from balancer.control.balancer_protocol import RestartRequest
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
+    Batching,
     Event,
     Kill,
     Released,
@@ -44,6 +45,7 @@ class WorkerChanges:
         self._monitoring = monitoring
         self._launcher = launcher
         self._endpoint_slots = endpoint_slots
+        self._unbatched_pools: set[str] = set()
         self._reconnects = transport.links.endpoints
         transport.add_action_listener(Kill, self._report_hung)
         transport.add_action_listener(Released, self._report_released)
@@ -76,8 +78,17 @@ class WorkerChanges:
         self._launcher.send({"op": "ready", "slot": slot, "incarnation": incarnation})
         is_logged = slot not in self._endpoint_slots.on_demand  # a burst has one line for all
         self._endpoint_slots.on_ready(event.worker)
+        self._mention_batch_max(event)
         if slot in self._endpoint_slots.addresses:
             self._launcher.log([replace(log_messages.in_rotation(slot), is_logged=is_logged)])
+
+    def _mention_batch_max(self, event: WorkerReady) -> None:
+        """Log once for each pool that its ``batch()`` gets one request at a time."""
+        member = self._dispatcher.pools.find(event.worker)
+        is_useless = event.batching is Batching.WHOLE and self._dispatcher.limits.batch_max == 1
+        if member is not None and is_useless and member.pool.name not in self._unbatched_pools:
+            self._unbatched_pools.add(member.pool.name)
+            self._launcher.log([log_messages.batches_of_one(member.pool.name)])
 
     def before_loss(self, event: WorkerLost) -> None:
         """Report a lost worker. This must happen before the core handles the event, because the
@@ -120,6 +131,7 @@ class WorkerChanges:
                 "request": self._monitoring.names(action.requests),
                 "task_timeout_s": action.task_timeout_s,
                 "is_blocked": action.is_blocked,
+                "is_deadlocked": self._monitoring.inner_calls.was_deadlocked(action.requests),
             }
         )
         self._endpoint_slots.await_restart(action.worker)

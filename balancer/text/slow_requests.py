@@ -4,10 +4,15 @@ BLOCKED_LOOP = "its event loop was blocked"
 UNBLOCK_LOOP = (
     "move blocking calls to asyncio.to_thread, or lower --concurrency if requests compute"
 )
+OWN_POOL = "call the inner function directly, or give it a pool of its own"
+DEADLOCKED = f"it has waited for a call to its own pool: {OWN_POOL}"
 
 
-def longer_limit(task_timeout_s: float | None) -> str:
-    """Return how to allow more time. ``task_timeout_s`` is set if a task's own limit was hit."""
+def fix_for_hang(task_timeout_s: float | None, is_deadlocked: bool) -> str:
+    """Return what helps a request that was stopped. ``task_timeout_s`` is set if a task's own limit
+    was hit."""
+    if is_deadlocked:
+        return DEADLOCKED
     if task_timeout_s is None:
-        return "set a longer --deadline and --try-timeout"
-    return f"raise @task(try_timeout={task_timeout_s:g})"
+        return "if requests need this long, set a longer --deadline and --try-timeout"
+    return f"if requests need this long, raise @task(try_timeout={task_timeout_s:g})"

@@ -44,6 +44,8 @@ class Header:
     """The request must not run on two workers at the same time."""
     parent: dict[str, str] | None = None
     """The caller's ``traceparent`` and ``tracestate``. Empty if they are invalid."""
+    outer: str | None = None
+    """The id of the request whose handler has sent this one."""
 
 
 @record
@@ -104,7 +106,7 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
 _TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
 _HEADER_KEYS = {
     *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id"),
-    *("exclusive", "traceparent", "tracestate"),
+    *("exclusive", "traceparent", "tracestate", "outer"),
 }
 
 
@@ -163,6 +165,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         begins_stream=fields.get("stream") is True,
         exclusive=read_field(fields, "exclusive", bool, False),
         parent=parent_in(fields) if "traceparent" in fields else None,
+        outer=_outer(fields),
     )
 
 
@@ -171,6 +174,11 @@ def _id(fields: Mapping[str, Any]) -> ClientRequestId:
     if value is not None and (type(value) not in (bytes, str) or len(value) > ID_LENGTH_MAX):
         raise WireError(f"id must be bytes or str, of at most {ID_LENGTH_MAX}")
     return value
+
+
+def _outer(fields: Mapping[str, Any]) -> str | None:
+    value = fields.get("outer")
+    return value if isinstance(value, str) else None  # older balancers ignore any value
 
 
 def _readable_id(fields: Mapping[str, Any]) -> ClientRequestId:

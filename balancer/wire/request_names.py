@@ -27,3 +27,9 @@ def is_called(name: str, text: str) -> bool:
     """Return True if the text is the name of a request, or one of the two ids in it."""
     own, separator, callers = name.partition(_SEPARATOR)
     return text in (name, own) or (bool(separator) and suffix_for(text) == separator + callers)
+
+
+def number_in(name: str | None, boot: str) -> int | None:
+    """Return the number of a request, if the balancer with this ``boot`` id has given the name."""
+    found = re.fullmatch(r"([0-9a-f]*)-([0-9]{1,18})(@.*)?", name or "")
+    return int(found[2]) if found and found[1] == boot else None

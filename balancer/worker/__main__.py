@@ -24,12 +24,20 @@ from typing import Any, NoReturn
 
 import zmq
 
-from balancer.process import parent_death
+from balancer.process import parent_death, running_request
 from balancer.process.memory_allocator import keep_freed_memory
 from balancer.process.output_records import RECORDS_VARIABLE
 from balancer.text.app_names import without_arguments
 from balancer.worker.arguments import parse_arguments
-from balancer.worker.handler import Handler, build, current, current_request, load, set_alarm
+from balancer.worker.handler import (
+    Handler,
+    build,
+    current,
+    current_id,
+    current_request,
+    load,
+    set_alarm,
+)
 from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
 from balancer.worker.lifetime.finalizers import end_forked_worker, end_fresh_worker
 from balancer.worker.lifetime.launcher_pipe import LauncherPipe
@@ -93,6 +101,7 @@ def main() -> int:
         log_error("the worker cannot start", error, is_printed_elsewhere=True)
         launcher.report_boot_error(error)
         return EXIT_BOOT_ERROR
+    running_request.find_id[0] = current_id
     if options.otel:
         from balancer.tracing.attempt_spans import AttemptSpans
 

@@ -10,7 +10,6 @@ Each of these functions may be ``async def``. They all run on one event loop.
 User code can ask for its current request with ``current()``.
 """
 
-import os
 import signal
 import sys
 import time
@@ -24,9 +23,13 @@ from balancer.errors.handler import Decline as Decline
 from balancer.errors.handler import Retry as Retry
 from balancer.text.printable_text import printable_line
 from balancer.wire.request_names import caller_id_in
+from balancer.worker.loading.call_arguments import (
+    batch_validator,
+    mention_options,
+    taking_requests,
+)
 from balancer.worker.loading.handler_import import (
     import_handler,
-    is_plain,
     parameters_of,
     routes_of,
     takes_batches,
@@ -37,6 +40,7 @@ from balancer.worker.loading.return_statements import (
     yields,
     yields_async,
 )
+from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import ERROR_CHARS_MAX, describe
 from balancer.worker.task import NO_LIMITS, TaskLimits, limits_of
 
@@ -128,6 +132,14 @@ def current() -> Current:
     return found if ends_at is None else found._replace(deadline=min(found.deadline, ends_at))
 
 
+def current_id() -> str | None:
+    """Return the id of the request that the caller works on, or None."""
+    try:
+        return current().id
+    except RuntimeError:
+        return None
+
+
 def _in_own_lane(function: str) -> Callable[[], Current]:
     """Return what describes the caller's request, or raise RuntimeError if it has none."""
     make_current = own_request.get()
@@ -187,6 +199,8 @@ class Handler:
         self.limits = limits
         self.unpacks = False
         """True if the items of a request are the arguments of the user's function."""
+        self.validate_in_batch: Callable[[Any], Any] | None = None
+        """With ``validate``: converts one request for ``batch()``, or raises BadRequest."""
         self.has_try_timeout = any(one.limits.try_timeout_s for one in [self, *methods.values()])
         self.begin_stream: Callable[[Any], Any] | None = None
         """The user's function, if it yields its results. ``call`` then returns a list of them."""
@@ -262,8 +276,9 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
     is_batch_handler = takes_batches(target)
     call = target.batch if is_batch_handler else target
     limits = (limits_of(call) if keeps_limits else None) or NO_LIMITS
-    unpacking = None if is_batch_handler else _unpacking(call)
-    run = _awaited(call, through=unpacking)
+    parameters = None if is_batch_handler else parameters_of(call)
+    adapted = call if is_batch_handler else taking_requests(call, parameters)
+    run = _awaited(call, through=adapted)
     handler = Handler(
         _limited(run, limits),
         close and _awaited(close),
@@ -272,37 +287,14 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
         uses_event_loop=is_async(call) or yields_async(call),
         limits=limits,
     )
-    handler.unpacks = unpacking is not None
+    mention_options(call, gets_whole_request=parameters is None and not is_batch_handler)
+    handler.unpacks = parameters is not None
+    handler.validate_in_batch = batch_validator(call) if is_batch_handler else None
     if handler.uses_event_loop:
-        handler.call_async = _limited(unpacking or call, limits._replace(try_timeout_s=None))
+        handler.call_async = _limited(adapted, limits._replace(try_timeout_s=None))
     if yields(call) and not is_batch_handler:
         _prepare_streams(handler, run, limits)
     return handler
-
-
-def _unpacking(call: Callable[..., Any]) -> Callable[[Any], Any] | None:
-    """Return a function that calls ``call`` with the items of a request, or None if ``call`` takes
-    the request whole."""
-    parameters = parameters_of(call)
-    if parameters is None:
-        _mention_unpacking(call)
-        return None
-
-    def call_with_items(request: Any) -> Any:
-        arguments, keywords = parameters.arguments_from(request)
-        return call(*arguments, **keywords)
-
-    return call_with_items
-
-
-def _mention_unpacking(call: Callable[..., Any]) -> None:
-    """Name the option ``unpack`` in the log if a function may need it, once for each pool."""
-    if is_plain(call) or os.environ.get("WORKER_NUMBER", "1") != "1":
-        return
-    from balancer.worker.loading.parameters import hint_about_unpacking  # It is slow to import.
-
-    if hint := hint_about_unpacking(call):
-        print(getattr(call, "__qualname__", type(call).__name__), hint, file=sys.stderr)
 
 
 def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: TaskLimits) -> None:
@@ -377,14 +369,36 @@ def _within_retries(call: Callable[[Any], Any], retries: int) -> Callable[[Any],
 
 
 def collecting(call: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """Return a function that returns a list of what ``call`` yields."""
+    """Return a function that returns a list of what ``call`` yields. If ``call`` returns a value
+    before its first chunk, the function returns that."""
 
     def call_and_collect(request: Any) -> Any:
         result = call(request)
-        is_generator = isinstance(result, GeneratorType | AsyncGeneratorType)
-        return [*iterator_of(result)] if is_generator else result
+        if not isinstance(result, GeneratorType | AsyncGeneratorType):
+            return result
+        chunks: list[Any] = []
+        iterator = iterator_of(result)
+        try:
+            while True:
+                chunks.append(next(iterator))
+        except StopIteration as end:
+            if end.value is not None and chunks:
+                mention_dropped_value(iterator)
+            return chunks if end.value is None or chunks else end.value
 
     return call_and_collect
+
+
+def mention_dropped_value(generator: Any) -> None:
+    """Log that a generator has returned a value after a chunk, once for each function."""
+    name = generator.__qualname__
+    if name not in _with_dropped_values:
+        _with_dropped_values.add(name)
+        text = f"{name} returned a value after its first chunk; that value is dropped: yield it"
+        log_error(text, level="warning")
+
+
+_with_dropped_values: set[str] = set()
 
 
 def iterator_of(generator: Any) -> Iterator[Any]:

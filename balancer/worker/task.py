@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, TypeVar, overload
 Function = TypeVar("Function", bound=Callable[..., Any])
 Mark = TypeVar("Mark")
 
-_LIMITS, _UNPACK = "_failover_limits", "_failover_unpack"
+_LIMITS, _UNPACK, _VALIDATE = "_failover_limits", "_failover_unpack", "_failover_validate"
 TRY_TIMEOUT_MAX_S = 1e8
 """The longest time that the system's timer takes is a little above this."""
 
@@ -30,7 +30,11 @@ NO_LIMITS = TaskLimits(None, None)
 def task(function: Function, /) -> Function: ...
 @overload
 def task(
-    *, try_timeout: float | None = None, retries: int | None = None, unpack: bool | None = None
+    *,
+    try_timeout: float | None = None,
+    retries: int | None = None,
+    unpack: bool | None = None,
+    validate: bool | None = None,
 ) -> Callable[[Function], Function]: ...
 def task(
     function: Any = None,
@@ -39,6 +43,7 @@ def task(
     try_timeout: float | None = None,
     retries: int | None = None,
     unpack: bool | None = None,
+    validate: bool | None = None,
     **others: Any,
 ) -> Any:
     """Mark a function, so that clients can call it by its name: ``client.call.resize(request)``.
@@ -52,20 +57,24 @@ def task(
     - ``unpack``: True fills the parameters from the request, a map by name or a list by position.
       False passes the request whole. By default it is unpacked if the function requires several
       parameters.
+    - ``validate``: True has pydantic check and convert the arguments by their annotations. A wrong
+      request gets a 400.
 
     Raises TypeError or ValueError if an option cannot be kept.
     """
     for name in others:
         raise TypeError(_explain_unknown(name))
     limits = TaskLimits(_check_seconds(try_timeout), _check_number(retries))
-    if unpack is not None and type(unpack) is not bool:
-        raise TypeError(f"unpack must be True or False, not {unpack!r}")
+    for name, value in (("unpack", unpack), ("validate", validate)):
+        if value is not None and type(value) is not bool:
+            raise TypeError(f"{name} must be True or False, not {value!r}")
 
     def mark(function: Function) -> Function:
         if isinstance(function, type) or not callable(function):
             raise TypeError(f"@task marks functions and methods, not {function!r}")
         setattr(function, _LIMITS, limits)
         setattr(function, _UNPACK, unpack)
+        setattr(function, _VALIDATE, validate)
         return function
 
     return mark if function is None else mark(function)
@@ -81,6 +90,11 @@ def unpack_option_of(call: Any) -> bool | None:
     return _mark_of(call, _UNPACK, bool)
 
 
+def validate_option_of(call: Any) -> bool | None:
+    """Return the option ``validate`` that ``@task`` set on a function, or None."""
+    return _mark_of(call, _VALIDATE, bool)
+
+
 def _mark_of(call: Any, attribute: str, kind: type[Mark]) -> Mark | None:
     for place in (call, type(call).__call__):
         mark = getattr(place, attribute, None)
@@ -90,7 +104,7 @@ def _mark_of(call: Any, attribute: str, kind: type[Mark]) -> Mark | None:
 
 
 def _explain_unknown(name: str) -> str:
-    text = f"@task has no option {name!r}, only try_timeout, retries and unpack"
+    text = f"@task has no option {name!r}, only try_timeout, retries, unpack and validate"
     if name in ("timeout", "priority", "key", "id"):
         return f"{text}: write {name} in each call, for example call.resize(request, {name}=…)"
     if name == "once":

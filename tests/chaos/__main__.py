@@ -17,6 +17,7 @@ from tests.chaos.sabotage import SABOTAGES, play_all
 
 VIOLATIONS_SHOWN = 30
 BATCH_SIZES = (1, 4, 16)
+STOP_FIRST_SHARE = 0.25
 JOB_KINDS = ("plain", "async")
 
 
@@ -35,6 +36,8 @@ def main() -> int:
     has_overtime = arguments.overtime or random.Random(f"overtime {seed}").random() < 0.5
     has_overtime |= "long" in (kinds or ())  # a run without overtime leaves that fault out
     print(f"a free worker may be handed {batch_max} at once; overtime is {has_overtime}")
+    if jobs.stops_first:
+        print("a worker stops before its replacement starts")
     if jobs.concurrency > 1:
         print(
             f"a worker runs {jobs.concurrency} {'async' if jobs.is_async else 'plain'} jobs at once"
@@ -60,7 +63,8 @@ def main() -> int:
 def _jobs(arguments: argparse.Namespace) -> Jobs:
     kinds = JOB_KINDS if arguments.concurrency > 1 else ("plain",)
     kind = arguments.jobs or random.Random(f"jobs {arguments.seed}").choice(kinds)
-    return Jobs(arguments.concurrency, is_async=kind == "async")
+    is_drawn = random.Random(f"stop first {arguments.seed}").random() < STOP_FIRST_SHARE
+    return Jobs(arguments.concurrency, kind == "async", arguments.stop_first or is_drawn)
 
 
 def _arguments() -> argparse.Namespace:
@@ -71,6 +75,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--pace", type=float, default=1.0, help="so many times as often (1)")
     parser.add_argument("--batch-max", type=int, help="as for the cluster (drawn by the seed)")
     parser.add_argument("--overtime", action="store_true", help="as for the cluster (drawn, too)")
+    parser.add_argument("--stop-first", action="store_true", help="as for the cluster (drawn, too)")
     parser.add_argument("--preload", action="store_true", help="and break the template, too")
     parser.add_argument("--concurrency", type=int, default=1, help="and a caller for each lane")
     parser.add_argument(

@@ -23,6 +23,7 @@ class Jobs:
 
     concurrency: int = 1
     is_async: bool = False
+    stops_first: bool = False
 
 
 ONE_AT_A_TIME = Jobs()

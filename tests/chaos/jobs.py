@@ -5,6 +5,7 @@ every process of the cluster.
 """
 
 import asyncio
+import fcntl
 import itertools
 import os
 import signal
@@ -19,12 +20,23 @@ from tests.chaos.history import Journal, digest
 from workers import Decline, current
 
 RUNS_VARIABLE = "CHAOS_RUNS"
+LOCKS_VARIABLE = "CHAOS_LOCKS"
+"""With ``--stop-first``: the directory in which each process locks a file for its slot."""
 LARGE_BYTES = 10 * 1024 * 1024
 LEAK_BYTES = 16 * 1024 * 1024
 CHATTER_LINES = 1500
 """More of them than a pipe can hold."""
 
 _leaked: list[bytes] = []
+
+
+def _claim_slot(directory: str) -> None:
+    """Lock the slot until this process ends, or leave a file that says that it was taken."""
+    path = f"{directory}/slot-{os.environ['WORKER_NUMBER']}-of-{os.getppid()}"
+    try:
+        fcntl.lockf(os.open(path, os.O_CREAT | os.O_WRONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError:
+        os.close(os.open(f"{path}.taken", os.O_CREAT))
 
 
 @dataclass(slots=True)
@@ -47,6 +59,8 @@ class Worker:
     def setup(self) -> None:
         self._name = f"{os.getpid()}.{time.monotonic_ns()}"
         self._numbers = itertools.count(1)
+        if LOCKS_VARIABLE in os.environ:
+            _claim_slot(os.environ[LOCKS_VARIABLE])
 
     def __call__(self, request: dict[str, Any]) -> Any:
         with self._recorded(request) as execution:

@@ -21,7 +21,9 @@ async def reload(world: World, dice: random.Random) -> bool:
     """Have every worker replaced, while whatever else goes on: no client is to notice."""
     async with world.is_changing:  # a launcher that has just been started knows no signals yet
         if dice.random() < BAD_SHARE:
-            await _offer_bad(world, dice.choice(sorted(BAD)))
+            kind = dice.choice(sorted(BAD))
+            # With --stop-first, a reload does not try the import.
+            await _offer_bad(world, "no TOML" if world.stops_first else kind)
         edition = world.configuration.renew()
         world.cluster.launcher.send_signal(signal.SIGHUP)
     await _wait_until_followed(world, edition)

@@ -124,6 +124,8 @@ async def run(
         exit_code = await world.stop_cluster()
         found += _left_behind(world, verdict, exit_code)
         found += world.violations
+    for path in directory.glob("*.taken"):
+        found.append(Violation("C15 stop first", path.stem, "had two processes"))
     verdict.history = load(sorted(directory.glob("*.jsonl")))
     verdict.history.has_batches = batch_max > 1
     verdict.history.has_overtime = has_overtime

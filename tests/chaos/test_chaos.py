@@ -44,6 +44,15 @@ def test_no_promise_is_broken_while_workers_hold_several_requests(
     assert verdict.history.most_at_once() == jobs.concurrency
 
 
+def test_no_promise_is_broken_and_no_slot_has_two_processes_with_stop_first(tmp_path: Path) -> None:
+    kinds = set(FAULTS) - {"hang", "long", *TEMPLATE_FAULTS, *LANE_FAULTS}
+    jobs = Jobs(stops_first=True)
+    verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, jobs=jobs, is_timed=False))
+    assert verdict.violations == [], "\n".join(map(str, verdict.violations))
+    assert set(+verdict.injected) == kinds
+    assert [*tmp_path.glob("slot-*")]
+
+
 def test_no_promise_is_broken_and_nothing_is_left_while_templates_die(tmp_path: Path) -> None:
     kinds = {*TEMPLATE_FAULTS, "kill", "crash", "reload"}
     playing = run(tmp_path, SECONDS, seed=1, kinds=kinds, has_preload=True, is_timed=False)

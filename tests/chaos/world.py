@@ -30,7 +30,7 @@ from tests.chaos.configuration import (
     edition_of,
 )
 from tests.chaos.history import Journal
-from tests.chaos.jobs import RUNS_VARIABLE
+from tests.chaos.jobs import LOCKS_VARIABLE, RUNS_VARIABLE
 from tests.chaos.processes import arguments_of, children_of, templates_of, workers_of
 from tests.chaos.request_kinds import Request
 from tests.support.cluster import Cluster
@@ -106,6 +106,7 @@ class World:
         self.workers_min = workers_min
         self.has_range = workers_min < WORKERS
         self.is_timed = is_timed
+        self.stops_first = jobs.stops_first
         self.directory = directory
         self.runs = directory / "runs.jsonl"
         self.runs.touch()
@@ -136,6 +137,9 @@ class World:
         }
         arguments = [*itertools.chain.from_iterable(options.items())]
         arguments += ["--overtime"] if has_overtime else []
+        if jobs.stops_first:
+            arguments.append("--stop-first")
+            self._environment[LOCKS_VARIABLE] = str(directory)
         arguments += ["--preload"] if has_preload else []
         arguments += ["--concurrency", str(jobs.concurrency)] if jobs.concurrency > 1 else []
         arguments += ["--scale-down-after", f"{SCALE_DOWN_AFTER_S}s"] if self.has_range else []

@@ -124,6 +124,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "reload": ("true", True),
     "req_rep_only": ("true", True),
     "preload": ("true", True),
+    "stop_first": ("true", True),
     "startup_timeout": ("5m", 300.0),
     "stop_grace": ("1m", 60.0),
     "scale_down_after": ("5s", 5.0),

@@ -24,6 +24,8 @@ from tests.top.terminals import Terminal as Screen
 
 INSTALL_TIMEOUT_S = NEVER_S
 """Any block may install packages."""
+_DOWNLOADS = ("PIP_", "HF_", "SSL_CERT_", "REQUESTS_CA_")
+"""How the variables begin that downloads of packages and models may need."""
 
 
 class Terminal:
@@ -116,7 +118,7 @@ class Reader:
 def outside_any_virtual_environment() -> dict[str, str]:
     bare_python = Path(sys.base_prefix) / "bin"
     kept = {name: os.environ[name] for name in ("HOME", "LANG", "TERM") if name in os.environ}
-    kept |= {name: value for name, value in os.environ.items() if name.startswith("PIP_")}
+    kept |= {name: value for name, value in os.environ.items() if name.startswith(_DOWNLOADS)}
     # pip would also compile every module that no page imports.
     return {**kept, "PIP_COMPILE": "0", "PATH": f"{bare_python}{os.pathsep}{os.defpath}"}
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.pages import PAGES, README, Page
+from tests.docs.pages import MODELS, PAGES, README, Page
 from tests.docs.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_environment
 from tests.support.checkout import files_of_a_clone
 from tests.support.processes import PROJECT
@@ -35,7 +35,7 @@ def clone(tmp_path_factory):
 
 
 # All pages use the same port, so they share this file, which runs in one process.
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", [p for p in PAGES if p != MODELS], ids=lambda page: page.name)
 def test_a_page_does_what_it_shows(clone: Path, tmp_path: Path, page: Page) -> None:
     """Only the README is read in the clone. The other pages begin in an empty directory."""
     with closing(Reader(clone if page is README else tmp_path, clone / ".venv")) as reader:

@@ -72,6 +72,7 @@ def new_slot(loop: Loop, log: Log, config: Config) -> WorkerSlot:
         keeps_trying=lambda slot: True,
         on_not_replaced=lambda slot, trouble: None,
         on_settled=lambda slot: None,
+        suggest_stop_first=lambda: None,
     )
     identity = SlotIdentity("a-1", "a", 1, 0)
     context = new_context(loop, log, config)

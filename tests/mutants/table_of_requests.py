@@ -32,8 +32,8 @@ REQUESTS: dict[str, Slips] = {
             "if not arrival.once and not (step",
         ),
         "a drain takes newcomers": (
-            "        elif self.is_draining:\n",
-            "        elif self.is_draining and 0:\n",
+            "elif self.is_draining and event.outer is None:",
+            "elif self.is_draining and 0:",
         ),
         "a client may have one more": (">= limits.client_limit:", "> limits.client_limit:"),
         "a body may be one byte too large": (

@@ -127,7 +127,8 @@ WORKERS: dict[str, Slips] = {
             "worker.incarnation < self._newest.get(worker.slot, 0):",
         ),
         "a successor that was killed is forgotten": (
-            "        self._newest[worker.slot] = worker.incarnation\n",
+            "        member.fill(worker)\n        self._newest[worker.slot] = worker.incarnation\n",
+            "        member.fill(worker)\n"
             "        if member is self._members.get(worker.slot):\n"
             "            self._newest[worker.slot] = worker.incarnation\n",
         ),

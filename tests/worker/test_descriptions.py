@@ -128,8 +128,7 @@ def test_typed_dicts_and_dataclasses_have_their_fields(module):
 def test_a_pydantic_model_has_its_fields(module):
     model = pydantic.create_model("Label", name=str, rank=(int, 1))
     module.typed.__annotations__["return"] = model
-    fields = {"properties": {"name": TEXT, "rank": INTEGER}, "required": ["name"]}
-    assert described("typed").answer == {"type": "object", **fields}
+    assert described("typed").answer == model.model_json_schema()
 
 
 def test_the_schema_of_a_recursive_type_has_a_limited_depth(module):

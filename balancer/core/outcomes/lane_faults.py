@@ -58,7 +58,7 @@ class LaneFaults:
 
     def on_cancel_ignored(self, event: CancelIgnored, now: float) -> None:
         """Kill the process if that costs no other request its work. Until then, have it replaced.
-        A remote worker gets no replacement beside it, so it runs empty."""
+        One that gets no replacement beside it runs empty."""
         lane = self._core.pools.find(event.worker)
         assert lane is not None
         member = lane.process
@@ -70,7 +70,7 @@ class LaneFaults:
                 self._set_stuck(member, lanes)
         elif any(now < event.streams_end_at or not one.may_never_end for one in others):
             self._workers.replace(lane)
-            if not member.is_ours:
+            if not member.may_have_successor:
                 self._set_stuck(member, lanes)
             lane.try_alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
         else:

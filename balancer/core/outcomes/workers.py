@@ -9,7 +9,8 @@ two ways:
   decides what becomes of their requests.
 
 A *successor* is a process that connects while the older one of its slot still works. It takes over
-the slot when it is ready, which retires the older one, or as soon as the older one is lost.
+the slot when it is ready, which retires the older one, or as soon as the older one is lost. A pool
+with ``stop_first`` has no successors: its slot is *vacated*, and stays empty for a while.
 
 A process with lanes is lost with all of them. Where another worker is killed for one request, only
 that lane is cancelled.
@@ -29,6 +30,7 @@ from balancer.core.events import (
     Readmitted,
     Released,
     Replace,
+    SlotVacated,
     Why,
     WorkerConnected,
     WorkerLost,
@@ -114,6 +116,12 @@ class Workers:
         for member in self._core.pools.remove(slot):
             self._retire(member, now)
 
+    def on_slot_vacated(self, event: SlotVacated, now: float) -> None:
+        """Let a process finish its requests. New ones wait for the next process of its slot."""
+        member = self._core.pools.vacate(event.worker)
+        if member is not None:
+            self._retire(member, now)
+
     def on_slot_spare(self, slot: str, pool: Pool, state: Spare, now: float) -> None:
         """Do the same as for a retired slot, but let this one get a worker on demand."""
         for member in self._core.pools.make_spare(slot, pool, state):
@@ -147,13 +155,13 @@ class Workers:
 
     def replace(self, holder: Member) -> None:
         """Request a new process beside that of a slow worker or lane. Do nothing if the pool has an
-        old process beside each slot, or for a remote worker, which has one process at a time."""
+        old process beside each slot, or if the slot has one process at a time."""
         member = holder.process
         held = holder.held
         assert held is not None
         if member.state is State.DRAINING or member.is_replaced:
-            held.is_replaced = member.is_ours
-        elif member.is_ours and self._core.pools.has_place_beside(member.pool):
+            held.is_replaced = member.may_have_successor
+        elif member.may_have_successor and self._core.pools.has_place_beside(member.pool):
             held.is_replaced = True
             self._core.actions.append(Replace(member.worker, held.requests))
 

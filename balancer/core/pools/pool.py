@@ -104,6 +104,11 @@ class Member:
         return self.is_ours or self.takes_kill_orders
 
     @property
+    def may_have_successor(self) -> bool:
+        """Return True if the launcher would start a new process beside this one."""
+        return self.is_ours and not self.pool.settings.stops_first
+
+    @property
     def load(self) -> int:
         """Return how many lanes of the process are taken; 0 if it has none."""
         return 0 if self.lanes is None else len(self.lanes.running)
@@ -391,10 +396,22 @@ class Pools:
         to end. Return None if that was done already, or the place was removed."""
         if self._aside.get(successor.worker) is not successor:
             return None
-        older = self._members[successor.slot]
         del self._aside[successor.worker]
-        self._members[older.slot] = successor
-        older.pool.members[older.slot] = successor
+        return self._put_in_slot(successor)
+
+    def vacate(self, worker: WorkerId) -> Member | None:
+        """Leave a process's slot empty, and return the process for the caller to end. If it has not
+        connected yet, it cannot take the slot any more."""
+        older = self._members.get(worker.slot)
+        if older is None:
+            return None
+        self._newest[worker.slot] = worker.incarnation
+        return self._put_in_slot(Member(older.slot, older.pool, older.is_ours))
+
+    def _put_in_slot(self, member: Member) -> Member:
+        older = self._members[member.slot]
+        self._members[older.slot] = member
+        older.pool.members[older.slot] = member
         self._note_change(older.pool)
         return older
 

@@ -50,7 +50,7 @@ class Requests:
         self.budget = RetryBudget(core)
         self.once_ids = OnceIds(core)
         self.is_draining = False
-        """True if new requests are refused."""
+        """True if new requests are refused. Inner calls are not: accepted requests need them."""
         self.must_read_clients = False
         """True if a message of a client may need no idle worker: it asks for the next chunk of a
         stream, or is refused because the balancer drains."""
@@ -96,7 +96,7 @@ class Requests:
         reason: Reason | None = None
         if event.size_bytes > limits.max_body_bytes:
             reason = Reason.TOO_LARGE
-        elif self.is_draining:
+        elif self.is_draining and event.outer is None:
             reason = Reason.DRAINING
         elif event.once and self.once_ids.has(event):
             reason = Reason.DUPLICATE

@@ -105,6 +105,8 @@ def worker_pids(supervisor: WorkerSupervisor) -> list[int]:
 def _shown_process(slot: WorkerSlot) -> WorkerProcess | None:
     if slot.state is SlotState.SPARE:
         return slot.processes.unneeded
+    if slot.processes.postponed is not None:
+        return next(iter(slot.processes), None)
     return slot.processes.current or slot.processes.successor
 
 
@@ -154,6 +156,8 @@ def _state(slot: WorkerSlot, figures: WorkerFigures) -> str:
         return "failed"
     if slot.state in (SlotState.DRAINED, SlotState.RETIRED):
         return "draining" if slot.processes.is_any_alive else "drained"
+    if slot.processes.postponed is not None:
+        return "draining"
     state = _reported_state(figures)
     return "starting" if state == "down" and slot.processes.is_any_alive else state
 

@@ -69,7 +69,7 @@ class Operations:
         slot = self._slot(worker)
         if slot.state is SlotState.SPARE:
             return CommandResult(f"{worker} starts when a request needs it", False)
-        if slot.processes.successor is not None:
+        if slot.processes.awaits_successor:
             return CommandResult(f"{worker} is starting already", False)
         if slot.state is SlotState.SUPERVISED:
             state = "running" if slot.processes.current is not None else "about to be restarted"
@@ -78,7 +78,7 @@ class Operations:
         return CommandResult(f"{worker} is starting")
 
     def restart(self, worker: str | None) -> CommandResult:
-        """Replace one worker, or all, by new processes. Each is ready before the old one stops."""
+        """Replace one worker, or all, by new processes."""
         config = self._context.config
         if config.on is not None:
             self._check_on_engine(worker)
@@ -103,6 +103,8 @@ class Operations:
             if not (number := self._rolling_restart.restart(one.name for one in slots)):
                 return CommandResult("all workers are about to be replaced already", False)
             number = max(1, number - len(empty))
+        if worker is not None and config.on is None and self._slot(worker).stops_first:
+            return CommandResult(f"{worker} finishes its current request, then starts again")
         if worker is not None:
             return CommandResult(f"{worker} is replaced once its successor is ready")
         return CommandResult(
@@ -123,13 +125,14 @@ class Operations:
         slots = self._slots_to_restart(worker)
         started = [slot for slot in slots if slot.state is not SlotState.SPARE]
         renewed = {slot.pool for slot in slots if slot in started or slot.code_from > since}
-        outdated = [slot for slot in started if not slot.processes.serves_since(since)]
+        outdated = [slot for slot in started if not slot.has_code_since(since)]
         outdated += _first_spare(slots, renewed)
         for slot in outdated:
             failed = slot.failed_replacement
             if failed.started_at > since:
                 raise CommandRefused(f"{slot.name} {describe_failed_restart(failed.trouble)}")
-        self._rolling_restart.restart(one.name for one in outdated if not one.processes.successor)
+        unchanged = [one.name for one in outdated if not one.processes.awaits_successor]
+        self._rolling_restart.restart(unchanged)
         processes = (process for slot in slots for process in slot.processes)
         return not outdated and all(process.code_from > since for process in processes)
 

@@ -10,6 +10,7 @@ counts twice: once for the check, and once in the new workers.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from operator import attrgetter
 
 from balancer.config.cluster import Config
@@ -131,9 +132,11 @@ class Reload:
         if config.on is not None:
             self._dask.reload(config)  # this machine may lack what the handlers import
             return
+        # The check would be a second process, and the import may take the GPU or the lock.
+        checked = tuple(pool for pool in config.pools if not config.stops_first(pool))
         self._check = HandlersCheck(
             self._context.loop,
-            config,
+            replace(config, pools=checked),
             lambda results: self._conclude(new_config, results),
             import_path=self._context.worker_import_path,
             release=self._context.release(),
@@ -159,6 +162,8 @@ class Reload:
             why = trouble.error.removeprefix(f"{trouble.handler}: ")
             what = "code" if new_config is None else "configuration"
             self._refuse(what, f"{trouble.handler}: {why}", trouble.traceback)
+            if trouble.traceback and not self._context.config.reload:
+                self._supervisor.suggest_stop_first()
         elif new_config is None:
             self._supervisor.reload_code()
         else:

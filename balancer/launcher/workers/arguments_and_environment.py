@@ -16,9 +16,7 @@ STOP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
 """Signal that tells a worker to stop. It is not SIGTERM, because a service manager sends that to
 workers, too, and they are needed until the balancer has answered everything. Hardly any library
 uses this one."""
-_KEPT = ("name", "bind", "config", "runtime_dir")
-"""With these options, a command that a handler runs finds the cluster."""
-_REMOVED = {"CLUSTER_HANDLERS", *(one.variable for one in OPTIONS if one.name not in _KEPT)}
+_REMOVED = {"CLUSTER_HANDLERS", *(one.variable for one in OPTIONS if one.name != "config")}
 _ONE_THREAD = dict.fromkeys(THREAD_VARIABLES, "1") | {"TOKENIZERS_PARALLELISM": "false"}
 SET_AFTER_FORK = (*_ONE_THREAD, "WORKER_NUMBER")
 """The variables in which a preloaded worker differs from its template."""
@@ -68,9 +66,28 @@ def concurrency_arguments(concurrency: int) -> list[str]:
 def worker_environment(config: Config, pool: PoolConfig, number: int) -> dict[str, str]:
     """Return the environment of the pool's worker with this number, counted from 1."""
     inherited = {name: value for name, value in os.environ.items() if name not in _REMOVED}
-    chosen = inherited | pool.variables_of(number) | {"WORKER_NUMBER": str(number)}
-    chosen |= log_variables(config)
+    chosen = inherited | _own_cluster(config) | pool.variables_of(number)
+    chosen |= {"WORKER_NUMBER": str(number)} | log_variables(config)
     return chosen | thread_limits(chosen, sum(one.workers for one in config.pools))
+
+
+def _own_cluster(config: Config) -> dict[str, str]:
+    """Return the variables by which a handler, or a command that it runs, finds its cluster."""
+    found = {
+        "CLUSTER_NAME": config.name,
+        "CLUSTER_BIND": _address_to_connect(config.bind),
+        "CLUSTER_KEY": config.key,
+        "CLUSTER_RUNTIME_DIR": config.runtime_dir,
+    }
+    return {name: value for name, value in found.items() if value is not None}
+
+
+def _address_to_connect(bind: str) -> str:
+    """Return the address for a client on this machine. A worker may have another directory."""
+    path = bind.removeprefix("ipc://")
+    if path == bind:
+        return bind.replace("*", "127.0.0.1")
+    return bind if path.startswith(("/", "@")) else f"ipc://{os.path.abspath(path)}"
 
 
 def log_variables(config: Config) -> dict[str, str]:

@@ -30,6 +30,7 @@ from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.net.log_throttle import LogThrottle
 from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report
+from balancer.text.slow_requests import fix_for_hang
 
 SLOW_LOAD_S = 2.0
 """The log suggests ``--preload`` for a handler that takes this long to load."""
@@ -52,6 +53,7 @@ class WorkerSupervisor:
         self.starting_on_engine: set[str] = set()
         """The slots on Dask whose workers start on demand."""
         self._tracebacks = LogThrottle()
+        self._hints = LogThrottle()
         self._failing: set[str] = set()
         """The workers that could not start while their pool had no ready one yet."""
         self._routes: dict[str, tuple[str, ...]] = {}
@@ -200,6 +202,14 @@ class WorkerSupervisor:
                     "--preload loads it once for all workers"
                 )
 
+    def suggest_stop_first(self) -> None:
+        """Name the option in the log, because a new process has failed beside a running one."""
+        if self._hints.allows("stop first", monotonic()):
+            self._context.log(
+                "if the running worker holds what the new one needs, such as a GPU's memory, a "
+                "port or a lock, set --stop-first"
+            )
+
     def follow_loading_pools(self) -> None:
         """Tell the balancer which pools still wait for their first worker, if that has changed."""
         if self.loading_pools != self._told_loading:
@@ -267,9 +277,8 @@ class WorkerSupervisor:
                 slot.on_loss_reported(process, message["cause"], message["request"])
             case "hung":
                 is_blocked: bool = message.get("is_blocked", False)
-                process.on_hung(
-                    message["request"], message["task_timeout_s"], is_blocked=is_blocked
-                )
+                fix = fix_for_hang(message["task_timeout_s"], message.get("is_deadlocked", False))
+                process.on_hung(message["request"], fix, is_blocked=is_blocked)
             case "unneeded":
                 process.on_unneeded(message["request"])
             case "recycle":

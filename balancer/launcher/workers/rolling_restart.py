@@ -10,6 +10,8 @@ from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.text.number_format import plural
 
+RECYCLE_AGAIN_S = 1.0
+
 
 def describe_failed_restart(trouble: str) -> str:
     return (
@@ -27,6 +29,9 @@ class RollingRestart:
     A spare slot of a pool with a range gets no process, unless no other worker of the pool has got
     one. That one proves the new code, and renews the pool's routes and template. The spare slot
     still has its turn, because it may get a worker with the old code until then.
+
+    With ``stop_first``, code that cannot start takes a worker down. So that it takes only one,
+    workers that are down are replaced first, and no other worker of their pool is recycled.
 
     ``slots`` is the supervisor's own table. ``add`` creates a slot in it, which has no process yet.
     """
@@ -110,10 +115,13 @@ class RollingRestart:
         self._begin_next()
         return len(added)
 
-    def _turn(self, name: str) -> bool:
-        """Sort the workers that run before the slots of a range that need no process."""
+    def _turn(self, name: str) -> int:
+        """Sort the workers that run after those that are down, and before the slots of a range that
+        need no process."""
         slot = self._slots.get(name)
-        return slot is None or (slot.has_range and slot.state is not SlotState.SUPERVISED)
+        if slot is None or (slot.has_range and slot.state is not SlotState.SUPERVISED):
+            return 2
+        return 0 if slot.is_down else 1
 
     def scale(self) -> None:
         """Start the workers that the configuration has added, and remove those that it dropped."""
@@ -184,7 +192,7 @@ class RollingRestart:
     def on_leaving_long(self, slot: WorkerSlot) -> None:
         """Go on to replace the next worker, although this one's old process has not ended yet. One
         that hangs may stay busy for as long as its client waits."""
-        if slot.processes.successor is None:
+        if not slot.processes.awaits_successor:
             self._queue.end(slot.name)
             self._begin_next()
 
@@ -215,10 +223,11 @@ class RollingRestart:
         slot = self._slots.get(name)
         if slot is not None and slot.state is SlotState.RETIRED:
             return False
-        if slot is not None and slot.processes.successor is not None:
+        if slot is not None and slot.processes.awaits_successor:
             # A successor that is starting is as good as a restart. A slot of the reload is queued
             # again after that.
-            if was_requested and slot.processes.successor.template is not None:
+            successor = slot.processes.successor
+            if was_requested and (successor is None or successor.template is not None):
                 self._requested.add(name)  # its template may have the old code
             return False
         handler = self._pending_handlers.pop(name, None)
@@ -241,10 +250,18 @@ class RollingRestart:
         elif was_requested:
             self._by_request.add(name)
             slot.replace(slot.handler, "restart asked for", has_new_code=True)
-        elif slot.processes.recycle_reason:
-            slot.replace(slot.handler, slot.processes.recycle_reason)
         else:
+            return self._begin_recycling(slot)
+        return True
+
+    def _begin_recycling(self, slot: WorkerSlot) -> bool:
+        if not slot.processes.recycle_reason:
             return False  # another process has taken over already
+        pool = [one for one in self._slots.values() if one.pool == slot.pool]
+        if slot.stops_first and any(one.is_down for one in pool):
+            self._context.loop.after(RECYCLE_AGAIN_S, lambda: self.on_recycle_requested(slot))
+            return False
+        slot.replace(slot.handler, slot.processes.recycle_reason)
         return True
 
     def _needs_no_process(self, slot: WorkerSlot) -> bool:

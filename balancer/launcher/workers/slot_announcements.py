@@ -4,6 +4,7 @@
     add      lets requests wait for the slot's worker
     removed  lets none wait for it
     retire   lets the worker finish its requests, and then removes the slot
+    vacate   lets the worker finish its requests, and lets others wait for the next worker
     spare    asks for a worker when a request needs one
 
 A slot's state nearly always says which of these holds. The exception is a slot that is *removed
@@ -48,6 +49,11 @@ class SlotAnnouncements:
 
     def retire(self) -> None:
         self._context.send_to_balancer({"op": "retire", "slot": self._slot.name})
+
+    def vacate(self, incarnation: int) -> None:
+        self._context.send_to_balancer(
+            {"op": "vacate", "slot": self._slot.name, "incarnation": incarnation}
+        )
 
     def offer(self, *, is_free: bool) -> None:
         """Say that the slot is spare. It is not free while its last process still exits."""

@@ -21,6 +21,13 @@ class SlotIdentity(NamedTuple):
     """No other slot of this launcher has had it. The paths of its sockets contain it."""
 
 
+class Order(NamedTuple):
+    """What a successor is to run."""
+
+    handler: str
+    has_new_code: bool
+
+
 class SlotProcesses:
     """The processes of one worker: the current one, its replacement, and old ones that finish.
 
@@ -33,6 +40,8 @@ class SlotProcesses:
         self.current: WorkerProcess | None = None
         self.successor: WorkerProcess | None = None
         """Process that takes over from the current one as soon as it is in rotation."""
+        self.postponed: Order | None = None
+        """With ``stop_first``: the successor that starts when no process is leaving any more."""
         self.leaving: list[WorkerProcess] = []
         """Processes that get no new requests, finish their current one, and stop."""
         self.unneeded: WorkerProcess | None = None
@@ -57,9 +66,14 @@ class SlotProcesses:
         return any(process.is_alive for process in self)
 
     @property
+    def awaits_successor(self) -> bool:
+        """True if a successor is starting, or waits for its turn to start."""
+        return self.successor is not None or self.postponed is not None
+
+    @property
     def is_settled(self) -> bool:
         """True if this worker has no replacement starting and no old process still finishing."""
-        return self.successor is None and not self.leaving
+        return not (self.awaits_successor or self.leaving)
 
     @property
     def recycle_reason(self) -> str:
@@ -110,20 +124,23 @@ class SlotProcesses:
 
     def release_all(self) -> None:
         """Let the worker's current process and its replacement finish their requests and stop."""
+        self.postponed = None
         if self.successor is not None:
             self.leaving.append(self.successor)
             self.successor.stop()  # the balancer drops a link that is not ready yet
             self.successor = None
+        self.release_current()
+
+    def release_current(self) -> None:
+        """Let the current process finish its requests and stop."""
         if self.current is not None:
             self._release(self.current)
             self.current = None
 
     def release_unneeded(self) -> None:
         """Let the idle current process stop."""
-        if self.current is not None:
-            self._release(self.current)
-            self.unneeded = self.current
-            self.current = None
+        self.unneeded = self.current or self.unneeded
+        self.release_current()
 
     def _release(self, process: WorkerProcess) -> None:
         """Stop a worker process gracefully: if the balancer is connected, after it disconnects."""

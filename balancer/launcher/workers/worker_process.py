@@ -14,7 +14,7 @@ from balancer.process.event_loop import ResettableTimer
 from balancer.process.forked_process import ForkedProcess
 from balancer.process.restart_policy import RestartCause
 from balancer.process.worker_reports import Report, read_reports
-from balancer.text.slow_requests import BLOCKED_LOOP, UNBLOCK_LOOP, longer_limit
+from balancer.text.slow_requests import BLOCKED_LOOP, UNBLOCK_LOOP
 
 SIGTERM_TO_ALL_S = 0.5
 """If all processes get a SIGTERM at once, the launcher may notice its own this much later than a
@@ -257,9 +257,7 @@ class WorkerProcess:
         self.link.is_open = False
         self._observer.on_survived_loss(self)
 
-    def on_hung(
-        self, request: str | None, task_timeout_s: float | None, *, is_blocked: bool
-    ) -> None:
+    def on_hung(self, request: str | None, fix: str, *, is_blocked: bool) -> None:
         """Handle the balancer's report that the worker hangs: log its stack, then kill it."""
         if not self.is_alive:
             return
@@ -274,8 +272,7 @@ class WorkerProcess:
         elif request and self._concurrency > 1:
             text = f"cannot cancel {doing}: {killed}"  # the line of the cancellation has the fix
         else:
-            text = f"hangs in {doing}: {killed}; "
-            text += f"if requests need this long, {longer_limit(task_timeout_s)}"
+            text = f"hangs in {doing}: {killed}; {fix}"
         self._context.console.write(
             self._name, text, "warning", event="hung", worker=self._name, request=request
         )

@@ -29,7 +29,8 @@ becomes VACANT, unless the process has ended because it was spoilt.
 
 **Replacement.** The current process serves until its successor is ready, and goes on if that fails.
 Without a current process, a SUPERVISED slot then restarts, even with --no-restart. A VACANT or
-FAILED one does so if its handler is known to work, and else is FAILED.
+FAILED one does so if its handler is known to work, and else is FAILED. With
+``stop_first`` the current process leaves first, and the successor starts when it has ended.
 
 **The balancer** lets requests wait for a slot that is *added*, and not for one that is *removed*. A
 slot is removed while it waits for an order. It is also *removed until boot* when it has failed to
@@ -56,7 +57,7 @@ from typing import NamedTuple, Protocol
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.death_record import DeathRecord
 from balancer.launcher.workers.slot_announcements import SlotAnnouncements
-from balancer.launcher.workers.slot_processes import SlotIdentity, SlotProcesses
+from balancer.launcher.workers.slot_processes import Order, SlotIdentity, SlotProcesses
 from balancer.launcher.workers.slot_restart import SlotRestart
 from balancer.launcher.workers.slot_states import SLOT_TRANSITIONS, SlotSignal, SlotState
 from balancer.launcher.workers.templates import Templates
@@ -82,6 +83,7 @@ class SlotOwner(Protocol):
     def on_boot_error(self, slot: "WorkerSlot", process: WorkerProcess, report: Report) -> None: ...
     def on_failing(self, slot: "WorkerSlot", error: str) -> None: ...
     def on_restart(self, restart_cause: RestartCause) -> None: ...
+    def suggest_stop_first(self) -> None: ...
 
 
 class ReplacementObserver(Protocol):
@@ -100,6 +102,8 @@ class Replacement(NamedTuple):
     started_at: float = 0.0
     trouble: str = ""
     """Why the successor could not start, if it could not."""
+    stopped: WorkerProcess | None = None
+    """With ``stop_first``: the process that has made room for the successor."""
 
 
 class WorkerSlot:
@@ -154,6 +158,19 @@ class WorkerSlot:
         return any(pool.name == self.pool and pool.workers_min is not None for pool in pools)
 
     @property
+    def stops_first(self) -> bool:
+        """True if the slot may have only one process at a time."""
+        config = self._context.config
+        return any(pool.name == self.pool and config.stops_first(pool) for pool in config.pools)
+
+    @property
+    def is_down(self) -> bool:
+        """True if the slot should have a ready process, but has none."""
+        current = self.processes.current
+        is_ready = current is not None and current.link.was_ever_in_rotation
+        return self._state is SlotState.SUPERVISED and not is_ready
+
+    @property
     def is_starting_on_demand(self) -> bool:
         """True while the first process that the balancer has asked for is on its way."""
         return self._on_demand is not None and self._on_demand is self.processes.current
@@ -161,10 +178,13 @@ class WorkerSlot:
     @property
     def is_awaited(self) -> bool:
         """True if the slot has no ready process, and the balancer lets requests wait for one."""
-        current = self.processes.current
-        is_ready = current is not None and current.link.was_ever_in_rotation
-        is_removed = self._announcements.is_removed_until_boot
-        return self._state is SlotState.SUPERVISED and not (is_ready or is_removed)
+        return self.is_down and not self._announcements.is_removed_until_boot
+
+    def has_code_since(self, instant: float) -> bool:
+        """Return True if a process that loaded its code after this time is ready, or is already
+        being replaced in its turn. With ``stop_first``, one slot may be recycled at any moment."""
+        is_replaced = self.processes.awaits_successor and self.code_from > instant
+        return is_replaced or self.processes.serves_since(instant)
 
     def _change_state(self, signal: SlotSignal) -> None:
         self._state = SLOT_TRANSITIONS[self._state, signal]
@@ -174,7 +194,7 @@ class WorkerSlot:
     def start(self) -> None:
         """Start the current process: the first one, or the next after a death."""
         self._restart.cancel()
-        if self.processes.successor is not None:
+        if self.processes.awaits_successor:
             return  # it takes over, or its failure starts another process
         try:
             self.processes.current = self.processes.start(self.handler, self._supervisor.templates)
@@ -187,7 +207,7 @@ class WorkerSlot:
         ``RollingRestart.on_settled`` follows when that is finished. If the successor cannot start,
         ``on_not_replaced`` comes first.
         """
-        assert self.processes.successor is None, "a successor is starting already"
+        assert not self.processes.awaits_successor, "a successor is starting already"
         self._restart.cancel()  # the successor takes over, or its failure starts a process
         if self._state is SlotState.SPARE:
             self._change_state(SlotSignal.NEEDED)
@@ -195,19 +215,18 @@ class WorkerSlot:
         elif self._state in _WAITS_FOR_ORDER:
             self.handler = handler
             self._announcements.add()
-        self._latest_replacement = Replacement(why, monotonic())
-        try:
-            templates = self._supervisor.templates
-            self.processes.successor = self.processes.start(handler, templates, has_new_code)
-        except NoProcess as error:
-            trouble = str(error)
-            self._context.loop.after(0, lambda: self._on_successor_failed(trouble))
+        stopped = self._vacate() if self.stops_first else None
+        self._latest_replacement = Replacement(why, monotonic(), stopped=stopped)
+        if self.stops_first and self.processes.leaving:
+            self.processes.postponed = Order(handler, has_new_code)
+        else:
+            self._start_successor(Order(handler, has_new_code))
 
     def replace_busy(self, process: WorkerProcess, request: str | None) -> None:
         """Replace a process that is busy for unusually long. It may still finish its request."""
         if self._supervisor.is_stopping:
             return
-        if process is self.processes.current and self.processes.successor is None:
+        if process is self.processes.current and not self.processes.awaits_successor:
             self.replace(self.handler, f"{process.pid} is still busy with request {request}")
 
     def fill(self, handler: str, why: str) -> None:
@@ -366,10 +385,29 @@ class WorkerSlot:
 
     # --- 4. replacement: the successor takes over or fails, and old processes leave ---------------
 
+    def _vacate(self) -> WorkerProcess | None:
+        """Let the current process finish its requests and stop. Return it, if there is one."""
+        old = self.processes.current
+        if old is not None:
+            self.status_note = "its old process ends before the new one starts (--stop-first)"
+            self._announcements.vacate(self.processes.incarnation)
+            self.processes.release_current()
+        return old
+
+    def _start_successor(self, order: Order) -> None:
+        self.processes.postponed = None
+        try:
+            self.processes.successor = self.processes.start(
+                order.handler, self._supervisor.templates, order.has_new_code
+            )
+        except NoProcess as error:
+            trouble = str(error)
+            self._context.loop.after(0, lambda: self._on_successor_failed(trouble))
+
     def _take_over(self, successor: WorkerProcess) -> None:
         """Make the successor the current process, and let the old one finish its request."""
         self._change_state(SlotSignal.TAKEN_OVER)
-        old = self.processes.hand_over()
+        old = self.processes.hand_over() or self._latest_replacement.stopped
         self.handler = successor.handler
         self.status_note = ""
         self._restart.note_boot()
@@ -391,8 +429,10 @@ class WorkerSlot:
         if self.processes.current is not None:
             # It goes on. If it has lost its link meanwhile, it got no new one beside the successor.
             self.processes.connect(self.processes.current)
+            self._supervisor.suggest_stop_first()
         elif self._state is SlotState.SUPERVISED:
-            # The current process has died, and its restart was left to the successor.
+            # The current process has died or has made room, and no restart was scheduled.
+            self.status_note = ""
             self.start()
         elif self._state is not SlotState.DRAINED and self._supervisor.keeps_trying(self):
             # The slot was empty, and its handler is known to work. It is restarted from now on.
@@ -428,6 +468,10 @@ class WorkerSlot:
         if self.processes.is_settled and self._state in (SlotState.DRAINED, SlotState.RETIRED):
             event = "retired" if self._state is SlotState.RETIRED else "drained"
             self.log.write(f"{event}: finished its last request and exited", event=event)
+        order = self.processes.postponed
+        if order is not None and not (self.processes.leaving or self._supervisor.is_stopping):
+            self._start_successor(order)
+            return
         self._report_if_settled()
 
     def _report_if_settled(self) -> None:
@@ -440,7 +484,7 @@ class WorkerSlot:
 
     def on_balancer_started(self) -> None:
         """Tell a new balancer about the slot's processes, or that none is expected."""
-        stays_empty = self._state in _WAITS_FOR_ORDER and self.processes.successor is None
+        stays_empty = self._state in _WAITS_FOR_ORDER and not self.processes.awaits_successor
         if self._state is SlotState.SPARE:
             self._offer_to_balancer()
         elif self._announcements.is_removed_until_boot or stays_empty:
@@ -468,7 +512,7 @@ class WorkerSlot:
     def stop_for_idleness(self) -> bool:
         """Stop the idle worker that the balancer has given up. Return True if the slot is spare
         now. A successor goes on, because a reload or a restart waits for it."""
-        if self.processes.successor is not None:
+        if self.processes.awaits_successor:
             self.processes.release_unneeded()
             self._announcements.add()
         elif self._state is SlotState.SUPERVISED:

@@ -26,13 +26,16 @@ from balancer.server.clients.open_requests import ClientRequest, once_id_digest
 from balancer.wire import reply_encoding
 from balancer.wire.client_request import ID_LENGTH_MAX
 from balancer.wire.encoding import Blob, WireError, decode_map
+from balancer.wire.request_names import number_in
 from balancer.wire.streamed_payload import StreamedPayload
 
 
 class ControlMessages:
     """Turns clients' cancel and stream messages into events, and answers their greetings."""
 
-    def __init__(self, cluster_run_id: str, open_requests: dict[RequestId, ClientRequest]) -> None:
+    def __init__(
+        self, cluster_run_id: str, open_requests: dict[RequestId, ClientRequest], boot: str
+    ) -> None:
         """Create the handler of control messages. It answers a client's greeting with
         ``cluster_run_id``, and adds requests for streamed results to ``open_requests``."""
         self.events: list[Event] = []
@@ -40,6 +43,7 @@ class ControlMessages:
         takes them."""
         self._cluster_run_id = cluster_run_id
         self._open_requests = open_requests
+        self._boot = boot
 
     def handle(
         self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
@@ -63,7 +67,7 @@ class ControlMessages:
             return self._begin_stream(request, hello, frames[0], begun), None
         if continued is not None:
             self._open_requests[request] = hello
-            return ChunkAsked(_to_arrival(request, hello, frames[0]), continued), None
+            return ChunkAsked(_to_arrival(request, hello, frames[0], self._boot), continued), None
         closed = _stream_id(fields, "close")
         if closed is not None:
             self.events.append(StreamClosed(hello.connection.id, closed))
@@ -85,7 +89,7 @@ class ControlMessages:
         connection, envelope, header, payload = hello
         data = StreamedPayload(payload if isinstance(payload, bytes) else payload.buffer)
         self._open_requests[request] = ClientRequest(connection, envelope, header, data)
-        return StreamArrived(_to_arrival(request, hello, sender), stream)
+        return StreamArrived(_to_arrival(request, hello, sender, self._boot), stream)
 
 
 def _stream_id(fields: Mapping[str, Any], name: str) -> StreamId | None:
@@ -97,7 +101,7 @@ def _stream_id(fields: Mapping[str, Any], name: str) -> StreamId | None:
     raise WireError(f"{name} must be bytes or str, of 1 to {ID_LENGTH_MAX}")
 
 
-def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any) -> RequestArrived:
+def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any, boot: str) -> RequestArrived:
     header = kept.header
     return RequestArrived(
         request,
@@ -112,6 +116,7 @@ def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any) -> Request
         sender,
         header.key,
         header.exclusive,
+        None if header.outer is None else number_in(header.outer, boot),
     )
 
 

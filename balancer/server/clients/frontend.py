@@ -53,6 +53,7 @@ from balancer.server.clients.returning_clients import ReturningClients
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request, reply_encoding
 from balancer.wire.encoding import Blob
+from balancer.wire.request_names import number_in
 from balancer.wire.zmtp.zmtp_frames import Message
 
 
@@ -70,10 +71,13 @@ class Frontend:
         on_full: Callable[[int], None] = lambda _: None,
         log_refusal: Callable[[str], None] = lambda _: None,
         request_name: Callable[[int], str] = lambda _: "",
+        boot: str = "",
     ) -> None:
         """Prepare to accept clients; ``bind`` starts that. A client's greeting is answered with
         ``cluster_run_id``. ``log_refusal`` gets a line about a client that was disconnected. An
-        error has its ``request_name``. ``ClientConnections`` explains the other arguments."""
+        error has its ``request_name``, which begins with ``boot``. ``ClientConnections`` explains
+        the other arguments."""
+        self._boot = boot
         self._request_name = request_name
         self.limits = limits
         """The limits in effect. A reload replaces them."""
@@ -96,7 +100,7 @@ class Frontend:
         the worker gets its next request first."""
 
         self.recent = RecentRequests(self.open_requests)
-        self._control = ControlMessages(cluster_run_id, self.open_requests)
+        self._control = ControlMessages(cluster_run_id, self.open_requests, boot)
         self._refusal_log = RefusalLog(log_refusal)
         self._returning = ReturningClients(
             after,
@@ -180,6 +184,7 @@ class Frontend:
             frames[0],
             header.key,
             header.exclusive,
+            None if header.outer is None else number_in(header.outer, self._boot),
         )
         self._arrivals.append(arrival)
 

@@ -10,15 +10,13 @@ from balancer.core.events import Cancel, WorkerBlocked
 from balancer.core.pools.pool import Pool
 from balancer.server.reports.log_messages import LogMessage
 from balancer.text.number_format import log_duration, plural
-from balancer.text.slow_requests import UNBLOCK_LOOP, longer_limit
+from balancer.text.slow_requests import UNBLOCK_LOOP, fix_for_hang
 
 
-def cancelled(action: Cancel, request: str) -> LogMessage:
+def cancelled(action: Cancel, request: str, is_deadlocked: bool) -> LogMessage:
     slot = action.worker.slot
-    text = (
-        f"request {request} hangs in {slot} and is cancelled; "
-        f"if requests need this long, {longer_limit(action.task_timeout_s)}"
-    )
+    fix = fix_for_hang(action.task_timeout_s, is_deadlocked)
+    text = f"request {request} hangs in {slot} and is cancelled; {fix}"
     return LogMessage("warning", text, {"event": "cancelled", "worker": slot, "request": request})
 
 

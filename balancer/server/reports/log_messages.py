@@ -23,6 +23,7 @@ from balancer.core.events import (
 from balancer.server.reports.app_statuses import AppReply, shown_status
 from balancer.text.number_format import log_duration
 from balancer.text.printable_text import printable_line
+from balancer.text.slow_requests import DEADLOCKED, OWN_POOL
 
 ERROR_CHARACTERS_MAX = 500
 HANDLER_ERROR, APP_ERROR = "handler_error", "app_error"
@@ -168,14 +169,27 @@ def dropped(name: str, took_s: float, *, is_cancelled: bool) -> LogMessage:
     return LogMessage("info", text, {"request": name, "ms": ms(took_s)})
 
 
-def overtime(slot: str, request: str) -> LogMessage:
+def overtime(slot: str, request: str, is_deadlocked: bool) -> LogMessage:
     """Describe a worker that is busy for longer than ``try_timeout`` and is allowed to finish."""
+    longer = "if requests need this long, set a longer --try-timeout and --overtime"
     text = (
         f"worker {slot} is still busy with request {request}: a new process replaces it, but it "
-        "may finish while the client waits; if requests need this long, set a longer --try-timeout "
-        "and --overtime"
+        f"may finish while the client waits; {DEADLOCKED if is_deadlocked else longer}"
     )
     return LogMessage("warning", text, {"event": "overtime", "worker": slot, "request": request})
+
+
+def deadlocked(pool: str) -> LogMessage:
+    text = (
+        f"all workers of pool '{pool}' have called that same pool, so none is free to answer these "
+        f"inner calls: {OWN_POOL}"
+    )
+    return LogMessage("warning", text, {"event": "deadlocked", "pool": pool})
+
+
+def batches_of_one(pool: str) -> LogMessage:
+    text = f"pool '{pool}' has batch(), but each batch has one request: set --batch-max, such as 32"
+    return LogMessage("warning", text, {"event": "batches_of_one", "pool": pool})
 
 
 def overloaded() -> LogMessage:

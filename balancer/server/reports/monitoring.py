@@ -47,6 +47,7 @@ from balancer.core.pools.worker_states import State
 from balancer.server.reports import log_messages
 from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
 from balancer.server.reports.background_work import BackgroundWork
+from balancer.server.reports.inner_calls import InnerCalls
 from balancer.server.reports.lane_reports import LaneReports
 from balancer.server.reports.log_messages import LogMessage, has_trouble
 from balancer.server.reports.open_attempts import OpenAttempts
@@ -96,12 +97,14 @@ class Monitoring:
             attempts=self._attempts,
             counters=self._counters,
         )
+        self.inner_calls = InnerCalls(self._streams.id_of)
         self.log = ActionLog(
             request_name=request_name,
             names=self.names,
             method_and_path=method_and_path,
             attempts=self._attempts,
             lanes=self._lanes,
+            inner_calls=self.inner_calls,
             has_access_log=has_access_log,
         )
 
@@ -271,8 +274,9 @@ class Monitoring:
         return {} if member is None else self._activities.describe(member, now)
 
     def advice(self, dispatcher: Dispatcher, now: float) -> list[LogMessage]:
-        """Return a message for each pool whose requests wait only for streams, once a minute."""
-        return self._lanes.advice(dispatcher, now)
+        """Return a message for each pool whose requests wait only for streams or for each other,
+        once a minute."""
+        return self._lanes.advice(dispatcher, now) + self.inner_calls.advice(dispatcher, now)
 
     def names(self, requests: Sequence[RequestId]) -> str | None:
         """Return the ids of a worker's requests as text. Of a batch, name the first few and count

@@ -27,6 +27,7 @@ from balancer.core.events import (
 )
 from balancer.net.log_throttle import LogThrottle
 from balancer.server.reports import concurrency_messages, log_messages
+from balancer.server.reports.inner_calls import InnerCalls
 from balancer.server.reports.lane_reports import LaneReports
 from balancer.server.reports.log_messages import (
     UNLOGGED_REFUSALS,
@@ -48,6 +49,7 @@ class ActionLog:
         method_and_path: Callable[[int], str] | None,
         attempts: OpenAttempts,
         lanes: LaneReports,
+        inner_calls: InnerCalls,
         has_access_log: bool,
     ) -> None:
         self.is_watched = False
@@ -58,6 +60,7 @@ class ActionLog:
         self._method_and_path = method_and_path
         self._attempts = attempts
         self._lanes = lanes
+        self._was_deadlocked = inner_calls.was_deadlocked
         self._throttle = Throttle()
         self._watched_throttle = Throttle()
         self._once_a_minute = LogThrottle()
@@ -104,7 +107,9 @@ class ActionLog:
                 message = log_messages.dropped(name, took_s, is_cancelled=action.is_cancelled)
                 return [self._with_path(message, action.request)]
             case Cancel(_, requests, is_unneeded=False, is_blocked=False):
-                return [concurrency_messages.cancelled(action, self._names(requests) or "")]
+                name = self._names(requests) or ""
+                is_deadlocked = self._was_deadlocked(requests)
+                return [concurrency_messages.cancelled(action, name, is_deadlocked)]
             case Replace():
                 return [self._replacement_message(action)]
             case Spoilt():
@@ -153,7 +158,7 @@ class ActionLog:
         names = self._names(action.requests) or ""
         if self._lanes.ignores_cancel(action.worker):
             return concurrency_messages.not_cancelled(slot, names)
-        return log_messages.overtime(slot, names)
+        return log_messages.overtime(slot, names, self._was_deadlocked(action.requests))
 
     def _is_news(self, refusal: Refuse, now: float) -> bool:
         """Return True if the log has this refusal without ``access_log``. In an outage, every

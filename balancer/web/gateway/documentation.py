@@ -88,7 +88,7 @@ def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: b
 
 def _command(url: str, operation: Operation, needs_token: bool) -> str:
     request = operation.handler.request
-    body = f"-d '{json.dumps(_example(request))}'"
+    body = "-d '{}'".format(json.dumps(_example(request)).replace("'", "\\u0027"))
     if BINARY in content_of(request):
         body = "-F file=@FILE"
     token = ' -H "Authorization: Bearer $TOKEN"' if needs_token else ""
@@ -107,10 +107,14 @@ def _indented(operation: Operation) -> str:
 
 def _example(schema: Schema) -> object:
     kind = schema.get("type")
-    if "enum" in schema:
-        return schema["enum"][0]
+    for choices in (schema.get("examples"), schema.get("enum")):
+        if choices and isinstance(choices, list):
+            return choices[0]
+    if "const" in schema or "minimum" in schema:
+        return schema.get("const", schema.get("minimum"))
     if "properties" in schema:
-        return {name: _example(schema["properties"][name]) for name in schema["required"]}
+        required = schema.get("required", ())
+        return {key: _example(one) for key, one in schema["properties"].items() if key in required}
     if kind == "array" and "items" in schema:
         return [_example(schema["items"])]
     return _EXAMPLES.get(kind) if isinstance(kind, str) else None

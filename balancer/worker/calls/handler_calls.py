@@ -3,7 +3,7 @@
 import os
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence, Set, Sized
 from functools import partial
 from typing import Any
 
@@ -153,11 +153,15 @@ def _respond_to_batch(
     replies = [worker_messages.EMPTY_REPLY] * len(batch)
     requests: dict[int, Any] = {}
     """By their number in the batch, without those that were refused."""
+    validate = handler.validate_in_batch
     for number, task in enumerate(batch):
         try:
-            requests[number], _ = request_of(task)
+            request, _ = request_of(task)
+            requests[number] = request if validate is None else validate(request)
         except TaskRefused as refused:
             replies[number] = refused.reply
+        except BaseException as error:  # a validator is user code
+            replies[number] = reply_to_error(task, error, logged)
     if requests:
         tasks = [batch[number] for number in requests]
         results = _call_batch(tasks, [*requests.values()], handler, max_body_bytes, logged)
@@ -200,16 +204,21 @@ def _checked_results(results: Any, count: int, may_be_none: bool) -> list[Any]:
     result."""
     if results is None and may_be_none:
         return [None] * count
-    if not isinstance(results, list | tuple) and not _is_array(results):
+    if not isinstance(results, list) and not _has_rows(results):
         kind = type(results).__name__
         raise TypeError(f"batch() must return a list of results, not {kind}")
-    if len(results) != count:
-        raise ValueError(f"batch() returned {len(results)} results for {count} requests")
-    return [*results]
+    rows = [*results]
+    if len(rows) != count:
+        raise ValueError(f"batch() returned {len(rows)} results for {count} requests")
+    return rows
 
 
-def _is_array(value: Any) -> bool:
-    return hasattr(type(value), "__array_interface__") and getattr(value, "ndim", 0) > 0
+def _has_rows(value: Any) -> bool:
+    """Return True for a sequence, an array or a tensor. A map yields its keys instead, and a data
+    frame its columns."""
+    if isinstance(value, str | bytes | bytearray | Set | Mapping) or hasattr(value, "columns"):
+        return False
+    return isinstance(value, Sized) and getattr(value, "ndim", 1) > 0
 
 
 def _reply_to_part(

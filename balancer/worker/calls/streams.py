@@ -1,7 +1,7 @@
 """Streams: take what a handler yields chunk by chunk, each when the client asks for it."""
 
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
@@ -24,6 +24,7 @@ from balancer.worker.handler import (
     Retry,
     current_request,
     iterator_of,
+    mention_dropped_value,
 )
 from balancer.worker.logs.exception_text import describe
 
@@ -33,11 +34,10 @@ GENERATORS = (GeneratorType, AsyncGeneratorType)
 class GeneratorStream:
     """A handler's running generator, whose values go to a client one chunk at a time."""
 
-    def __init__(self, task: Task, chunks: Iterator[Any], take: Callable[[Any], Any]) -> None:
-        """Wrap a handler's generator. ``take`` works like ``next``, but with a time limit."""
+    def __init__(self, task: Task, chunks: Iterator[Any], handler: Handler) -> None:
         self._task = task
         self._chunks = chunks
-        self._take = take
+        self._handler = handler
         self._has_begun = False
 
     def next_reply(self, task: Task, max_body_bytes: int) -> tuple[list[bytes], bool]:
@@ -46,9 +46,9 @@ class GeneratorStream:
         about = self._task._replace(remaining_s=task.remaining_s)
         current_request.make_current = partial(current_for, about, time.monotonic())
         try:
-            chunk = self._take(self._chunks)
-        except StopIteration:
-            return worker_messages.END_REPLY, False
+            chunk = self._handler.take_chunk(self._chunks)
+        except StopIteration as end:
+            return self._last_reply(about, end.value, max_body_bytes), False
         except BaseException as error:
             to_error = reply_to_late_error if self._has_begun else reply_to_error
             return to_error(about, error), False
@@ -59,6 +59,14 @@ class GeneratorStream:
         if not is_chunk:
             self.close()
         return reply, is_chunk
+
+    def _last_reply(self, task: Task, returned: Any, max_body_bytes: int) -> list[bytes]:
+        """Return the end of the stream, or the value that was returned in place of any chunk."""
+        if returned is not None and not self._has_begun:
+            return encode_reply(task, returned, self._handler, max_body_bytes)
+        if returned is not None:
+            mention_dropped_value(self._chunks)
+        return worker_messages.END_REPLY
 
     def close(self) -> None:
         """Close the generator, so that its ``finally`` runs. An exception is only logged."""
@@ -133,7 +141,7 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
 def first_reply(generator: Any, task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     """Open a stream of what the generator yields, and return the reply with its first chunk."""
     chosen = handler if task.route is None else handler.for_route(task.route)
-    stream = GeneratorStream(task, iterator_of(generator), chosen.take_chunk)
+    stream = GeneratorStream(task, iterator_of(generator), chosen)
     return _next_reply(stream, task, handler, max_body_bytes)
 
 

@@ -1,0 +1,96 @@
+"""Evaluate the annotations of a handler, and find the classes in them that arrive as dicts."""
+
+import inspect
+import typing
+from collections.abc import Iterator
+from dataclasses import is_dataclass
+from functools import partial
+from types import SimpleNamespace
+from typing import Any, get_args, get_origin
+
+from balancer.values.registry import by_class
+from balancer.worker.loading.parameters import signature_of
+
+Names = dict[str, Any]
+
+
+def unwrap(call: Any) -> Any:
+    """Return what is inside the decorators and partials around a function."""
+    call = inspect.unwrap(call)
+    return unwrap(call.func) if isinstance(call, partial) else call
+
+
+def names_of(call: Any) -> Names:
+    """Return the globals in which the annotations of a function or an instance are evaluated."""
+    function = unwrap(call)
+    if not inspect.isroutine(function):
+        function = unwrap(type(function).__call__)
+    return getattr(function, "__globals__", {})
+
+
+def evaluate(annotation: Any, names: Names) -> Any:
+    """Return an annotation as a type, with its ``Annotated`` parts. It may raise any exception."""
+    return typing.get_type_hints(_owner_of(annotation), names, include_extras=True)["it"]
+
+
+def resolve(annotation: Any, names: Names) -> Any:
+    """Return an annotation as a type without its ``Annotated`` parts, or None if that fails."""
+    return type_hints(_owner_of(annotation), names).get("it")
+
+
+def _owner_of(annotation: Any) -> Any:
+    return SimpleNamespace(__annotations__={"it": annotation})
+
+
+def type_hints(owner: Any, names: Names | None = None) -> Names:
+    """Return the evaluated annotations, or none if that fails."""
+    undefined: Names = {}
+    while True:
+        try:
+            return typing.get_type_hints(owner, names, undefined)
+        except NameError as error:
+            if error.name is None or error.name in undefined:
+                return {}
+            undefined[error.name] = getattr(typing, error.name, _Undefined)
+        except Exception:  # an annotation can be any expression
+            return {}
+
+
+class _UndefinedMeta(type):
+    def __getattr__(cls, name: str) -> Any:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return cls
+
+    def __getitem__(cls, _: object) -> Any:
+        return cls
+
+
+class _Undefined(metaclass=_UndefinedMeta):
+    """A placeholder in annotations for a name that is imported only under ``TYPE_CHECKING``."""
+
+
+def is_model(kind: type) -> bool:
+    """Return True for a pydantic model."""
+    return isinstance(getattr(kind, "model_fields", None), dict)
+
+
+def hint_about_validation(call: Any) -> str:
+    """For a function that expects a model or a dataclass, but gets a dict, return a text that names
+    the option. Return "" for any other."""
+    signature = signature_of(call, trusts_decorators=True)
+    for parameter in signature.parameters.values() if signature else ():
+        for kind in _classes_in(resolve(parameter.annotation, names_of(call))):
+            if (is_model(kind) or is_dataclass(kind)) and kind not in by_class:
+                return (
+                    f"is annotated with {kind.__name__}, which arrives as a dict: write "
+                    "@task(validate=True) to check and convert it, or validate=False to keep it so"
+                )
+    return ""
+
+
+def _classes_in(hint: Any) -> Iterator[type]:
+    if isinstance(kind := get_origin(hint) or hint, type):
+        yield kind
+    for part in get_args(hint):
+        yield from _classes_in(part)

@@ -1,0 +1,112 @@
+"""``@task(validate=True)``: have pydantic check and convert the arguments of a handler.
+
+pydantic validates a call of a stand-in with the handler's signature. So a ``ValidationError`` that
+the handler itself raises stays an error of the handler, and is not taken for a wrong request.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from inspect import Parameter, Signature
+from typing import Any, get_args, get_origin
+
+from balancer.errors.handler import BadRequest
+from balancer.text.printable_text import excerpt
+from balancer.text.run_and_install_commands import how_to_install
+from balancer.worker.loading.annotations import evaluate, names_of
+from balancer.worker.loading.handler_import import UnknownHandler
+from balancer.worker.loading.parameters import signature_of
+
+try:
+    import pydantic
+except ModuleNotFoundError:
+    fix = how_to_install("pydantic")
+    raise UnknownHandler(f"@task(validate=True) needs the package pydantic: {fix}") from None
+
+Arguments = tuple[Iterable[Any], dict[str, Any]]
+"""The positional and the keyword arguments of a call."""
+
+PROBLEMS_MAX = 10
+_CONFIG = pydantic.ConfigDict(arbitrary_types_allowed=True)
+"""An argument of a class that pydantic does not know, such as an array, must be an instance."""
+
+
+def argument_validator(call: Any, *, unpacks: bool) -> Callable[..., Arguments]:
+    """Return a function that takes the arguments of ``call``, and returns them converted or raises
+    BadRequest. Raise UnknownHandler if the annotations cannot be used."""
+    signature = _evaluated_signature(call)
+    if not unpacks:
+        try:
+            signature.bind(None)
+        except TypeError:  # a decorator may supply any of them
+            raise _unusable(call, "has several parameters: write unpack=True, too") from None
+    return _validator(call, signature, names_parameter=unpacks)
+
+
+def request_validator(batch: Any) -> Callable[[Any], Any]:
+    """Do the same for one of the requests that a handler's ``batch()`` gets in a list."""
+    first = next(iter(_evaluated_signature(batch).parameters.values()))
+    kind, items = get_origin(first.annotation), get_args(first.annotation)
+    if not (isinstance(kind, type) and issubclass(list, kind) and len(items) == 1):
+        raise _unusable(batch, f"needs the type of one request: write {first.name}: list[Request]")
+    one = Parameter("request", Parameter.POSITIONAL_ONLY, annotation=items[0])
+    validate = _validator(batch, Signature([one]), names_parameter=False)
+    return lambda request: next(iter(validate(request)[0]))
+
+
+def _evaluated_signature(call: Any) -> Signature:
+    signature = signature_of(call, trusts_decorators=True)
+    parameters = [*signature.parameters.values()] if signature else []
+    if all(one.annotation is one.empty for one in parameters):
+        raise _unusable(call, "has no annotated parameter: annotate one, or remove the option")
+    return Signature([one.replace(annotation=_type_of(one, call)) for one in parameters])
+
+
+def _type_of(parameter: Parameter, call: Any) -> Any:
+    if parameter.annotation is parameter.empty:
+        return Any
+    try:
+        return evaluate(parameter.annotation, names_of(call))
+    except Exception as error:  # an annotation can be any expression
+        fix = "define or import its names at the top level of the module"
+        problem = f"cannot evaluate the type of {parameter.name} ({error}): {fix}"
+        raise _unusable(call, problem) from error
+
+
+def _validator(
+    call: Any, signature: Signature, *, names_parameter: bool
+) -> Callable[..., Arguments]:
+    def stand_in(*arguments: Any, **keywords: Any) -> Arguments:
+        return arguments, keywords
+
+    stand_in.__signature__ = signature  # type: ignore[attr-defined]
+    stand_in.__annotations__ = {name: one.annotation for name, one in signature.parameters.items()}
+    try:
+        validated = pydantic.validate_call(config=_CONFIG)(stand_in)
+    except pydantic.PydanticUserError as error:
+        raise _unusable(call, f"has a type that pydantic refuses: {error.message}") from error
+    names = [one.name for one in signature.parameters.values() if one.kind <= one.VAR_POSITIONAL]
+
+    def validate(*arguments: Any, **keywords: Any) -> Arguments:
+        try:
+            return validated(*arguments, **keywords)
+        except pydantic.ValidationError as error:
+            found = error.errors(include_url=False, include_input=False)
+        texts = [_describe(one, names, names_parameter) for one in found[:PROBLEMS_MAX]]
+        texts += [f"and {len(found) - PROBLEMS_MAX} more"] * (len(found) > PROBLEMS_MAX)
+        raise BadRequest("; ".join(texts))
+
+    return validate
+
+
+def _describe(problem: Mapping[str, Any], positional: list[str], names_parameter: bool) -> str:
+    """Return the field and what is wrong with it. A caller who sends the request whole does not
+    know the name of its parameter, so that is left out before a field."""
+    parameter, *fields = problem["loc"]
+    if isinstance(parameter, int):
+        parameter = positional[min(parameter, len(positional) - 1)]
+    path = fields if fields and not names_parameter else [parameter, *fields]
+    return f"{'.'.join(excerpt(str(part)) for part in path)}: {problem['msg']}"
+
+
+def _unusable(call: Any, problem: str) -> UnknownHandler:
+    name = getattr(call, "__qualname__", type(call).__name__)
+    return UnknownHandler(f"with validate=True, {name} {problem}")
