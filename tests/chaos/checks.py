@@ -189,8 +189,7 @@ def _victims_max(history: History, faults: Faults, operation: Operation, outcome
         kinds = faults.during(operation.invoked_at, outcome.at)
         takers = sum(kind in TAKE_WORKERS_AWAY for kind in kinds)  # its own fault is one
         return STRIKES_MAX + SHARED_DEATHS_MAX + takers
-    has_timed_out = any(why == "timeout" for _, why in outcome.tried[:-1])
-    return STRIKES_MAX + history.has_batches + (history.has_overtime and has_timed_out)
+    return STRIKES_MAX + 1 if history.has_batches else STRIKES_MAX
 
 
 def _blamed_for_shared_deaths(history: History) -> Found:

@@ -113,8 +113,6 @@ class History:
     killed_clients: set[str] = field(default_factory=set)
     has_batches: bool = False
     """Workers were handed several requests at once, so that one may go down with another's."""
-    has_overtime: bool = False
-    """A worker may finish after its attempt has timed out, so that timeout is no strike."""
     concurrency: int = 1
     """How many requests each worker of the cluster may hold."""
 

@@ -128,7 +128,6 @@ async def run(
         found.append(Violation("C15 stop first", path.stem, "had two processes"))
     verdict.history = load(sorted(directory.glob("*.jsonl")))
     verdict.history.has_batches = batch_max > 1
-    verdict.history.has_overtime = has_overtime
     verdict.history.concurrency = jobs.concurrency
     found += (violations if is_timed else violations_at_any_speed)(verdict.history)
     return verdict

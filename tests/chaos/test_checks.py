@@ -463,20 +463,6 @@ def test_a_request_that_takes_a_fourth_worker_is_found(history) -> None:
     assert history.found() == ["C10"]
 
 
-@pytest.mark.parametrize(
-    ("has_overtime", "third", "found"),
-    [(True, "timeout", []), (True, "died", ["C10"]), (False, "timeout", ["C10"])],
-)
-def test_only_an_attempt_in_overtime_is_no_strike(history, has_overtime, third, found) -> None:
-    history.history.has_overtime = has_overtime
-    history.asked(kind="hang")
-    tried = tuple(zip("abcd", ("died", "died", third, "died"), strict=True))
-    history.replied("a", 500, "poisoned", at=0.9, may_have_run=True, tried=tried)
-    for number in range(4):
-        history.ran(begin=0.1 * number, end=None, worker=f"w{number}")
-    assert history.found() == found
-
-
 def test_a_request_that_is_called_poisonous_too_soon_is_found(history) -> None:
     history.asked(kind="crash")
     history.ran(end=None, worker="w1")

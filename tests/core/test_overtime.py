@@ -231,13 +231,13 @@ def test_a_job_that_crashes_late_is_a_strike_each_time() -> None:
     ]
 
 
-def test_an_attempt_that_may_still_finish_is_not_the_third_strike() -> None:
+def test_a_late_run_counts_towards_the_workers_that_a_request_may_take() -> None:
     story = patient_story("a", "b", "c", "d", "e", "f")
     story.at(1000.0, request(1))
     story.at(1001.0, dies("a"))
     assert story.at(1002.0, dies("b")) == ["1 -> c (attempt 3)"]
-    assert story.at(1012.0) == ["1 -> d (attempt 4)"]
-    assert story.at(1013.0, dies("d"))[0].startswith("1 <- 500 poisoned after 4 attempts")
+    assert story.at(1012.0) == []
+    assert story.at(1013.0, dies("c"))[0].startswith("1 <- 500 poisoned after 3 attempts")
 
 
 def test_the_late_death_of_a_batch_is_no_strike() -> None:

@@ -195,7 +195,7 @@ class Ledger:
             for request in self.cases.keys() & attempt.requests:
                 self.cases[request].lost_hosts |= {attempt.host}
         cases = [case for case in self.awaited(attempt) if attempt in case.overdue]
-        if overtime.note_end(cases, attempt, self.event):
+        if overtime.note_end(cases, attempt, self.event, self.limits.strikes):
             for case in cases:
                 is_queued = case.arrived.request in self.queued
                 case.is_poison = is_queued and case.strikes >= self.limits.strikes

@@ -95,7 +95,9 @@ def awaited(cases: Mapping[RequestId, Case], attempt: Attempt) -> list[Case]:
     ]
 
 
-def note_end(cases: Iterable[Case], attempt: Attempt, event: ev.Event | None) -> bool:
+def note_end(
+    cases: Iterable[Case], attempt: Attempt, event: ev.Event | None, strikes_max: int
+) -> bool:
     """The worker is gone or has replied. Its death is a strike, and a new process may do; whether
     it has died."""
     is_dead = isinstance(event, ev.WorkerConnected | ev.SlotRemoved) or (
@@ -107,7 +109,7 @@ def note_end(cases: Iterable[Case], attempt: Attempt, event: ev.Event | None) ->
             slot = attempt.worker.slot
             is_silent = isinstance(event, ev.WorkerLost) and event.is_silent
             if not attempt.is_batch and not is_silent:  # else it need not have been the cause
-                case.strikes += 1
+                case.add_strike(strikes_max)
                 case.excluded_slots -= {slot}
             case.failed = [_as_death(one) if one.worker == slot else one for one in case.failed]
     return is_dead

@@ -203,6 +203,10 @@ class Case:
     def is_suspect(self) -> bool:
         return self.deaths > 1 or self.has_hung
 
+    def add_strike(self, strikes_max: int) -> None:
+        self.strikes += 1
+        self.runs_max = min(self.runs_max, max(1, strikes_max - self.strikes))
+
     @property
     def awaits_overdue(self) -> bool:
         """As many workers are busy with it as may be."""

@@ -62,6 +62,7 @@ class Failover:
         self._requests.record_failed_try(
             request, member.worker, why, now, is_overdue=is_overdue, is_silent=is_silent
         )
+        self._limit_late_runs(request)
         if member.is_lane:
             _avoid_running_lane(request, member, is_overdue=is_overdue)
         if request.runs.worker is None:
@@ -73,6 +74,12 @@ class Failover:
             request.placement.excluded_pools |= {member.pool.name}
         if request.runs.worker is None:
             self._fail_over(request, why, now, is_silent)
+
+    def _limit_late_runs(self, request: Request) -> None:
+        """Let no more workers run a request than it has strikes left. Each run may become one."""
+        if strikes := request.suspicion.strikes:
+            left = max(1, self._core.limits.strikes - strikes)
+            request.runs.limit = min(request.runs.limit, left)
 
     def _share_out_blame(self, request: Request, lane: Member, why: Why) -> None:
         """Note whether another request may be the cause of this failure in a lane. A death concerns
@@ -125,6 +132,7 @@ class Failover:
         """Record that a worker whose attempt had timed out will not answer the request any more."""
         self._core.pools.must_reschedule = True
         record_overdue_ended(request, worker, why, is_alone=is_alone)
+        self._limit_late_runs(request)
         is_strike = is_late_strike(request.history, why)
         is_queued = request.phase is Phase.QUEUED
         if is_strike and is_queued and request.suspicion.strikes >= self._core.limits.strikes:
