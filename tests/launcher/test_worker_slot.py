@@ -93,7 +93,7 @@ def test_a_failed_start_is_repeated_later(loop: Loop, log: Log) -> None:
 def test_a_busy_process_is_not_replaced_while_the_cluster_stops(loop: Loop, log: Log) -> None:
     supervisor = WorkerSupervisor(new_context(loop, log, with_workers(1)))
     (slot,) = supervisor
-    busy = slot.processes.current = cast(Any, SimpleNamespace(pid=7, stop=lambda: None))
+    busy = slot.processes.current = cast(Any, Mock(pid=7))
     replaced: list[str] = []
     slot.replace = lambda handler, why: replaced.append(why)  # type: ignore[method-assign]
     slot.replace_busy(busy, "r-1")

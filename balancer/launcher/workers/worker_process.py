@@ -236,8 +236,11 @@ class WorkerProcess:
             self.boot.has_lanes = "lanes" in report
             self._observer.on_booted(self)
 
-    def request_recycling(self, why: str) -> None:
+    def mark_for_recycling(self, why: str) -> None:
         self.end.recycle_reason = why
+
+    def request_recycling(self, why: str) -> None:
+        self.mark_for_recycling(why)
         self._observer.on_recycle_requested(self)
 
     def _on_startup_timeout(self) -> None:

@@ -227,7 +227,9 @@ class WorkerSlot:
         if self._supervisor.is_stopping:
             return
         if process is self.processes.current and not self.processes.awaits_successor:
-            self.replace(self.handler, f"{process.pid} is still busy with request {request}")
+            why = f"{process.pid} is still busy with request {request}"
+            process.mark_for_recycling(why)  # so that a replacement that fails is tried again
+            self.replace(self.handler, why)
 
     def fill(self, handler: str, why: str) -> None:
         """Start a process, with the code on disk, in a slot that starts none by itself."""
