@@ -4,6 +4,7 @@ The limits belong to the function, so they hold for clients in every language.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple, TypeVar, overload
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -92,7 +93,8 @@ def unpack_option_of(call: Any) -> bool | None:
 
 def validate_option_of(call: Any) -> bool | None:
     """Return the option ``validate`` that ``@task`` set on a function, or None."""
-    return _mark_of(call, _VALIDATE, bool)
+    option = _mark_of(call, _VALIDATE, bool)
+    return validate_option_of(call.func) if option is None and type(call) is partial else option
 
 
 def _mark_of(call: Any, attribute: str, kind: type[Mark]) -> Mark | None:

@@ -103,6 +103,15 @@ def test_without_the_option_a_model_arrives_as_a_dict_and_the_start_says_so(caps
     assert capsys.readouterr().err == ""
 
 
+def test_a_partial_of_a_task_is_validated():
+    assert load(f"{MODULE}:doubled").call({"x": "1.5"}) == 3.0
+
+
+def test_the_start_names_a_task_that_no_request_reaches(capsys):
+    load(f"{MODULE}:Module")
+    assert "Module.forward serves no route: move its @task" in capsys.readouterr().err
+
+
 def run_python(program):
     command = [sys.executable, "-c", program]
     return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True)

@@ -7,7 +7,7 @@ import math
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
-from functools import wraps
+from functools import partial, wraps
 from typing import Annotated, Literal
 from uuid import UUID
 
@@ -172,3 +172,22 @@ class UntypedBatch:
     @validated
     def batch(self, requests: list):
         return requests
+
+
+@validated
+def scaled(point: Point, factor: int):
+    return point.x * factor
+
+
+doubled = partial(scaled, factor=2)
+
+
+class Module:
+    """Passes its requests on, as a module of PyTorch does."""
+
+    def __call__(self, request):
+        return self.forward(request)
+
+    @validated
+    def forward(self, request: Query):
+        return 1

@@ -49,7 +49,7 @@ def import_handler(spec: str) -> Any:
         _check_call(attribute_of_class(target, "__call__"), spec, 2)
     elif not isinstance(target, type):
         _check_call(target, spec, 1)
-    else:
+    if isinstance(target, type):
         _explain_missing_routes(target)
     _check_constructor(target)
     return target
@@ -118,12 +118,18 @@ def is_plain(call: Any) -> bool:
 
 
 def _explain_missing_routes(target: type) -> None:
-    """Print a note for each public method with several parameters that serves no route."""
+    """Print a note for each task, and each method with several parameters, that serves no route."""
     routes = routes_of(target)
     for name, method in _public_methods(target).items():
-        if method.__code__.co_argcount > 2 and name not in routes:
+        if name in routes or name == "batch":
+            continue
+        if limits_of(method) is not None:
+            fix = "give it a parameter" if routes else "move its @task to __call__ or batch"
+        elif routes and method.__code__.co_argcount > 2:
             fix = "write @task above it, or begin its name with _"
-            print(f"{target.__name__}.{name} serves no route: {fix}", file=sys.stderr)
+        else:
+            continue
+        print(f"{target.__name__}.{name} serves no route: {fix}", file=sys.stderr)
 
 
 def _public_methods(target: type) -> dict[str, FunctionType]:
