@@ -217,7 +217,7 @@ def is_excused_by_lost_time(operation: Operation, outcome: Outcome, lost: LostTi
         return False
     if operation.kind in ("crash", "hang") and lost.attempts:
         return True
-    return lost.seconds(lost.down, lost.proxy, lost.attempts) > operation.timeout_s / 2
+    return lost.seconds(lost.down, lost.proxy, lost.attempts, lost.held) > operation.timeout_s / 2
 
 
 def is_early_504(operation: Operation, outcome: Outcome) -> bool:

@@ -115,6 +115,7 @@ class History:
     """Workers were handed several requests at once, so that one may go down with another's."""
     concurrency: int = 1
     """How many requests each worker of the cluster may hold."""
+    stops_first: bool = False
 
     def runs_of(self) -> dict[str, list[Run]]:
         """The executions of each operation that had any."""

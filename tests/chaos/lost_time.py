@@ -24,6 +24,7 @@ class LostTime:
         self.proxy = [(f.began_at, f.ended_at) for f in faults if f.kind in ("reset", "blackhole")]
         runs = sorted(runs, key=lambda run: run.started_at)
         self.attempts = [*self._lost_runs(history, operation, runs), *_lost_tries(outcome, runs)]
+        self.held = [*_hanging_runs(history)] if _waits_for_each_slot(history, operation) else []
 
     def seconds(self, *parts: list[Period]) -> float:
         """Return how much of the request's time these parts cover together."""
@@ -44,13 +45,30 @@ class LostTime:
         for number, run in enumerate(runs, 1):
             begin, end = run.started_at, run.ended_at
             if end is None:
-                exits = history.exits.get(run.worker.partition(".")[0], ())
-                end = min((at for at in exits if at >= begin), default=begin)
+                end = _exit_after(history, run)
             elif not any(since <= end and begin <= to for since, to in self.down + self.proxy):
                 is_cancelled = not (run.digest or run.is_empty or operation.kind == "raise")
                 if not is_cancelled:
                     continue
             yield begin, min([end, *(later.started_at for later in runs[number:])])
+
+
+def _exit_after(history: History, run: Run) -> float:
+    exits = history.exits.get(run.worker.partition(".")[0], ())
+    return min((at for at in exits if at >= run.started_at), default=run.started_at)
+
+
+def _waits_for_each_slot(history: History, operation: Operation) -> bool:
+    """With ``--stop-first``, a slot serves nobody until its hanging process is killed. That delays
+    only a request that the other workers decline."""
+    return history.stops_first and operation.kind in ("empty", "nobody")
+
+
+def _hanging_runs(history: History) -> Iterator[Period]:
+    for run in history.runs.values():
+        operation = history.operations.get(run.op)
+        if operation is not None and operation.kind == "hang":
+            yield run.started_at, _exit_after(history, run)
 
 
 def _lost_tries(outcome: Outcome, runs: Sequence[Run]) -> Iterator[Period]:

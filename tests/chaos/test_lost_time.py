@@ -134,3 +134,19 @@ def test_the_violation_tells_each_part_and_what_was_tried(history):
     (violation,) = violations(history.history)
     assert "4.00 s lost (downtime 2.00 s, proxy 1.50 s, lost attempts 1.00 s)" in violation.text
     assert "tried [('work-1', 'timeout', 1000.0)]" in violation.text
+
+
+@pytest.mark.parametrize(
+    ("stops_first", "kind", "found"),
+    [(True, "nobody", []), (False, "nobody", ["C9"]), (True, "echo", ["C9"])],
+)
+def test_with_stop_first_a_declined_request_waits_for_a_slot_that_hangs(
+    history, stops_first, kind, found
+):
+    history.history.stops_first = stops_first
+    timed_out(history, kind=kind)
+    history.asked("b", kind="hang")
+    history.ran("b", begin=1.0, end=None)
+    history.was_gone("w1", 6.1)
+    history.replied("b", 504, "deadline", at=10.0, may_have_run=True)
+    assert history.found() == found
