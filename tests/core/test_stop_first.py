@@ -40,7 +40,7 @@ def test_a_slow_worker_gets_no_replacement_and_serves_again_after_its_answer():
     assert story.at(1021.0, answer("a"), request(2))[-1] == "2 -> a (attempt 1)"
 
 
-def test_a_process_with_a_lane_that_ignores_its_cancellation_runs_empty_and_is_killed():
+def test_a_process_with_a_lane_that_ignores_its_cancellation_takes_no_new_request():
     story = Story("a", lanes=4, settings=STOPS_FIRST, try_timeout_s=1.0, hang_kill_after_s=0.2)
     story.at(1000.0, request(1, timeout_s=1.0), request(2, try_timeout_s=20.0))
     story.at(1002.0)

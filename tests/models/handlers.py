@@ -76,6 +76,9 @@ class OnePool:
     def outer(self, request):
         return outer(request)
 
+    def work(self, request):
+        return work(request)
+
 
 @task
 def complete(request):

@@ -89,3 +89,13 @@ def test_the_log_names_a_pool_that_waits_for_itself_and_advises_no_longer_limit(
         assert "a pool of its own" in cluster.wait_for_log("have called that same pool")
         cluster.wait_for_log("it has waited for a call to its own pool")
         assert "if requests need this long" not in cluster.log()
+
+
+def test_a_pool_with_a_worker_that_is_only_busy_is_not_said_to_wait_for_itself(gate):
+    with Cluster(f"{HANDLERS}:OnePool", "-w", "2") as cluster, asker(cluster.address) as client:
+        cluster.wait_for_workers(2)
+        client.send({"until": gate.path}, route="work", try_timeout_ms=60_000)
+        cluster.wait_for_holder()
+        client.send({}, route="outer", try_timeout_ms=3_000)
+        cluster.wait_for_log("if requests need this long")
+        assert "have called that same pool" not in cluster.log()

@@ -51,11 +51,7 @@ def test_restarts_recycling_a_hang_and_a_kill_lose_no_request(tmp_path, record, 
         cluster.wait_for_log("): served ")
         assert hang(client, record).status == 200
         cluster.wait_for_log("its stack follows")
-        wait_until(
-            lambda: command_here("kill", "Exclusive-1", "--name", cluster.name).stdout.endswith(
-                "is killed\n"
-            )
-        )
+        wait_until(lambda: kill(cluster, "Exclusive-1"))
         cluster.wait_for_log("killed by hand")
         cluster.launcher.send_signal(signal.SIGHUP)
         cluster.wait_for_log("reloaded: ")
@@ -130,3 +126,34 @@ def test_the_log_names_the_option_if_a_replacement_fails_beside_its_worker(tmp_p
         assert restart(cluster).returncode == 1
         cluster.wait_for_log("set --stop-first")
     assert (tmp_path / "taken").exists()
+
+
+def test_without_the_option_a_worker_that_is_down_holds_up_no_restart_of_the_others(tmp_path):
+    source = "import os\nassert not os.path.exists(os.environ['WORKER_NUMBER'])\n"
+    (tmp_path / "second.py").write_text(f"{source}def echo(request):\n    return request\n")
+    with Cluster("second:echo", "-w", "2", cwd=tmp_path) as cluster:
+        cluster.wait_for_workers(2)
+        before = cluster.worker("echo-1")["pid"]
+        (tmp_path / "2").touch()
+        cluster.kill("echo-2")
+        cluster.wait_for_log("AssertionError")
+        assert restart(cluster).returncode == 1
+        assert cluster.worker("echo-1")["pid"] != before
+
+
+def test_a_save_with_an_error_costs_one_slot(tmp_path):
+    (tmp_path / "saved.py").write_text("def echo(request):\n    return request\n")
+    with Cluster("saved:echo", "-w", "2", "--stop-first", "--reload", cwd=tmp_path) as cluster:
+        cluster.wait_for_workers(2)
+        before = cluster.worker("echo-2")["pid"]
+        (tmp_path / "saved.py").write_text("def echo(")
+        cluster.wait_for_log("reload stopped at echo-1")
+        assert cluster.worker("echo-2")["pid"] == before
+
+
+def test_recycling_onto_broken_code_costs_one_slot_without_restarts(tmp_path):
+    with exclusive(tmp_path, "--stop-first", "--no-restart", "--max-requests", "5") as cluster:
+        (tmp_path / "broken").touch()
+        with steady_load(cluster) as load:
+            cluster.wait_for_log("the new code is broken")
+            load.wait_for_more(600)

@@ -6,14 +6,17 @@ import sys
 from datetime import date
 
 import pytest
+from pydantic import BaseModel
 
 from balancer import Cluster
 from balancer.errors import BadRequest, HandlerError
 from balancer.web.gateway.documentation import as_text
 from balancer.web.gateway.openapi import Description, Operation
 from balancer.worker.handler import load
+from balancer.worker.loading.annotations import hint_about_validation
 from balancer.worker.loading.descriptions import describe_handler
 from balancer.worker.loading.handler_import import UnknownHandler
+from balancer.worker.loading.pydantic_schemas import pydantic_schema
 from tests.models.validated import Batches, Query, Tree
 from tests.support.processes import PROJECT
 
@@ -164,3 +167,23 @@ def test_the_schema_has_the_bounds_of_parameters_and_the_field_names_of_an_answe
 def test_the_overview_has_an_example_for_each_model():
     operations = [Operation("/", "", Description(**one)) for one in described("Models").values()]
     assert """-d '{"text": "text"}'""" in as_text("http://localhost", operations, False)
+
+
+def test_the_schema_shows_no_default_that_may_be_a_password():
+    class Settings(BaseModel):
+        default: str = "secret"
+        headers: dict[str, str] = {"token": "secret"}
+        count: int = 3
+        data: bytes
+
+    fields = pydantic_schema(Settings, is_answer=False)["properties"]
+    assert [one.get("default") for one in fields.values()] == [None, None, 3, None]
+    assert fields["data"]["contentEncoding"] == "base64"
+
+
+def test_a_model_that_no_request_fills_gets_no_hint():
+    def handler(text: str, query: Query | None = None):
+        pass
+
+    assert not hint_about_validation(handler, gets_whole_request=True)
+    assert hint_about_validation(handler, gets_whole_request=False)

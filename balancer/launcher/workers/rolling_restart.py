@@ -11,6 +11,7 @@ from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.text.number_format import plural
 
 RECYCLE_AGAIN_S = 1.0
+_LEFT_EMPTY = (SlotState.VACANT, SlotState.FAILED)
 
 
 def describe_failed_restart(trouble: str) -> str:
@@ -23,8 +24,8 @@ def describe_failed_restart(trouble: str) -> str:
 class RollingRestart:
     """Replace worker processes without an outage, one worker at a time in each pool.
 
-    With the option ``reload`` all slots of a fixed pool begin at once, but only if the
-    configuration or the code has changed.
+    With the option ``reload`` all slots of a fixed pool without ``stop_first`` begin at once, but
+    only if the configuration or the code has changed.
 
     A spare slot of a pool with a range gets no process, unless no other worker of the pool has got
     one. That one proves the new code, and renews the pool's routes and template. The spare slot
@@ -45,6 +46,8 @@ class RollingRestart:
     ) -> None:
         self.is_reloading = False
         """True until every slot follows the new configuration, or the reload has stopped."""
+        self.reload_failure = ""
+        """Why the latest reload has stopped, if it has."""
         self._context = context
         self._slots = slots
         self._add = add
@@ -79,6 +82,7 @@ class RollingRestart:
         self._is_new_config = is_new_config
         config = self._context.config
         self.is_reloading = True
+        self.reload_failure = ""
         self._templates.renew(pool.name for pool in config.pools)
         self._unproven = {pool.name for pool in config.pools}
         self._pending_handlers = {slot: handler for slot, _, handler in config.worker_slots()}
@@ -116,12 +120,12 @@ class RollingRestart:
         return len(added)
 
     def _turn(self, name: str) -> int:
-        """Sort the workers that run after those that are down, and before the slots of a range that
-        need no process."""
+        """Sort first the workers that are down with ``stop_first``, and last the slots of a range
+        that need no process."""
         slot = self._slots.get(name)
         if slot is None or (slot.has_range and slot.state is not SlotState.SUPERVISED):
             return 2
-        return 0 if slot.is_down else 1
+        return 0 if slot.stops_first and slot.is_down else 1
 
     def scale(self) -> None:
         """Start the workers that the configuration has added, and remove those that it dropped."""
@@ -209,7 +213,8 @@ class RollingRestart:
     def _begin_next(self) -> None:
         """Begin to replace each queued worker whose pool has no other replacement under way."""
         config = self._context.config
-        fixed = {pool.name for pool in config.pools if pool.workers_min is None}
+        overlapping = [pool for pool in config.pools if not config.stops_first(pool)]
+        fixed = {pool.name for pool in overlapping if pool.workers_min is None}
         all_at_once = fixed if self.is_reloading and config.reload else set()
         while not self._is_stopped and (names := list(self._queue.begin(all_at_once=all_at_once))):
             for name in names:
@@ -258,7 +263,7 @@ class RollingRestart:
         if not slot.processes.recycle_reason:
             return False  # another process has taken over already
         pool = [one for one in self._slots.values() if one.pool == slot.pool]
-        if slot.stops_first and any(one.is_down for one in pool):
+        if slot.stops_first and any(one.is_down or one.state in _LEFT_EMPTY for one in pool):
             self._context.loop.after(RECYCLE_AGAIN_S, lambda: self.on_recycle_requested(slot))
             return False
         slot.replace(slot.handler, slot.processes.recycle_reason)
@@ -283,11 +288,11 @@ class RollingRestart:
         for other in self._slots.values():
             if other.processes.recycle_reason:
                 self._queue.add(other.pool, other.name)
-        self._context.log(
+        self.reload_failure = (
             f"reload stopped at {slot.name}, whose new process cannot start ({trouble}): "
-            "workers that were not replaced yet go on as they are",
-            "error",
+            "workers that were not replaced yet go on as they are"
         )
+        self._context.log(self.reload_failure, "error")
 
     def _end_reload_if_done(self) -> None:
         if not self.is_reloading or self._pending_handlers or self._by_reload:

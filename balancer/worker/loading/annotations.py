@@ -75,11 +75,12 @@ def is_model(kind: type) -> bool:
     return isinstance(getattr(kind, "model_fields", None), dict)
 
 
-def hint_about_validation(call: Any) -> str:
+def hint_about_validation(call: Any, *, gets_whole_request: bool) -> str:
     """For a function that expects a model or a dataclass, but gets a dict, return a text that names
     the option. Return "" for any other."""
     signature = signature_of(call, trusts_decorators=True)
-    for parameter in signature.parameters.values() if signature else ():
+    parameters = [*signature.parameters.values()] if signature else []
+    for parameter in parameters[:1] if gets_whole_request else parameters:
         for kind in _classes_in(resolve(parameter.annotation, names_of(call))):
             if (is_model(kind) or is_dataclass(kind)) and kind not in by_class:
                 return (

@@ -68,6 +68,6 @@ def mention_options(call: Callable[..., Any], *, gets_whole_request: bool) -> No
         from balancer.worker.loading.annotations import hint_about_validation
 
         with suppress(Exception):  # it runs user code, and must not keep a worker from starting
-            hints.append(hint_about_validation(call))
+            hints.append(hint_about_validation(call, gets_whole_request=gets_whole_request))
     for hint in filter(None, hints):
         print(getattr(call, "__qualname__", type(call).__name__), hint, file=sys.stderr)

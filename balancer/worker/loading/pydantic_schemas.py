@@ -49,7 +49,22 @@ class _Inliner:
         if "oneOf" in part and "discriminator" in part:  # it has references, too
             part = {key: value for key, value in part.items() if key != "discriminator"}
             part["anyOf"] = part.pop("oneOf")
-        return {key: self.inline(one, enclosing) for key, one in part.items() if _fits_json(one)}
+        shown = {key: one for key, one in part.items() if _is_shown(key, one, part)}
+        if shown.get("format") == "binary":
+            del shown["format"]
+            shown["contentEncoding"] = "base64"
+        return {key: self._inline_value(key, one, enclosing) for key, one in shown.items()}
+
+    def _inline_value(self, key: str, value: Any, enclosing: tuple[str, ...]) -> Any:
+        if key == "properties" and isinstance(value, dict):  # a field may be named like a keyword
+            return {name: self.inline(one, enclosing) for name, one in value.items()}
+        return self.inline(value, enclosing)
+
+
+def _is_shown(key: str, value: Any, schema: dict[str, Any]) -> bool:
+    """Leave out a default that may be a password, or hold one. A choice of an enum is none."""
+    is_private = key == "default" and isinstance(value, str | dict | list) and "enum" not in schema
+    return not is_private and _fits_json(value)
 
 
 def _fits_json(value: Any) -> bool:
