@@ -251,5 +251,4 @@ def _equivalent(word: str) -> str:
     return {
         **dict.fromkeys(("run", "serve", "start"), "; to start a cluster, leave this word out"),
         "health": "; for a health probe, use 'status --check'",
-        "reload": "; 'restart' loads new code, and SIGHUP to the launcher a new configuration, too",
     }.get(word, "")

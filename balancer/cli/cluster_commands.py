@@ -52,6 +52,8 @@ def run_command(word: str, argv: Sequence[str], environ: Mapping[str, str]) -> i
             return show_events(name, words, as_json)
         if word == "trace":
             return show_traces(name, words, as_json)
+        if word == "reload":
+            return _print_reply(_reload_and_wait(name), as_json)
         if "wait" in words:
             return _print_reply(_restart_and_wait(name, words.get("worker")), as_json)
         if len(json.dumps(words.get("endpoints"))) > ENDPOINTS_BYTES_MAX:
@@ -124,6 +126,15 @@ def _restart_and_wait(name: str, worker: str | None) -> dict[str, Any]:
         time.sleep(POLL_INTERVAL_S)
         reply = ask(name, "restart_older", worker=worker, since=reply["since"])
     return reply if "error" in reply else {"did": "the restart is complete", "changed": True}
+
+
+def _reload_and_wait(name: str) -> dict[str, Any]:
+    """Reload the configuration and the code, wait for the result, and return the reply."""
+    reply = ask(name, "reload", begins=True)
+    while "error" not in reply and not reply["done"]:
+        time.sleep(POLL_INTERVAL_S)
+        reply = ask(name, "reload", begins=False)
+    return reply if "error" in reply else {"did": "the reload is complete", "changed": True}
 
 
 def _print_reply(reply: Mapping[str, Any], as_json: bool) -> int:

@@ -11,6 +11,7 @@ COMMANDS = {
     "drain": ("WORKER", "let a worker finish its request, then stop it"),
     "ready": ("WORKER", "start a worker that was drained or has failed for good"),
     "restart": ("[WORKER]", "replace one worker, or all in turn; no request is lost"),
+    "reload": ("", "load the configuration and the code again"),
     "kill": ("WORKER", "kill a worker, as kill -9 does; its request fails over"),
     "scale": ("POOL N", "set a pool's workers: a number, or a range like 1..8"),
     "endpoints": ("POOL [ADDRESS ...]", "replace the list of worker addresses of a pool"),

@@ -3,7 +3,6 @@
 import math
 import os
 import re
-import shutil
 import sys
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -79,7 +78,7 @@ def _cluster(argv: Sequence[str], environ: Mapping[str, str]) -> Service:
         addresses=[one for one in (config.bind, config.http, config.dashboard) if one],
         directories=_runtime_directories(paths, config.name),
         variables=(*VARIABLES, "PYTHONPATH"),
-        supervision=_cluster_supervision(config),
+        supervision=_cluster_supervision(config, environ),
     )
 
 
@@ -151,31 +150,38 @@ def _runtime_directories(paths: Sequence[str], own_name: str) -> list[str]:
 
 def _start(argv: Sequence[str], environ: Mapping[str, str], names: Sequence[str]) -> list[str]:
     directory = _working_directory(environ)
-    program = [os.path.normpath(os.path.join(directory, sys.argv[0]))]
-    if not os.path.exists(program[0]):  # ".." after a link
-        program = [os.path.abspath(sys.argv[0])]
-    # systemd replaces variables in the arguments, but not in the path of the executable.
-    words = [sys.executable, *(word.replace("$", "$$") for word in (*program, *argv))]
-    if PROGRAM.startswith("failover-cluster"):
-        words[:2] = program
     variables = [f"{name}={environ[name]}" for name in names if environ.get(name)]
     if directory != os.getcwd():  # a reload follows the link only if the launcher knows it
         variables.append(f"PWD={directory}")
     return [
         f"WorkingDirectory={_escaped(directory)}",
         *(f"Environment={_quoted(variable)}" for variable in variables),
-        f"ExecStart={' '.join(map(_quoted, words))}",
+        f"ExecStart={_command_line(argv, environ)}",
     ]
 
 
-def _cluster_supervision(config: Config) -> list[str]:
-    kill = shutil.which("kill", path=os.defpath)
-    reload = f"{kill} -HUP $MAINPID" if kill else '/bin/sh -c "kill -HUP ${MAINPID}"'
+def _command_line(argv: Sequence[str], environ: Mapping[str, str]) -> str:
+    """Return this program with these arguments, quoted for a unit file."""
+    program = [os.path.normpath(os.path.join(_working_directory(environ), sys.argv[0]))]
+    if not os.path.exists(program[0]):  # ".." after a link
+        program = [os.path.abspath(sys.argv[0])]
+    # systemd replaces variables in the arguments, but not in the path of the executable.
+    words = [sys.executable, *(word.replace("$", "$$") for word in (*program, *argv))]
+    if PROGRAM.startswith("failover-cluster"):
+        words[:2] = program
+    return " ".join(map(_quoted, words))
+
+
+def _cluster_supervision(config: Config, environ: Mapping[str, str]) -> list[str]:
+    reload = ["reload", "--name", config.name]
+    reload += ["--runtime-dir", config.runtime_dir] if config.runtime_dir else []
+    starts = 1 + max(pool.workers for pool in config.pools)
     return [
-        f"ExecReload={reload}",
+        f"ExecReload={_command_line(reload, environ)}",
         # A cluster without workers of its own may wait for the first one for any length of time.
         f"Type={'notify' if config.worker_slots() else 'exec'}",
-        f"TimeoutStartSec={math.ceil(config.startup_timeout_s + START_MARGIN_S)}",
+        "# This also limits a reload, which starts one worker after another.",
+        f"TimeoutStartSec={math.ceil(starts * config.startup_timeout_s + START_MARGIN_S)}",
         "# Only the launcher gets SIGTERM. It lets the workers finish their requests.",
         "KillMode=mixed",
         f"TimeoutStopSec={math.ceil(config.stop_timeout_s + STOP_MARGIN_S)}",
@@ -188,7 +194,9 @@ def _cluster_supervision(config: Config) -> list[str]:
 
 def _worker_supervision(stop_grace_s: float) -> list[str]:
     return [
-        "Type=exec",
+        "Type=notify",
+        "# Raise this if the import and setup() take longer.",
+        f"TimeoutStartSec={math.ceil(Config().startup_timeout_s + START_MARGIN_S)}",
         "# Only the main process gets SIGTERM. The worker then finishes its request.",
         "KillMode=mixed",
         "# Raise this if the cluster's deadline is longer than the default.",

@@ -203,6 +203,8 @@ class Call(Generic[Owner]):
     """The number of connections that ended while the call was in flight on them."""
     refusal: bytes | None = None
     """The latest refusal by the balancer of a stopping cluster."""
+    refused_by: Mapping[str, bytes | None] | None = None
+    """With several addresses: the refusal of each one that was asked; None of a stopping one."""
     extension_s: float = 0.0
     """How much time the cluster's ``deadline`` has added to the timeout of the request."""
 
@@ -246,8 +248,10 @@ class Call(Generic[Owner]):
     def was_refused(self, answer: bytes) -> bool:
         """Return True if ``answer`` says that the cluster is stopping, and the request may be sent
         again. In that case, also mark the call as unsent."""
-        reply = read_drain_refusal(answer)
-        if reply is None or not self.request.waits_for_next_cluster or self.request.only_dealer:
+        reply = read_refusal(answer)
+        if reply is None or reply.reason != DRAINING.decode():
+            return False
+        if not self.request.waits_for_next_cluster or self.request.only_dealer:
             return False
         may_not_overlap = self.request.once or self.request.exclusive
         if reply.may_have_run and (may_not_overlap or self.losses >= self.request.losses_max):
@@ -289,13 +293,13 @@ class Call(Generic[Owner]):
 _repeated_header = lru_cache(maxsize=64)(client_request.encode_header)
 
 
-def read_drain_refusal(answer: bytes) -> Reply | None:
-    """Decode an answer if it says that the cluster is stopping; otherwise return None."""
+def read_refusal(answer: bytes) -> Reply | None:
+    """Decode an answer if it is a 503; otherwise return None."""
     try:
         reply = decode_reply(answer)
     except encoding.WireError:
         return None
-    return reply if (reply.status, reply.reason) == (503, DRAINING.decode()) else None
+    return reply if reply.status == 503 else None
 
 
 def hello_frames() -> list[bytes]:

@@ -94,8 +94,8 @@ class BaseClient:
 class Client(BaseClient):
     """A connection to a balancer, with any number of requests in flight. Threads may share it.
 
-    If the connection is lost, the client connects to the next address and sends the unanswered
-    requests again. Calls with ``once`` are only sent again to the same cluster, which refuses those
+    If the connection is lost, the client sends the unanswered requests again, to the next address
+    if it has one. Calls with ``once`` are only sent again to the same cluster, which refuses those
     that may have run.
 
     Close the client with ``close()``, or use it as a context manager. A client that is
@@ -114,8 +114,8 @@ class Client(BaseClient):
     ) -> None:
         """Start to connect. No error is raised if no balancer is running: calls wait for one.
 
-        - ``address``: the address of the cluster, or a list of addresses. If the connection is
-          lost, the client uses the next address.
+        - ``address``: the address of the cluster, or a list of addresses. A call goes to the
+          first one that is connected and does not refuse it.
         - ``timeout``: seconds for each call that sets no timeout of its own. By default 30, or the
           cluster's ``deadline`` if that is longer.
         - ``key``: the path of the cluster's key file. All tcp connections are then encrypted.

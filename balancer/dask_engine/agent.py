@@ -37,11 +37,26 @@ def install(operation: str, dask_worker: Any) -> None:
             prefix="failover-", dir=dask_worker.local_directory, ignore_cleanup_errors=True
         )
         with place as directory:
-            await Agent(comm, Path(directory), dask_worker.ip).run()
+            agent = Agent(comm, Path(directory), dask_worker.ip)
+            dask_worker.plugins[operation] = Retirement(agent)
+            try:
+                await agent.run()
+            finally:
+                dask_worker.plugins.pop(operation, None)
         comm.abort()
 
     dask_worker.handlers[operation] = serve
     asyncio.get_running_loop().call_later(SILENCE_MAX_S, dask_worker.handlers.pop, operation, None)
+
+
+class Retirement:
+    """A plugin of the Dask worker. Dask waits for its ``teardown`` before it closes that worker."""
+
+    def __init__(self, agent: "Agent") -> None:
+        self._agent = agent
+
+    async def teardown(self, worker: Any) -> None:
+        await self._agent.retire()
 
 
 class Agent:
@@ -55,6 +70,14 @@ class Agent:
         self._selector = selectors.DefaultSelector()
         self._processes: dict[int, AgentProcess] = {}
         self._reports: list[Message] = []
+        self._drain_timeout_s = 0.0
+
+    async def retire(self) -> None:
+        """Have the cluster stop its workers here, and wait until they have finished their calls."""
+        self._reports.append({"event": "retiring", "id": 0})  # no worker has this id
+        ends_at = time.monotonic() + self._drain_timeout_s
+        while self._processes and time.monotonic() < ends_at:
+            await asyncio.sleep(POLL_S)
 
     async def run(self) -> None:
         """Follow the cluster's commands until it disconnects or falls silent, then kill all
@@ -104,6 +127,7 @@ class Agent:
         def report(fields: Message) -> None:
             self._reports.append({**fields, "id": command["id"]})
 
+        self._drain_timeout_s = command.get("drain_timeout_s", 0.0)
         folder = self._directory / command["version"]
         listening = ["--bind", self._bind, "--key", str(self._key)]
         try:

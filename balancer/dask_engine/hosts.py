@@ -34,6 +34,8 @@ class Host:
     def __init__(self, address: str, threads: int) -> None:
         self.address = address
         self.threads = max(1, threads)
+        self.is_retiring = False
+        """True if the Dask worker closes as soon as our workers on it have ended."""
         self._heard_at: float | None = None
         self._commands: asyncio.Queue[Message] = asyncio.Queue()
         self._versions: set[str] = set()
@@ -72,6 +74,7 @@ class Host:
                 message = await asyncio.wait_for(comm.read(), agent.SILENCE_MAX_S)
                 self._heard_at = self._clock()
                 for report in message["reports"]:
+                    self.is_retiring |= report["event"] == "retiring"
                     on_report(report)
         finally:
             writing.cancel()
@@ -212,6 +215,8 @@ class SchedulerWatch:
             if not self.hosts and not self._had_host:
                 self._launcher.fail(text, BAD_CONFIGURATION)
                 return
+        elif host.is_retiring:
+            text = f"Dask worker {host.address} has closed"
         elif not host.is_connecting:
             text = f"lost Dask worker {host.address}"
         self._log(host.address, text, "warning")

@@ -71,6 +71,7 @@ class PlacedWorker:
             arguments=[config.app or pool.handler, *options],
             variables=variables | log_variables(config),
             stop_grace_s=config.stop_grace_s,
+            drain_timeout_s=config.drain_timeout_s,
         )
 
     def stop(self) -> None:
@@ -206,7 +207,11 @@ class PoolPlacement:
             waited_s = time.monotonic() - worker.seen_at
             if is_lost:
                 self._log(worker, f"Dask worker {worker.host.address} is silent", "warning", "died")
-            if is_lost or worker.number > self.size:
+            elif worker.host.is_retiring:
+                self._launcher.log(
+                    f"Dask worker {worker.host.address} is retiring", "info", worker.name
+                )
+            if is_lost or worker.host.is_retiring or worker.number > self.size:
                 self._vacate(worker)
             elif not worker.address and waited_s > worker.version.config.startup_timeout_s:
                 worker.send("abort", reason="not ready in time: raise --startup-timeout")
@@ -249,6 +254,7 @@ class PoolPlacement:
         def rank(host: Host) -> tuple[float, float, int]:
             return self._failed_at.get(host, 0), (load[host] + 1) / host.threads, of_all_pools[host]
 
+        paused |= {host for host in self._hosts if host.is_retiring}
         usable = (host for host in self._hosts if host.is_responsive and host not in paused)
         return min(usable, key=rank, default=None)
 

@@ -1,15 +1,14 @@
 """Announce the start and the readiness of the cluster, in the log and to systemd."""
 
-import contextlib
 import os
-import socket
 
 from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
+from balancer.process import systemd
 from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.process.event_loop import ResettableTimer
 from balancer.text.number_format import plural
-from balancer.web.address import describe_address
+from balancer.web.address import address_of, describe_address
 
 QUIET_START_S = 2.0
 """The log is held back for this long, unless a worker gets ready or a traceback is logged. A start
@@ -67,10 +66,12 @@ class Announcements:
             config = self._context.config
             address = config.bind
             if config.app and config.http:
-                address = describe_address(config.web_scheme, config.http)
+                passed = self._context.http_socket
+                http = config.http if passed is None else address_of(passed)
+                address = describe_address(config.web_scheme, http)
             text = f"ready on {address}"
             self._context.console.write("cluster", text, event="cluster", is_ready=True)
-            _notify_ready(self.notify_address)
+            systemd.notify("READY=1", self.notify_address)
 
     def on_worker_ready(self, slot: str) -> None:
         """Note that the balancer can now send requests to this worker."""
@@ -78,6 +79,9 @@ class Announcements:
             self._served_pools.update(pool.name for pool in self._pools() if slot in pool.slots)
             self._is_start_over = not self.starting_pools
         self.on_ready("worker")
+
+    def on_stop(self) -> None:
+        systemd.notify("STOPPING=1", self.notify_address)
 
     def on_failure(self) -> None:
         """Suppress the announcement of readiness, because the cluster has failed."""
@@ -99,12 +103,3 @@ class Announcements:
     def _pools(self) -> list[PoolConfig]:
         """Return the configured pools, each with the endpoints that it has now."""
         return [self._context.endpoints.apply(pool) for pool in self._context.config.pools]
-
-
-def _notify_ready(address: str) -> None:
-    """Tell systemd that the cluster is ready (sd_notify(3)). Ignore a failure to do so."""
-    if not address:
-        return
-    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
-        sender.settimeout(1.0)
-        sender.sendto(b"READY=1", "\0" + address[1:] if address.startswith("@") else address)

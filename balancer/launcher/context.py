@@ -1,6 +1,7 @@
 """What all parts of the launcher share: its loop, its log, the configuration, exit codes."""
 
 import os
+import socket
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
@@ -34,6 +35,8 @@ class LauncherContext:
     """Ends the cluster with an error text and an exit code."""
     import_path: Sequence[str] = ()
     """Where workers look for modules first. Empty: in the current directory."""
+    http_socket: socket.socket | None = None
+    """The listening socket that systemd has passed on. It replaces the address of ``http``."""
     deploy_symlink: DeploySymlink = field(default_factory=DeploySymlink)
     working_directory: WorkingDirectory = field(default_factory=WorkingDirectory)
     endpoints: EndpointLists = field(default_factory=EndpointLists)

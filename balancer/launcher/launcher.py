@@ -16,12 +16,14 @@ from dataclasses import replace
 from typing import Any
 
 from balancer.config.cluster import Config
+from balancer.config.config_error_and_checks import ConfigError
 from balancer.control.balancer_protocol import Command
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands.control_server import ControlServer
 from balancer.launcher.commands.worker_commands import CommandRefused, Operations
 from balancer.launcher.context import BAD_CONFIGURATION, LauncherContext
+from balancer.launcher.passed_socket import take_http_socket
 from balancer.launcher.reload.config_reload import Reload, missing_package
 from balancer.launcher.services.balancer_process import BalancerProcess, PassedOn
 from balancer.launcher.services.dask_process import DaskProcess
@@ -32,6 +34,7 @@ from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.text_and_json_log import Console, as_json
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.net.log_throttle import LogThrottle
+from balancer.process import systemd
 from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import Loop
 from balancer.text.printable_text import printable_line
@@ -58,10 +61,11 @@ def run(
     if config.otel and (trouble := missing_api()):
         return _print_error(config, trouble, BAD_CONFIGURATION)
     try:
+        http_socket = take_http_socket(config)
         directory = RuntimeDirectory(config.name, config.runtime_dir)
-    except (NameTaken, PermissionError) as error:
+    except (ConfigError, NameTaken, PermissionError) as error:
         return _print_error(config, str(error), BAD_CONFIGURATION)
-    launcher = Launcher(config, read_again, directory, import_path)
+    launcher = Launcher(config, read_again, directory, import_path, http_socket)
     if owner is not None:
         launcher.end_with(owner)
     exit_code = launcher.run()
@@ -76,6 +80,8 @@ def _print_error(config: Config, text: str, exit_code: int) -> int:
     line = f"{PROGRAM}: error: {printable_line(text)}\n"
     if config.log_format == "json":
         line = as_json("cluster", text, "error", {})
+    if systemd.is_journal():
+        line = systemd.with_priority(line, "error")
     print(line, end="", file=sys.stderr)
     return exit_code
 
@@ -97,6 +103,7 @@ class Launcher:
         read_again: Callable[[], Config],
         directory: RuntimeDirectory,
         import_path: Sequence[str],
+        http_socket: socket.socket | None,
     ) -> None:
         self._loop = Loop()
         self._console = Console(config.log_format)
@@ -112,6 +119,7 @@ class Launcher:
             self._send_to_balancer,
             self._fail,
             import_path,
+            http_socket,
         )
         self._supervisor = WorkerSupervisor(self._context)
         self._balancer = BalancerProcess(
@@ -126,7 +134,12 @@ class Launcher:
         self._reload = Reload(self._context, self._supervisor, self._dask, read_again)
         self._http = HttpProcess(self._context, self._supervisor)
         self.shutdown = Shutdown(
-            self._context, self._balancer, self._supervisor, self._reload, self._http
+            self._context,
+            self._balancer,
+            self._supervisor,
+            self._reload,
+            self._http,
+            self._announcements.on_stop,
         )
         self._operations = Operations(self._context, self._supervisor, self._dask, self.shutdown)
         self._control_server = ControlServer(
@@ -136,6 +149,7 @@ class Launcher:
             self._operations,
             self.shutdown,
             self._announcements,
+            self._reload,
         )
         self._auxiliary: tuple[SupervisedProcess[Any, Any], ...] = (
             CurveProcess(self._context, lambda: self._announcements.on_ready("gateway")),
@@ -255,7 +269,6 @@ class Launcher:
             if not self._must_outlive_terminal:
                 self.shutdown.on_stop_request()
         elif not self.shutdown.has_begun:
-            self._context.log("reload requested: reading the configuration, importing its handlers")
             self._reload.request()
 
     # --- failure and state ------------------------------------------------------------------------

@@ -1,5 +1,7 @@
 """Shut down the cluster, on request or after a failure: finish open requests first, or kill."""
 
+from collections.abc import Callable
+
 from balancer.config.cluster import Config
 from balancer.control.balancer_protocol import Drain
 from balancer.launcher.context import LauncherContext
@@ -24,6 +26,7 @@ class Shutdown:
         supervisor: WorkerSupervisor,
         reload: Reload,
         http: HttpProcess,
+        announce_stop: Callable[[], None],
     ) -> None:
         self.failure = ""
         """Why the cluster has failed; empty if it was stopped on request."""
@@ -33,6 +36,7 @@ class Shutdown:
         self._supervisor = supervisor
         self._reload = reload
         self._http = http
+        self._announce_stop = announce_stop
         self._stop_signals = 0
         self._are_workers_stopped = False
 
@@ -46,6 +50,7 @@ class Shutdown:
         """Handle a stop signal. A second one shortens the wait for requests, a third kills all."""
         self._stop_signals += 1
         if self._stop_signals == 1:
+            self._announce_stop()
             limit_s = self._context.config.drain_timeout_s
             self._context.log(f"draining for at most {limit_s:g} s; Ctrl-C again to hurry")
             self._drain(limit_s)

@@ -15,6 +15,7 @@ from itertools import chain, count
 from operator import itemgetter
 from typing import Any
 
+from balancer.process import systemd
 from balancer.process.output_records import OutputRecord, read_records
 from balancer.process.parent_death import start_launcher_thread
 from balancer.text.printable_text import marked_lines, printable_block, printable_line
@@ -149,6 +150,7 @@ class Console:
         self._format = as_json if log_format == "json" else _as_text
         if log_format == "text" and _shows_colour(self._descriptor):
             self._format = _as_coloured_text
+        self._is_journal = systemd.is_journal(self._descriptor)
         self._buffer = LogBuffer()
         self._wake = threading.Condition()
         self._is_held = True
@@ -161,6 +163,8 @@ class Console:
         if "event" in fields:
             self.publish(source, text, level, **fields)
         line = self._format(source, text, level, fields)
+        if self._is_journal:
+            line = systemd.with_priority(line, level)
         with self._wake:
             if fields.get("output"):
                 self._buffer.add_output(source, line)
@@ -171,7 +175,9 @@ class Console:
     def write_output(self, source: str, line: str, **about: Any) -> None:
         """Write a line of a worker's output. The handler's own keys stay below ``fields``, so that
         it cannot pass for the cluster or publish an event."""
-        for record in read_records(line) if self._format is as_json else [OutputRecord(line)]:
+        text, level = systemd.split_priority(line) if self._is_journal else (line, "info")
+        records = read_records(line) if self._format is as_json else [OutputRecord(text, level)]
+        for record in records:
             own = {"request": record.request, "fields": record.fields}
             own = {key: value for key, value in own.items() if value}
             self.write(source, f"| {record.text}", record.level, **about, output=True, **own)

@@ -29,10 +29,15 @@ class Address(NamedTuple):
 class WebListener:
     """The listening socket of a web server, at HOST:PORT or unix:PATH."""
 
-    def __init__(self, address: str, flag: str, *, is_protected: bool, unix_mode: int) -> None:
-        """Bind the address. Raise CannotBind, whose text names the ``flag`` that sets it."""
+    def __init__(
+        self, address: str | socket.socket, flag: str, *, is_protected: bool, unix_mode: int
+    ) -> None:
+        """Bind the address, unless it is a socket that listens already. Raise CannotBind, whose
+        text names the ``flag`` that sets it."""
         self._file: SocketFile | None = None
-        if path := unix_path_of(address):
+        if isinstance(address, socket.socket):
+            self.socket = address
+        elif path := unix_path_of(address):
             try:
                 self.socket = listen_unix(path, unix_mode)
                 self._file = SocketFile(path)
@@ -46,7 +51,8 @@ class WebListener:
         """Return where clients connect, for the log."""
         if self._file is not None:
             return describe_address(scheme, f"unix:{self._file.path}")
-        return f"{scheme}://{Address(*self.socket.getsockname()[:2]).origin}/"
+        url = describe_address(scheme, address_of(self.socket))
+        return url if self.socket.family == socket.AF_UNIX else f"{url}/"
 
     def close(self) -> None:
         """Close the socket, and remove its file."""
@@ -54,6 +60,14 @@ class WebListener:
             self._file.remove()
             self._file = None  # a later file may get the same inode
         self.socket.close()
+
+
+def address_of(listener: socket.socket) -> str:
+    """Return where a socket listens, as HOST:PORT or unix:PATH."""
+    name = listener.getsockname()
+    if listener.family == socket.AF_UNIX:
+        return "unix:" + os.fsdecode(name).replace("\0", "@")
+    return Address(*name[:2]).origin
 
 
 def describe_address(scheme: str, address: str) -> str:

@@ -154,7 +154,6 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
         ),
         (["jobs.py"], "for example"),
         (["health"], "status --check"),
-        (["reload"], "SIGHUP"),
         (["shop.jobs.resize"], "did you mean 'shop.jobs:resize'?"),
         (["atop"], "(module:attribute), for example"),
         (["a:b", "status"], f"'status' must be the first word: {TO_TYPE} status [options]"),

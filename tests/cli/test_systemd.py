@@ -5,7 +5,7 @@ import shlex
 import shutil
 import socket
 import subprocess
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pytest
 
@@ -35,18 +35,41 @@ def settings_of(unit):
 
 
 @contextmanager
-def started(settings):
-    """Run ExecStart in an empty environment, and wait for the report that it is ready."""
+def supervised(settings, **options):
+    """Run ExecStart in an empty environment. Yield the process and its notification socket."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind("")
         manager.settimeout(PATIENCE_S)
         env = {"NOTIFY_SOCKET": "@" + manager.getsockname()[1:].decode()}
         command = shlex.split(settings["ExecStart"])
-        with running(command, cwd=settings["WorkingDirectory"], env=env) as service:
-            assert manager.recv(100) == b"READY=1"
-            yield service
-            service.terminate()
-            assert service.wait(PATIENCE_S) == 0
+        with running(command, cwd=settings["WorkingDirectory"], env=env, **options) as service:
+            yield service, manager
+
+
+def unread_messages(manager):
+    manager.setblocking(False)
+    messages = []
+    with suppress(BlockingIOError):
+        while True:
+            messages.append(manager.recv(100))
+    manager.settimeout(PATIENCE_S)
+    return messages
+
+
+@contextmanager
+def started(settings):
+    """Run ExecStart, and check its reports that it is ready, and later that it stops."""
+    with supervised(settings) as (service, manager):
+        assert manager.recv(100) == b"READY=1"
+        yield service
+        service.terminate()
+        assert service.wait(PATIENCE_S) == 0
+        assert unread_messages(manager) == [b"STOPPING=1"]
+
+
+def reload(settings):
+    command = shlex.split(settings["ExecReload"])
+    return subprocess.run(command, env={}, capture_output=True, text=True)
 
 
 def test_the_service_reloads_and_restarts_without_a_failed_call(tmp_path):
@@ -62,9 +85,8 @@ def test_the_service_reloads_and_restarts_without_a_failed_call(tmp_path):
         with started(unit) as service:
             assert client.send("").body == ["old", False]
             (tmp_path / "jobs.py").write_text(JOBS.format("newer"))
-            env = {"MAINPID": str(service.pid)}
-            subprocess.run(unit["ExecReload"], shell=True, env=env, check=True)
-            wait_until(lambda: client.send("").body[0] == "newer")
+            assert reload(unit).returncode == 0
+            assert client.send("").body[0] == "newer"
             held = client.submit("hold")
             wait_until(lambda: status()["totals"].get("open"))
             service.terminate()

@@ -100,7 +100,7 @@ def test_calls_that_have_left_the_queue_cost_nothing_more():
 
 
 def test_the_loss_of_an_old_connection_costs_no_pause():
-    policy = ReconnectPolicy("address", now=0.0)
+    policy = ReconnectPolicy(NEVER_S, now=0.0)
     policy.schedule(0.0)
     assert policy.next_at > 0.0
     policy.schedule(1.0)
@@ -108,7 +108,7 @@ def test_the_loss_of_an_old_connection_costs_no_pause():
 
 
 def test_the_pauses_after_refusals_of_a_stopping_cluster_grow():
-    policy = ReconnectPolicy("address", now=0.0)
+    policy = ReconnectPolicy(NEVER_S, now=0.0)
     for longest_s in (0.0, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0):
         policy.schedule_after_refusal(0.0)
         assert longest_s / 2 <= policy.next_at <= longest_s

@@ -10,6 +10,7 @@ from balancer.client import AsyncClient, Client
 from balancer.client.call import DEFAULT_TIMEOUT_S, PackedRequest
 from balancer.client.connection.call_queue import HELLO_INTERVAL_S
 from balancer.client.connection.connection import Connection
+from balancer.client.connection.several_addresses import connect
 from tests.client.fake_balancer import balancing, echo, silence
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -100,7 +101,7 @@ def test_a_call_that_is_sent_again_keeps_its_end():
     with (
         with_deadline(7_200_000, silence) as first,
         with_deadline(7_200_000, silence) as second,
-        closing(Connection([first.address, second.address], now)) as link,
+        closing(connect([first.address, second.address], now, None, may_be_plain=False)) as link,
     ):
         call = send_default(link, now)
         first.stop()

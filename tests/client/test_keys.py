@@ -10,7 +10,7 @@ import pytest
 
 import balancer
 from balancer.client import AsyncClient, Client
-from balancer.client.connection.connection import Connection
+from balancer.client.connection.several_addresses import connect
 from balancer.errors import KeyRefused
 from balancer.net.keys.curve import new_secret
 from tests.client.test_command_arguments import run
@@ -20,7 +20,7 @@ from tests.keys.files import write_keys
 from tests.support.cluster import Cluster, command_here
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
 
@@ -73,7 +73,8 @@ def test_a_corrected_file_is_used_with_each_of_its_secrets(keyed, wrong, tmp_pat
         assert client.call("a") == "a"
 
 
-def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, caplog):
+def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, caplog, monkeypatch):
+    monkeypatch.setattr("balancer.client.connection.several_addresses.FIRST_WAIT_S", PATIENCE_S)
     with Client([plain.address, keyed.address], key=keyed.key) as client:
         assert client.call("a") == "a"
     assert caplog.text.count(f"{plain.address} has no key") == 1
@@ -82,7 +83,8 @@ def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, capl
 
 
 def test_a_call_waits_for_an_address_that_has_not_refused(keyed, caplog):
-    with closing(Connection([keyed.address, free_address()], monotonic())) as connection:
+    addresses = [keyed.address, free_address()]
+    with closing(connect(addresses, monotonic(), None, may_be_plain=False)) as connection:
         call = submit(connection)
         advance_until(connection, lambda: "needs a key" in caplog.text)
         reply = reply_at_the_deadline(connection, call)

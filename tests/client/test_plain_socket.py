@@ -57,7 +57,9 @@ def answer_next(socket):
 def test_only_one_ordinary_local_address_gets_a_plain_socket(address, is_plain):
     with balancing() as up, Client(address.format(up.port).split()) as client:
         assert client.call(1) == 1
-        assert isinstance(connection_of(client)._dealer, PlainDealer) == is_plain
+        connection = connection_of(client)
+        first = getattr(connection, "_connections", [connection])[0]
+        assert isinstance(first._dealer, PlainDealer) == is_plain
 
 
 def test_a_local_client_does_not_load_pyzmq():

@@ -81,7 +81,7 @@ def test_a_stream_stays_with_its_cluster_while_new_calls_go_to_the_next_address(
         assert next(new) == 0
         assert list(zip(old, new, strict=True)) == [(n, n) for n in range(1, 30)]
         assert client.call(2) == [0, 1]
-        assert not client._connection._connection._retired
+        assert not any(one._retired for one in client._connection._connection._connections)
 
 
 def test_a_stream_that_is_closed_early_lets_the_cluster_stop(key):

@@ -10,7 +10,7 @@ from balancer.client import Client
 from balancer.net.keys.curve import new_secret
 from tests.curve_gateway.conftest import LONG_LIMITS
 from tests.keys.files import write_keys
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, command_here
 from tests.support.processes import process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
@@ -58,3 +58,13 @@ def test_the_other_cluster_answers_all_but_a_once_call_that_has_begun(key, secon
         assert (error.reason, error.may_have_run) == ("connection_lost", True)
         assert len([*tmp_path.glob("begun-*")]) == 3
         assert client.call(7, once=True) == 7
+
+
+def test_a_stream_and_a_once_call_leave_a_cluster_without_workers(key, second):
+    with Cluster(WORK, "-w", "1", "--key", key) as first:
+        command_here("drain", "work-1", "--name", first.name)
+        wait_until(lambda: first.worker("work-1")["state"] == "drained")
+        with Client([first.address, second.address], key=key) as client:
+            assert [*client.stream(7)] == [7]
+        with Client([first.address, second.address], key=key) as client:
+            assert client.call(7, once=True) == 7

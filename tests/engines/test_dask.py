@@ -156,6 +156,26 @@ def test_restart_fails_if_the_code_is_not_shipped_or_good_code_starts_no_more(da
         assert old <= processes(dask)
 
 
+def test_a_dask_worker_that_is_retired_lets_its_call_finish(project):
+    from distributed import Client as DaskClient
+
+    (project / "dask").mkdir()
+    runs = Record(project / "runs")
+    with (
+        dask_cluster(project / "dask") as dask,
+        Cluster("jobs:work", "--on", dask.on, "-w", "1", *LONG_TIMEOUTS, cwd=project) as cluster,
+        asker(cluster.address) as client,
+        DaskClient(dask.on.replace("dask:", "tcp:"), set_as_default=False) as scheduler,
+    ):
+        held = client.send({"until": str(project / "go"), "record": runs.path}, once=True)
+        wait_until((project / "runs").exists)
+        scheduler.retire_workers([*scheduler.nthreads()], close_workers=True)
+        cluster.wait_for_log("is retiring")
+        (project / "go").touch()
+        assert client.reply(held).status == 200
+        wait_until(lambda: not is_alive(dask.pid))
+
+
 def test_the_scheduler_is_not_idle_while_the_cluster_runs(project):
     import distributed  # The quick tier collects this file without it.
 

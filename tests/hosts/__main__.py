@@ -23,12 +23,13 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from tests.hosts import calm_rows, fault_rows, ssh_rows
+from tests.hosts import calm_rows, fault_rows, ssh_rows, two_clusters
 from tests.hosts.network import Host, Network, why_unavailable
 from tests.hosts.site import Site
 from tests.hosts.verdict import judge
 
 ROWS = {
+    "two-clusters": two_clusters.lose_each_machine,
     "cut-45s": partial(fault_rows.break_link, faults=[Host.cut], away_s=45),
     "drop-45s": partial(fault_rows.break_link, faults=[Host.mute, Host.deaf], away_s=45),
     "kill-one": partial(fault_rows.signal_worker, number=signal.SIGKILL),
@@ -78,7 +79,7 @@ def measure(name, site, back_s_max):
     # On an overloaded machine, further workers may miss their heartbeats.
     died = Counter({endpoint: one["died"] for endpoint, one in site.statuses().items()})
     cut_off = (died | Counter(worker.endpoint for worker in effect.cut_off)).total()
-    problems = verdict.problems(cut_off, effect.loses_balancer)
+    problems = verdict.problems(cut_off + effect.calls_cut_off, effect.loses_balancer)
     if back_s_max and (effect.back_s or 0) > back_s_max:
         problems.append(f"the workers were not back within {back_s_max:g} s")
     if any(cluster.look()["cluster"]["balancer_restarts"] for cluster in site.clusters):

@@ -1,13 +1,14 @@
 """Send requests at a steady rate until standard input ends. Half of them have ``once``.
 
-The arguments are the key file, which may be empty, and the addresses. Each line of the output has
-the result of one request as JSON.
+The arguments are the key file, which may be empty, and the addresses of each client, joined by
+commas. Each line of the output has the result of one request as JSON.
 """
 
 import json
 import sys
 import threading
 import time
+from contextlib import ExitStack
 from random import Random
 
 from balancer import Client
@@ -21,13 +22,13 @@ TEXT = "Quartz jugs, five boxing wizards, 0123456789."
 """No part of it occurs in a handshake or a header."""
 
 
-def main(key, *addresses):
+def main(key, *lists):
     output = threading.Lock()
 
     def send(number):
         once = Random(number).random() < 0.5
         request, sent_at = {"number": number, "once": once, "text": TEXT}, time.monotonic()
-        reply = client.send(request, once=once)
+        reply = clients[number % len(clients)].send(request, once=once)
         is_answered = reply.status == 200 and reply.body["request"] == request
         result = {"number": number, "once": once, "worker": is_answered and reply.body["worker"]}
         result |= {"reason": reply.reason, "may_have_run": reply.may_have_run, "error": reply.error}
@@ -36,10 +37,11 @@ def main(key, *addresses):
             print(json.dumps(result), flush=True)
         return reply
 
-    with (
-        Client(addresses, key=key or None, timeout=PATIENCE_S) as client,
-        Load(send, at_once=OPEN_MAX, rate_per_s=RATE_PER_S) as load,
-    ):
+    with ExitStack() as stack:
+        clients = [Client(one.split(","), key=key or None, timeout=PATIENCE_S) for one in lists]
+        for client in clients:
+            stack.enter_context(client)
+        load = stack.enter_context(Load(send, at_once=OPEN_MAX, rate_per_s=RATE_PER_S))
         sys.stdin.read()
     assert len(load.replies) == load.sent, load.endings
 

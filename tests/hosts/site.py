@@ -94,11 +94,12 @@ class Site:
         cluster.wait_for_workers(len(workers))
         return cluster
 
-    def start_load(self, host=None):
+    def start_load(self, host=None, in_both_orders=False):
         """Start the client of all clusters, by default on a new host."""
         self.client_host = host or self.network.add_host()
         addresses = [cluster.address for cluster in self.clusters]
-        command = [sys.executable, "-m", "tests.hosts.load", self.key, *addresses]
+        orders = [addresses, addresses[::-1]] if in_both_orders else [addresses]
+        command = [sys.executable, "-m", "tests.hosts.load", self.key, *map(",".join, orders)]
         with open(self.folder / "results", "w") as output:
             self._load = self.client_host.start(command, stdin=subprocess.PIPE, stdout=output)
         self._stack.callback(self._load.stdin.close)

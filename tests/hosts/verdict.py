@@ -12,6 +12,8 @@ class Effect:
     noticed_s: float | None = None
     back_s: float | None = None
     loses_balancer: bool = False
+    calls_cut_off: int = 0
+    """The most calls that were open on machines while those were lost."""
     note: str = ""
 
 

@@ -12,6 +12,7 @@ from balancer.cli.bench.results import RunStats
 from balancer.cli.bench.schedule import BenchPlan, schedule_of
 from balancer.client.call import Call, PackedRequest
 from balancer.client.connection.connection import Connection
+from balancer.client.connection.several_addresses import SeveralAddresses, connect
 
 TICK_S = 0.1
 
@@ -27,7 +28,9 @@ class LoadGenerator:
         self._request = PackedRequest(plan.payload, plan.timeout_s)
         self._started_at = started_at
         # The owner of each call is the time at which it was due.
-        self._connection: Connection[float] = Connection([address], started_at, key)
+        self._connection: Connection[float] | SeveralAddresses[float] = connect(
+            address, started_at, key, may_be_plain=False
+        )
         self._next_tick_s = 0.0
         self.is_interrupted = False
         """True once ``interrupt`` was called."""

@@ -13,6 +13,7 @@ from typing import Any
 from balancer.client.call import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, PackedRequest
 from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
+from balancer.client.connection.several_addresses import SeveralAddresses, connect
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
 from balancer.wire.reply import Reply
 
@@ -72,7 +73,7 @@ class LoopConnection:
     ) -> None:
         """Start to connect. Raise TypeError or ValueError if an address is invalid.
         ``may_be_plain`` allows a socket without libzmq; the loop must then never block for long."""
-        self._connection: Connection[Any] = Connection(
+        self._connection: Connection[Any] | SeveralAddresses[Any] = connect(
             address, monotonic(), key, may_be_plain=may_be_plain
         )
         self.streams = self._connection.streams

@@ -1,9 +1,9 @@
-"""One connection to a balancer, with the rules for sending requests again. No method blocks, so
-threads and event loops can each wait in their own way.
+"""The connection to one address of a balancer, with the rules for sending requests again.
+No method blocks, so threads and event loops can each wait in their own way.
 
 A request is given to a socket only after the ZMTP handshake. A request that was never given to a
 socket is therefore certain not to have run. When a connection ends, the client opens a new socket,
-to the next address if there are several, and sends the unanswered requests again.
+and sends the unanswered requests again. ``several_addresses.py`` may move them elsewhere first.
 
 A call with ``once`` is sent again only to the same run of the same cluster, which recognizes its id
 and knows whether it may have run. It is therefore sent on no connection before the balancer has
@@ -22,7 +22,6 @@ A stream stays on the connection that began it, also on one that was replaced, a
 import itertools
 import math
 from collections import deque
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from os import getpid
 from typing import Generic
@@ -58,6 +57,7 @@ LATE_S = 0.1
 CATCH_UP_S = 1.0
 """If a timeout is noticed more than LATE_S late, for example because C code held the GIL, a plain
 socket gets this long to read the replies that were ready in time."""
+FORKED = "a client cannot be used after a fork: create one in the child process"
 
 
 @dataclass(slots=True)
@@ -80,19 +80,24 @@ class Connection(Generic[Owner]):
 
     def __init__(
         self,
-        address: str | Sequence[str],
+        address: str,
         now: float,
         key: KeyPath = None,
         *,
         may_be_plain: bool = False,
+        is_one_of_several: bool = False,
     ) -> None:
-        """Start to connect. Raise TypeError or ValueError if an address or the key is invalid.
+        """Start to connect. Raise TypeError or ValueError if the address or the key is invalid.
 
         With ``may_be_plain``, a balancer on this machine is reached without libzmq. The caller must
         then also poll ``blocked`` for output, and never stay away for long while ``is_busy``.
+
+        With ``is_one_of_several``, the caller chooses where a call is sent again. It must take the
+        ``stranded_calls`` and the refused ones among ``ended``, and call ``reconnect``.
         """
-        self._dialer = Dialer(address, key, now, may_be_plain=may_be_plain)
-        self._reconnect = self._dialer.policy
+        self._is_one_of_several = is_one_of_several
+        self.dialer = Dialer(address, key, now, may_be_plain=may_be_plain)
+        self._reconnect = self.dialer.policy
         self._pid = getpid()
         self._check_silence_at = now if key is not None or may_be_plain else math.inf
         self._caught_up_at = -math.inf
@@ -114,7 +119,7 @@ class Connection(Generic[Owner]):
         """The descriptors to poll for output."""
         self.generation = 1
         """A counter that grows when the descriptors to poll change, even if a number is reused."""
-        self._dealer: Dealer | None = self._dialer.open_first(now)
+        self._dealer: Dealer | None = self.dialer.open_first()
 
     # --- questions of the event loop ------------------------------------------------------------
 
@@ -162,9 +167,28 @@ class Connection(Generic[Owner]):
     def check_process(self) -> None:
         """Raise RuntimeError if the connection belongs to another process."""
         if getpid() != self._pid:
-            raise RuntimeError(
-                "a client cannot be used after a fork: create one in the child process"
-            )
+            raise RuntimeError(FORKED)
+
+    # --- questions of a client with several addresses ---------------------------------------------
+
+    @property
+    def is_ready(self) -> bool:
+        """Return True if a new call would be sent now."""
+        return self._dealer is not None and self._dealer.is_ready
+
+    def has_socket(self, dealer: object) -> bool:
+        return dealer in self._dealers()
+
+    @property
+    def has_work(self) -> bool:
+        """Return True if calls or streams are left."""
+        return bool(self._calls or self._retired)
+
+    def stranded_calls(self) -> list[Call[Owner]]:
+        """Return the calls that wait for a new socket."""
+        if not self._queue or self.is_ready:
+            return []
+        return [*self._queue.unsent.values(), *self._queue.held.values()]
 
     # --- calls and progress ---------------------------------------------------------------------
 
@@ -172,13 +196,18 @@ class Connection(Generic[Owner]):
         """Queue a request and return its call. The next ``advance`` sends it."""
         id = next(self._ids).to_bytes(8, "big")
         call = Call(id, request, now + request.timeout_s, owner)
-        self._calls[id] = call
+        self.add(call)
+        return call
+
+    def add(self, call: Call[Owner]) -> None:
+        """Queue a call that is not in flight."""
+        request = call.request
+        self._calls[call.id] = call
         if request.stream is None or request.only_dealer in (None, self._dealer):
             self._queue.add(call)
         else:
             self._queue_on_retired(call)
         self._deadlines.add(call)
-        return call
 
     def _queue_on_retired(self, call: Call[Owner]) -> None:
         """Queue a request of a stream whose socket was replaced. End it if that is closed."""
@@ -221,9 +250,8 @@ class Connection(Generic[Owner]):
                 self._serve_retired(dealer, now)
         if self._dealer is not None:
             self._read_current(self._dealer, now)
-        if self._dealer is None and self._queue and now >= self._reconnect.next_at:
-            self._dealer = self._dialer.open_next(now)
-            self.generation += 1
+        if self._dealer is None and self._queue and not self._is_one_of_several:
+            self.reconnect(now)
         if self._dealer is not None and self._dealer.is_ready and not self._dealer.is_half_sent:
             if self._queue.held:
                 for call, reply in self._queue.release(self._dealer, now):
@@ -266,7 +294,7 @@ class Connection(Generic[Owner]):
         self.generation += 1
         for dealer in plain:
             dealer.close()
-        self._dialer.end()
+        self.dialer.end()
 
     # --- replies --------------------------------------------------------------------------------
 
@@ -277,9 +305,9 @@ class Connection(Generic[Owner]):
         if dealer.is_broken or (not dealer.is_ready and now >= self._reconnect.times_out_at):
             # A reply may have arrived just before the connection ended.
             self._receive(dealer)
-            if self._dialer.record_end(dealer, now):
+            if self.dialer.record_end(dealer, now):
                 for call in [call for call in self._calls.values() if call.dealer is None]:
-                    self._end(call, refused_reply(call.may_have_run, self._dialer.refusals))
+                    self._end(call, refused_reply(call.may_have_run, self.dialer.refusals))
             self._handle_loss(dealer)
         elif drains:
             self._reconnect.schedule_after_refusal(now)
@@ -289,8 +317,8 @@ class Connection(Generic[Owner]):
                 self._end_or_requeue(call)
             self._reconnect.next_at = now
             self._retire(dealer)
-        elif dealer.secret and self._dialer.has_newer_key(dealer, now):
-            self._reconnect.repeat_address(now)
+        elif dealer.secret and self.dialer.has_newer_key(dealer, now):
+            self._reconnect.next_at = now
             self._retire(dealer)
 
     def _serve_retired(self, dealer: Dealer, now: float) -> None:
@@ -335,8 +363,11 @@ class Connection(Generic[Owner]):
             elif len(frames) != 3:
                 self._end_or_requeue(call)
             elif frames[2].find(DRAINING, 0, REFUSAL_BYTES) >= 0 and call.was_refused(frames[2]):
-                self._queue.add(call)
                 drains = True
+                if self._is_one_of_several:
+                    self._end(call, frames[2])
+                else:
+                    self._queue.add(call)
             else:
                 self._end(call, frames[2])
         return drains
@@ -352,15 +383,19 @@ class Connection(Generic[Owner]):
             return call.refusal
         if call.is_sent or (self._dealer is not None and self._dealer.is_ready):
             return timed_out_reply(call.may_have_run, call.timeout_s)
-        return unreachable_reply(
-            call.may_have_run, self._reconnect.addresses, self._dialer.refusals
-        )
+        return unreachable_reply(call.may_have_run, [self.dialer.address], self.dialer.refusals)
 
     # --- connecting -----------------------------------------------------------------------------
 
+    def reconnect(self, now: float) -> None:
+        """Open a socket if there is none, and the pause after the last one is over."""
+        if self._dealer is None and now >= self._reconnect.next_at:
+            self._dealer = self.dialer.open_next(now)
+            self.generation += 1
+
     def _check_silence(self, now: float) -> None:
         interval_s: float = HEARTBEAT_INTERVAL_S
-        if self._dialer.has_key:
+        if self.dialer.has_key:
             from balancer.net.tcp_liveness import CHECK_INTERVAL_S  # others start faster
 
             interval_s = CHECK_INTERVAL_S
@@ -408,4 +443,4 @@ class Connection(Generic[Owner]):
         if dealer is self._dealer:
             self._dealer = None
         self.generation += 1
-        self._dialer.close(dealer)
+        self.dialer.close(dealer)

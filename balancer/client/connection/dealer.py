@@ -37,6 +37,11 @@ _SEND_FLAGS = (getattr(socket, "MSG_NOSIGNAL", 0),)
 SocketAddress = tuple[socket.AddressFamily, str | tuple[str, int]]
 
 
+def handshake_limit_s(has_key: bool) -> float:
+    """Return how long a handshake may take: four round trips of a far machine, or else two."""
+    return 5.0 if has_key else 2.0
+
+
 class Dealer(ABC):
     """A DEALER socket for one connection. Once ``is_broken`` is True, read the remaining messages,
     close the socket and open another one."""

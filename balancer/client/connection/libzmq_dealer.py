@@ -19,6 +19,7 @@ from balancer.client.connection.dealer import (
     REPLY_BYTES_MAX,
     REPLY_FRAMES,
     Dealer,
+    handshake_limit_s,
 )
 from balancer.net.source_port import with_source
 from balancer.net.zmq_socket import Monitor, has_message
@@ -94,7 +95,7 @@ class LibzmqDealer(Dealer):
         dealer.immediate = 0
         dealer.reconnect_ivl = _NEVER_RECONNECT_MS
         dealer.connect_timeout = 1000
-        dealer.handshake_ivl = 1000
+        dealer.handshake_ivl = round(handshake_limit_s(self.secret is not None) * 1000)
         dealer.heartbeat_ivl = HEARTBEAT_INTERVAL_S * 1000
         dealer.heartbeat_timeout = HEARTBEAT_TIMEOUT_S * 1000
         dealer.maxmsgsize = REPLY_BYTES_MAX
@@ -104,7 +105,6 @@ class LibzmqDealer(Dealer):
         from balancer.net.tcp_liveness import FRAME_TIMEOUT_MS, has_counters
 
         protect_client(self._socket, secret)
-        self._socket.handshake_ivl = 2000  # CURVE needs more round trips
         if has_counters():
             self._socket.heartbeat_timeout = FRAME_TIMEOUT_MS
             # An idle client makes no checks. The kernel then detects a host that is cut off.

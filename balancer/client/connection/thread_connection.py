@@ -24,6 +24,7 @@ from time import monotonic, sleep
 from balancer.client.call import Call, PackedRequest
 from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
+from balancer.client.connection.several_addresses import SeveralAddresses, connect
 from balancer.client.error_replies import USED_AFTER_CLOSE
 from balancer.client.interruptible_lock import InterruptibleLock
 
@@ -68,7 +69,7 @@ class SharedConnection:
         for end in self._pipe:
             os.set_blocking(end, False)
         try:
-            self._connection: Connection[Waiter] = Connection(
+            self._connection: Connection[Waiter] | SeveralAddresses[Waiter] = connect(
                 address, monotonic(), key, may_be_plain=True
             )
         except BaseException:

@@ -19,6 +19,7 @@ from balancer.launcher.commands import status
 from balancer.launcher.commands.memory_readings import MemoryReadings
 from balancer.launcher.commands.worker_commands import CommandRefused, CommandResult, Operations
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.reload.config_reload import Reload
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.text_and_json_log import EVENTS_MAX, Record
@@ -175,7 +176,9 @@ class ControlServer:
         operations: Operations,
         shutdown: Shutdown,
         announcements: Announcements,
+        reload: Reload,
     ) -> None:
+        self._reload = reload
         self._loop = context.loop
         self._context = context
         self._supervisor = supervisor
@@ -254,6 +257,8 @@ class ControlServer:
                 self.queries.ask(query, lambda answer: reply(_trace_reply(answer)))
             case {"op": "restart_older", "worker": str() | None, "since": float() | None}:
                 reply({"op": "restart_older", **self._restart_older(command)})
+            case {"op": "reload", "begins": bool(begins)}:
+                reply({"op": "reload", **self._follow_reload(begins=begins)})
             case {"op": op}:
                 reply({"op": op[:NAME_CHARACTERS_MAX], **self._run_operation(op, command)})
 
@@ -268,6 +273,14 @@ class ControlServer:
             said = f"restart: {worker or 'all workers'} to be replaced"
             self._context.console.write("cluster", said, event="command", by="")
         return {"since": since, "done": is_done}
+
+    def _follow_reload(self, *, begins: bool) -> dict[str, Any]:
+        if self._shutdown.has_begun:
+            return {"error": "the cluster is stopping"}
+        if begins:
+            self._reload.request()
+        error = self._reload.result()
+        return {"error": error} if error else {"done": error is not None}
 
     def _run_operation(self, op: str, command: Message) -> dict[str, Any]:
         """Run a command on workers, and return the reply: what was done, or why it was refused."""

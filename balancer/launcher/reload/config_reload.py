@@ -12,6 +12,7 @@ counts twice: once for the check, and once in the new workers.
 from collections.abc import Callable
 from dataclasses import replace
 from operator import attrgetter
+from time import monotonic
 
 from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
@@ -101,18 +102,35 @@ class Reload:
         self._must_start_again = False
         self._must_read = False
         """True if the next reload also reads the configuration."""
+        self._refusal = ""
+        """Why the latest reload was refused, if it was."""
+        self._waiter_on_dask: float | None = None
         self.watcher = SourceWatcher(context, self._begin)
 
     def request(self) -> None:
         """Start a reload of the configuration and the handlers."""
+        self._context.log("reload requested: reading the configuration, importing its handlers")
         self._must_read = True
         self._begin()
+
+    def result(self) -> str | None:
+        """Return None while a reload is under way. Then return why the latest one has failed, or an
+        empty text."""
+        rolling_restart = self._supervisor.rolling_restart
+        if self._refusal:
+            return self._refusal
+        if self._waiter_on_dask is not None:
+            return self._dask.poll_reload(self._waiter_on_dask)
+        if self._check is not None or rolling_restart.is_reloading:
+            return None
+        return rolling_restart.reload_failure
 
     def _begin(self) -> None:
         """Start a reload. If an earlier one still test-imports its handlers, start after that."""
         if self._check is not None:
             self._must_start_again = True
             return
+        self._refusal = ""
         self._supervisor.forget_errors()
         self._context.follow_project()
         new_config = None
@@ -130,7 +148,9 @@ class Reload:
                 return
         config = new_config or self._context.config
         if config.on is not None:
-            self._dask.reload(config)  # this machine may lack what the handlers import
+            # This machine may lack what the handlers import.
+            self._waiter_on_dask = monotonic()
+            self._dask.reload(config, self._waiter_on_dask)
             return
         # The check would be a second process, and the import may take the GPU or the lock.
         checked = tuple(pool for pool in config.pools if not config.stops_first(pool))
@@ -170,7 +190,7 @@ class Reload:
             self._supervisor.reload(new_config)
 
     def _refuse(self, what: str, why: str, traceback: str = "") -> None:
-        text = f"reload refused, the old {what} stays: {why}"
+        text = self._refusal = f"reload refused, the old {what} stays: {why}"
         if traceback and self._supervisor.is_new_error(traceback):
             text += f"\n{traceback.rstrip()}"
         self._context.console.write("cluster", text, "error")

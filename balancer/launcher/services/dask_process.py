@@ -47,6 +47,8 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         one."""
         self._context.config = config
         self._follow_config()
+        if waiter is not None:
+            self._restart_errors[waiter] = None
         self._send_config("reload", waiter)
 
     def _follow_config(self) -> None:
@@ -69,6 +71,12 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
             self._restart_errors[waiter] = None
             self.restart(worker, waiter)
         return None if self._restart_errors[waiter] is None else self._restart_errors.pop(waiter)
+
+    def poll_reload(self, waiter: float) -> str | None:
+        """Return None while the reload with this ``waiter`` is under way, then its error or an
+        empty text."""
+        # A new process of the engine has loaded the latest configuration.
+        return self._restart_errors.get(waiter, "")
 
     def on_start_asked(self, slot: str) -> None:
         """Handle the balancer's request to start a worker in a spare slot."""

@@ -1,6 +1,7 @@
 """The launcher's side of the HTTP gateway, the dashboard and the gateway for CURVE clients."""
 
 import contextlib
+import socket
 import time
 from collections.abc import Callable
 from typing import Any
@@ -28,7 +29,7 @@ class WebProcess(SupervisedProcess[Message, Message]):
     flag = ""
     """The option that sets the address."""
 
-    def __init__(self, context: LauncherContext, address: str | None) -> None:
+    def __init__(self, context: LauncherContext, address: str | socket.socket | None) -> None:
         """Prepare a server at ``address``. With None, no process is ever started."""
         super().__init__(context, is_wanted=address is not None)
         self._address = address or ""
@@ -100,7 +101,7 @@ class HttpProcess(WebProcess):
     flag = "--http"
 
     def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor) -> None:
-        super().__init__(context, context.config.http)
+        super().__init__(context, context.http_socket or context.config.http)
         self._supervisor = supervisor
         self._drain_ends_at: float | None = None
         self._told: Message = {}

@@ -9,6 +9,7 @@ from balancer.config.cluster import Config
 from balancer.config.cpus_and_thread_limits import THREAD_VARIABLES, thread_limits
 from balancer.config.options import OPTIONS
 from balancer.config.pools import PoolConfig
+from balancer.process import systemd
 from balancer.process.output_records import RECORDS_VARIABLE
 from balancer.text.units import format_duration_s
 
@@ -66,7 +67,9 @@ def concurrency_arguments(concurrency: int) -> list[str]:
 def worker_environment(config: Config, pool: PoolConfig, number: int) -> dict[str, str]:
     """Return the environment of the pool's worker with this number, counted from 1."""
     inherited = {name: value for name, value in os.environ.items() if name not in _REMOVED}
-    chosen = inherited | _own_cluster(config) | pool.variables_of(number)
+    # An inherited CLUSTER_NAME stays, because other tools use that variable, too.
+    chosen = {"CLUSTER_NAME": config.name} | inherited | _own_cluster(config)
+    chosen |= pool.variables_of(number)
     chosen |= {"WORKER_NUMBER": str(number)} | log_variables(config)
     return chosen | thread_limits(chosen, sum(one.workers for one in config.pools))
 
@@ -74,7 +77,6 @@ def worker_environment(config: Config, pool: PoolConfig, number: int) -> dict[st
 def _own_cluster(config: Config) -> dict[str, str]:
     """Return the variables by which a handler, or a command that it runs, finds its cluster."""
     found = {
-        "CLUSTER_NAME": config.name,
         "CLUSTER_BIND": _address_to_connect(config.bind),
         "CLUSTER_KEY": config.key,
         "CLUSTER_RUNTIME_DIR": config.runtime_dir,
@@ -92,7 +94,9 @@ def _address_to_connect(bind: str) -> str:
 
 def log_variables(config: Config) -> dict[str, str]:
     """Return the variables that make a worker's output fit the format of the log."""
-    return {RECORDS_VARIABLE: "1"} if config.log_format == "json" else {}
+    if config.log_format == "json":
+        return {RECORDS_VARIABLE: "1"}
+    return {systemd.JOURNAL_VARIABLE: "1"} if systemd.is_journal() else {}
 
 
 def template_environment(environment: Mapping[str, str]) -> dict[str, str]:

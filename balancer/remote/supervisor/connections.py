@@ -14,6 +14,7 @@ from balancer.net.handshake_limit import HandshakeLimit
 from balancer.net.listener import Acceptor, Listener
 from balancer.net.log_throttle import LogThrottle
 from balancer.process.event_loop import Loop
+from balancer.remote.supervisor.shared_worker import Peer, warning_about
 from balancer.wire.encoding import WireError
 from balancer.wire.lane_messages import GREETING_END
 from balancer.wire.zmtp.curve_handshake import (
@@ -31,6 +32,7 @@ CONNECTIONS_MAX = 120
 """Each has two descriptors, and macOS allows a process 256 by default."""
 NO_THREADS = "no thread can be started: raise `ulimit -u`"
 READ_BYTES = 256 * 1024
+PEERS_CHECK_S = 1.0
 LINGER_S = 2.0
 """Time that the peer gets for the last reply after the worker has disconnected."""
 UNACKNOWLEDGED_MAX_MS = 30_000
@@ -63,6 +65,9 @@ class PeerConnections:
         self._handshakes = HandshakeLimit[socket.socket](HANDSHAKES_MAX)
         self._throttle = LogThrottle()
         self._listener = listener
+        self._peers: set[Peer] = set()
+        self._loop = loop
+        self._check_peers()
         Acceptor(
             listener,
             loop.selector,
@@ -77,6 +82,14 @@ class PeerConnections:
         self._listener.close()
         with self._changed:
             self._changed.wait_for(lambda: self._count == len(self._handshakes), LINGER_S)
+
+    def _check_peers(self) -> None:
+        self._loop.after(PEERS_CHECK_S, self._check_peers)
+        with self._changed:
+            warning = warning_about(self._peers)
+            is_due = warning and self._throttle.allows("two clusters", monotonic())
+        if is_due:
+            self._log(warning)
 
     def _on_connected(self, peer: socket.socket) -> None:
         try:
@@ -99,16 +112,21 @@ class PeerConnections:
             self._close(peer)
 
     def _serve(self, peer: socket.socket, host: str, paths: Sequence[str]) -> None:
+        heard = Peer(host, monotonic(), monotonic())
         try:
             # A peer that just leaves is not logged: health checks and the balancer's diagnosis do.
             handshake = PeerHandshake(peer, self._on_kill_order, self._greeting)
             with suppress(OSError), handshake.complete(paths) as worker:
                 with self._changed:
                     self._handshakes.remove(peer)
-                relay(peer, worker)
+                    heard.connected_at = monotonic()
+                    self._peers.add(heard)
+                relay(peer, worker, heard)
         except WireError as error:
             self._report(host, str(error))
         finally:
+            with self._changed:
+                self._peers.discard(heard)
             self._close(peer)
 
     def _close(self, peer: socket.socket) -> None:
@@ -231,14 +249,14 @@ def _read(connection: socket.socket) -> bytes:
         return b""
 
 
-def relay(peer: socket.socket, worker: socket.socket) -> None:
+def relay(peer: socket.socket, worker: socket.socket, heard: Peer) -> None:
     """Copy bytes between the peer and the worker in both directions, until either side
     disconnects."""
     peer.setblocking(True)
     worker.setblocking(True)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS)
-    tasks = threading.Thread(target=_copy, args=(peer, worker), daemon=True)
+    tasks = threading.Thread(target=_copy, args=(peer, worker, heard), daemon=True)
     tasks.start()
     _copy(worker, peer)
     tasks.join(LINGER_S)
@@ -253,10 +271,12 @@ def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
         connection.shutdown(how)
 
 
-def _copy(source: socket.socket, target: socket.socket) -> None:
+def _copy(source: socket.socket, target: socket.socket, heard: Peer | None = None) -> None:
     buffer = memoryview(bytearray(READ_BYTES))
     with suppress(OSError):
         while size_bytes := source.recv_into(buffer):
+            if heard is not None:
+                heard.heard_at = monotonic()
             target.sendall(buffer[:size_bytes])
     shut_down(target, socket.SHUT_WR)
     # Closing with unread data would reset the connection before the last reply has arrived.

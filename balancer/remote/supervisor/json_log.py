@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 
 from balancer.launcher.text_and_json_log import Console
+from balancer.process import systemd
 from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
 from balancer.process.worker_reports import Report, read_reports
@@ -44,6 +45,7 @@ def run_worker(command: Sequence[str], log: JsonLog) -> int:
         match report:
             case {"event": "ready", "endpoint": address}:
                 log.write(f"worker {log.name} is ready on {address}")
+                systemd.notify("READY=1")
             case {"traceback": text} | {"error": text}:
                 log.write(f"cannot start:\n{text}", "error")
 

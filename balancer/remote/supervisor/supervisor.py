@@ -27,7 +27,7 @@ from functools import partial
 from time import monotonic
 from types import SimpleNamespace
 
-from balancer.process import parent_death
+from balancer.process import parent_death, systemd
 from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import RestartPolicy, describe_delay
@@ -192,6 +192,7 @@ class Supervisor:
     def _stop(self) -> None:
         """Let the worker answer its current request and end."""
         self._is_stopping = True
+        systemd.notify("STOPPING=1")
         if self._worker is None:
             self.exit_code = 0
         else:
@@ -212,6 +213,8 @@ class Supervisor:
         assert self._worker is not None
         match report:
             case {"event": "ready"}:
+                if not self._was_ready:
+                    systemd.notify("READY=1")
                 self._was_ready = True
                 self._log(f"worker {self._name} is ready on {self._address}")
             case {"traceback": text}:
@@ -300,9 +303,9 @@ class LaunchedSupervisor(Supervisor):
 
 
 def log(text: str, level: str = "info") -> None:
-    """Write a line of a log in text, which shows no level."""
+    """Write a line of a log in text, which shows its level only in systemd's journal."""
     with suppress(OSError):  # the terminal or the pipe may be closed
-        sys.stderr.write(f"{text}\n")
+        sys.stderr.write(systemd.with_priority(text, level if systemd.is_journal() else "info"))
         sys.stderr.flush()
 
 

@@ -319,7 +319,8 @@ class Link:
         if self._socket.closed or self.loss_cause is not None:
             return
         if self._liveness is not None and self._liveness.check():
-            self._lose(LossCause.SILENT)
+            is_in_handshake = self.target.secret is not None and not self.is_accepted
+            self._lose(LossCause.NO_HANDSHAKE if is_in_handshake else LossCause.SILENT)
             on_lost(self)
         else:
             after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost))

@@ -19,8 +19,8 @@ from balancer.wire import lane_messages, size_limits
 from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 HANDSHAKE_IVL_MS = 1000
-CURVE_HANDSHAKE_IVL_MS = 1500
-"""CURVE needs one more round trip. This is less than the time after which a worker logs a peer."""
+CURVE_HANDSHAKE_IVL_MS = 4500
+"""Enough for a far machine, and less than the time after which a worker logs a peer."""
 CONNECT_TIMEOUT_MS = 1500
 """Without it, the kernel repeats a lost SYN with pauses of up to a minute."""
 _NEVER_RECONNECT_MS = 3_600_000

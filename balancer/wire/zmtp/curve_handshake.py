@@ -21,7 +21,8 @@ OPENING_BYTES = len(GREETING) + 2 + 200
 REFUSAL = encode_command(b"ERROR", b"\x03400")
 """libzmq reports this to its user as HANDSHAKE_FAILED_AUTH."""
 
-TIMEOUT_S = 2.0
+TIMEOUT_S = 5.0
+"""A handshake takes four round trips, and a satellite link has one of 600 ms."""
 BYTES_MAX = 4096
 """A handshake needs some 600 bytes, and more for an identity and other metadata."""
 

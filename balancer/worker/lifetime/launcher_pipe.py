@@ -2,8 +2,10 @@
 
 import contextlib
 import json
+import os
 import sys
 
+from balancer.worker.logs.error_log import for_stderr
 from balancer.worker.logs.exception_text import describe, format_traceback
 
 
@@ -16,7 +18,12 @@ class LauncherPipe:
     def report(self, event: str, text: str, **fields: str) -> None:
         """Report an event such as "ready": as JSON to the launcher, or as ``text`` on stderr."""
         if self._fd is None:
-            print(text, file=sys.stderr, flush=True)
+            level = "error" if "error" in fields else "info"
+            print(for_stderr(text, level), end="", file=sys.stderr, flush=True)
+            if event == "ready" and "endpoint" in fields and "NOTIFY_SOCKET" in os.environ:
+                from balancer.process import systemd  # it imports socket, which is slow to load
+
+                systemd.notify("READY=1")
             return
         line = json.dumps({"event": event, **fields}, ensure_ascii=False) + "\n"
         with open(self._fd, "wb", closefd=False) as stream:

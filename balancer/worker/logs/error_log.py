@@ -4,6 +4,7 @@ The worker prints an error itself, so no configuration of ``logging`` can hide i
 their like get it from the logger ``balancer.worker``.
 """
 
+import os
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -43,8 +44,18 @@ def _print(record: OutputRecord) -> None:
     if records_to_parent.is_on:
         records_to_parent.write(record)
     else:
-        sys.stderr.write(f"{record.text}\n")
+        sys.stderr.write(for_stderr(record.text, record.level))
         sys.stderr.flush()
+
+
+def for_stderr(text: str, level: str) -> str:
+    """Return whole lines, with their priority if they end in systemd's journal."""
+    if "JOURNAL_STREAM" in os.environ:
+        from balancer.process import systemd  # it imports socket, which is slow to load
+
+        if systemd.JOURNAL_VARIABLE in os.environ or systemd.is_journal():
+            return systemd.with_priority(text, level)
+    return f"{text}\n"
 
 
 def switch_to_json(find_id: Callable[[], str]) -> None:

@@ -1,0 +1,74 @@
+"""The addresses that a client is given, and the IP addresses for which their host names stand."""
+
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Generic
+
+from balancer.client.call import Owner
+from balancer.client.connection.connection import Connection
+from balancer.client.connection.dial_and_reconnect import HINT, KeyPath
+from balancer.net.host_lookup import Lookup, needs_lookup
+from balancer.text.printable_text import quoted
+
+
+def as_list(address: str | Sequence[str]) -> list[str]:
+    """Return the client's addresses. Raise TypeError or ValueError if there are none."""
+    if isinstance(address, str):
+        return [address]
+    if not isinstance(address, Sequence) or not all(isinstance(one, str) for one in address):
+        raise TypeError(f"cannot connect to {quoted(address)}: {HINT}")
+    if not address:
+        raise ValueError(f"no address to connect to: {HINT}")
+    return list(address)
+
+
+def host_name_in(address: str) -> str:
+    """Return the host name that must be looked up for this address, or an empty text."""
+    found = re.fullmatch(r"tcp://(\w[\w.-]*):([0-9]{1,5})", address, re.ASCII)
+    return found[1] if found and int(found[2]) < 65536 and needs_lookup(found[1]) else ""
+
+
+class Address(Generic[Owner]):
+    """One address of the client's list, with a connection for each of its IP addresses."""
+
+    def __init__(self, text: str, key: KeyPath, now: float) -> None:
+        """Start to connect, or to look the name up. Raise ValueError if the address is invalid."""
+        self.text = text
+        self._key = key
+        self._host = host_name_in(text)
+        self._lookup = Lookup(self._host, []) if self._host else None
+        self._known: list[str] = []
+        self.connections: dict[str, Connection[Owner]] = {}
+        if self._lookup is None:
+            self._connect(text, now)
+
+    def _connect(self, address: str, now: float) -> None:
+        self.connections[address] = Connection(address, now, self._key, is_one_of_several=True)
+
+    @property
+    def is_looking_up(self) -> bool:
+        return self._lookup is not None
+
+    def look_up_again(self) -> None:
+        """Look the name up again, unless one of its addresses is connected."""
+        is_connected = any(one.is_ready for one in self.connections.values())
+        if self._host and self._lookup is None and not is_connected:
+            self._lookup = Lookup(self._host, self._known)
+
+    def follow_lookup(self, now: float) -> bool:
+        """Open and close connections as a finished look-up says. Return False if none has ended."""
+        if self._lookup is None or self._lookup.is_alive():
+            return False
+        self._known = self._lookup.hosts
+        port = self.text.rpartition(":")[2]
+        wanted = [f"tcp://{host}:{port}" for host in self._known]
+        for address, connection in list(self.connections.items()):
+            if address not in wanted and not (connection.is_ready or connection.has_work):
+                self.connections.pop(address).close()
+        for address in wanted:
+            if address not in self.connections:
+                with suppress(ValueError):  # this machine may lack IPv6
+                    self._connect(address, now)
+        self._lookup = None
+        return True

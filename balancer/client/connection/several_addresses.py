@@ -1,0 +1,334 @@
+"""A client with several addresses: it connects to all, and chooses one for each call.
+
+**A call goes to the first address that is connected and has not refused it.** A cluster refuses a
+call with ``no_workers``, ``queue_full`` or ``draining``, and only a call that has not run counts.
+The caller gets that refusal when every other address has refused, too, or is gone. While all are
+gone or stopping, the call waits for the next cluster, as it does with one address.
+
+An address that has just refused a call is asked last for a while, because each refusal may take a
+second. At the start, calls wait briefly for an address that is still connecting, so that the order
+of the list decides and not the speed of a handshake.
+
+Each address has a ``Connection``, which decides whether a call may be sent again. This module only
+moves the calls that are not in flight. A host name stands for all its IP addresses.
+"""
+
+import itertools
+import math
+from collections import deque
+from collections.abc import Sequence
+from contextlib import ExitStack
+from os import getpid
+from typing import Generic
+
+from balancer.client.call import (
+    REFUSAL_BYTES,
+    Call,
+    Owner,
+    PackedRequest,
+    StreamBinding,
+    read_refusal,
+)
+from balancer.client.connection.addresses import Address, as_list, host_name_in
+from balancer.client.connection.call_queue import CallDeadlines
+from balancer.client.connection.connection import FORKED, Connection
+from balancer.client.connection.dial_and_reconnect import KeyPath
+from balancer.client.error_replies import (
+    CLOSED,
+    STREAM_LOST,
+    cancelled_reply,
+    describe_refusals,
+    lost_reply,
+    refused_reply,
+    unreachable_reply,
+)
+from balancer.wire.reply import Reply
+
+ASKED_LAST_S = 5.0
+FIRST_WAIT_S = 1.0
+RECONNECT_S = 1.0
+"""How often a lost address is tried while another one takes the calls."""
+POLL_S = 0.01
+"""How often calls that wait look for a connection. A look-up has no descriptor to poll."""
+GONE_FOR_S = 7.0
+"""How long a failed connection counts. An idle client does not try again meanwhile."""
+_PASSED_ON = ("no_workers", "queue_full")
+
+
+def connect(
+    address: str | Sequence[str], now: float, key: KeyPath, *, may_be_plain: bool
+) -> "Connection[Owner] | SeveralAddresses[Owner]":
+    """Start to connect a client. Raise TypeError or ValueError if an address or the key is invalid.
+
+    With several addresses, an idle client must notice a frozen balancer, and only libzmq sends
+    heartbeats then. So ``may_be_plain`` holds for a single one.
+    """
+    first, *others = addresses = as_list(address)
+    if others or host_name_in(first):
+        return SeveralAddresses(addresses, now, key)
+    return Connection(first, now, key, may_be_plain=may_be_plain)
+
+
+class SeveralAddresses(Generic[Owner]):
+    """The connections to several addresses, with the methods of one ``Connection``."""
+
+    blocked: tuple[int, ...] = ()
+    """libzmq's thread does the writing."""
+
+    def __init__(self, addresses: Sequence[str], now: float, key: KeyPath) -> None:
+        if key is not None:
+            from balancer.net.keys.key_file import KeyFile  # a client without a key starts faster
+
+            KeyFile(key)  # an invalid one is refused now, and not after a look-up
+        self.ended: deque[Call[Owner]] = deque()
+        self.streams: set[StreamBinding] = set()
+        self.is_closed = False
+        self._pid = getpid()
+        self._ids = itertools.count(1)
+        self._waiting: dict[bytes, Call[Owner]] = {}
+        """The calls that no connection has."""
+        self._waiting_since = now
+        self._deadlines = CallDeadlines(self._waiting)
+        self._asked_last_until: dict[Connection[Owner], float] = {}
+        self._warned: set[str] = set()
+        self._started_at = self._advanced_at = now
+        self._reconnect_at = now + RECONNECT_S
+        self._earlier_generations = 0
+        self._connections: list[Connection[Owner]] = []
+        self._addresses: list[Address[Owner]] = []
+        with ExitStack() as undo:
+            undo.callback(self.close)
+            for text in dict.fromkeys(addresses):
+                self._addresses.append(Address(text, key, now))
+                self._list_connections()
+            undo.pop_all()
+
+    def _list_connections(self) -> None:
+        self._earlier_generations = self.generation + 1
+        self._connections = [one for at in self._addresses for one in at.connections.values()]
+        for connection in self._connections:
+            connection.streams = self.streams
+
+    # --- questions of the event loop --------------------------------------------------------------
+
+    @property
+    def generation(self) -> int:
+        return self._earlier_generations + sum([one.generation for one in self._connections])
+
+    def filenos(self) -> tuple[int, ...]:
+        return tuple(fileno for one in self._connections for fileno in one.filenos())
+
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._waiting) or any(one.is_busy for one in self._connections)
+
+    def has_news(self) -> bool:
+        return any(map(Connection.has_news, self._connections))
+
+    def next_deadline(self) -> float:
+        if self._waiting:
+            return self._advanced_at + POLL_S
+        return min(map(Connection.next_deadline, self._connections), default=math.inf)
+
+    @property
+    def is_foreign(self) -> bool:
+        return getpid() != self._pid
+
+    def check_process(self) -> None:
+        if getpid() != self._pid:
+            raise RuntimeError(FORKED)
+
+    # --- calls and progress -----------------------------------------------------------------------
+
+    def submit(self, request: PackedRequest, owner: Owner, now: float) -> Call[Owner]:
+        call = Call(next(self._ids).to_bytes(8, "big"), request, now + request.timeout_s, owner)
+        if request.stream is not None and request.only_dealer is not None:
+            self._continue_stream(call)
+        elif not self._waiting and (connection := self._choose(call, now)) is not None:
+            connection.add(call)
+        else:
+            self._wait(call, now)
+        return call
+
+    def _continue_stream(self, call: Call[Owner]) -> None:
+        for connection in self._connections:
+            if connection.has_socket(call.request.only_dealer):
+                connection.add(call)
+                return
+        self._end(call, STREAM_LOST)
+
+    def forget(self, call: Call[Owner]) -> None:
+        self._waiting.pop(call.id, None)
+        for connection in self._connections:
+            connection.forget(call)
+
+    def calls_of(self, owner: Owner) -> list[Call[Owner]]:
+        waiting = [call for call in self._waiting.values() if call.owner is owner]
+        return waiting + [call for one in self._connections for call in one.calls_of(owner)]
+
+    def cancel(self, call: Call[Owner]) -> None:
+        if call.id in self._waiting:
+            self._end(call, cancelled_reply(call.may_have_run))
+        for connection in self._connections:
+            connection.cancel(call)
+
+    def advance(self, now: float) -> None:
+        if self.is_closed:
+            return
+        self._advanced_at = now
+        self._advance_connections(now)
+        if self._waiting or now >= self._reconnect_at:
+            self._reconnect(now)
+        if self._waiting:
+            self._place_waiting(now)
+            self._advance_connections(now)
+
+    def close(self) -> None:
+        self.is_closed = True
+        for connection in self._connections:
+            connection.close()
+            self.ended += connection.ended
+            connection.ended.clear()
+        for call in list(self._waiting.values()):
+            self._end(call, lost_reply(call.may_have_run, CLOSED))
+
+    def _end(self, call: Call[Owner], answer: bytes | Reply) -> None:
+        call.answer = answer
+        self.ended.append(call)
+        self._waiting.pop(call.id, None)
+
+    # --- calls that come back from their connections ----------------------------------------------
+
+    def _advance_connections(self, now: float) -> None:
+        for connection in self._connections:
+            connection.advance(now)
+            if connection.dialer.refusal or self._warned:
+                self._warn_of_refused_keys()
+            while connection.ended:
+                self._on_ended(connection.ended[0], connection, now)
+                connection.ended.popleft()  # last, so that an interrupt loses no call
+            for call in connection.stranded_calls():
+                self._wait(call, now)
+                connection.forget(call)
+
+    def _on_ended(self, call: Call[Owner], connection: Connection[Owner], now: float) -> None:
+        """Pass an ended call on to its owner, or take a refused one back."""
+        answer = call.answer
+        if isinstance(answer, bytes) and (answer is call.refusal or _is_passed_on(answer)):
+            self._asked_last_until[connection] = now + ASKED_LAST_S
+            final = None if answer is call.refusal else answer
+            call.refused_by = {**(call.refused_by or {}), connection.dialer.address: final}
+            call.dealer, call.may_have_run = None, call.losses > 0
+            if call.request.stream is not None:
+                call.request.stream.dealer = None
+            self._wait(call, now)
+            call.answer = None
+        elif answer is not None:
+            self.ended.append(call)
+
+    def _wait(self, call: Call[Owner], now: float) -> None:
+        if not self._waiting:
+            self._waiting_since = now
+        self._waiting[call.id] = call
+        self._deadlines.add(call)
+
+    # --- the choice of an address -----------------------------------------------------------------
+
+    def _place_waiting(self, now: float) -> None:
+        for call in self._deadlines.due(now):
+            self._end(call, _final_refusal(call) or call.refusal or self._unreachable(call))
+        is_key_refused = self._have_all_refused_key()
+        for call in list(self._waiting.values()):
+            if (connection := self._choose(call, now)) is not None:
+                connection.add(call)
+                del self._waiting[call.id]
+            elif is_key_refused:
+                self._end(call, refused_reply(call.may_have_run, self._key_refusals()))
+            elif call.refused_by and not self._has_address_left(call, now):
+                if (refusal := _final_refusal(call)) is not None:
+                    self._end(call, refusal)
+                call.refused_by = None  # a stopping cluster may be started again
+
+    def _choose(self, call: Call[Owner], now: float) -> Connection[Owner] | None:
+        """Return the connection for a call, or None if the call must wait."""
+        is_start = now < self._started_at + FIRST_WAIT_S
+        asked_last = []
+        for address in self._addresses:
+            if is_start and address.is_looking_up:
+                return None
+            for text, connection in address.connections.items():
+                if call.refused_by and text in call.refused_by:
+                    continue
+                if not connection.is_ready:
+                    if is_start and connection.dialer.is_first:
+                        return None
+                elif now >= self._asked_last_until.get(connection, now):
+                    return connection
+                else:
+                    asked_last.append(connection)
+        return min(asked_last, key=self._asked_last_until.__getitem__, default=None)
+
+    def _has_address_left(self, call: Call[Owner], now: float) -> bool:
+        """Return True if an address that has not refused the call may still take it."""
+        asked = call.refused_by or {}
+        left = [one for one in self._connections if one.dialer.address not in asked]
+        is_start = now < self._started_at + FIRST_WAIT_S
+        if is_start and any(address.is_looking_up for address in self._addresses):
+            return True
+        return any(one.is_ready or now > one.dialer.failed_at + GONE_FOR_S for one in left)
+
+    # --- connecting -------------------------------------------------------------------------------
+
+    def _reconnect(self, now: float) -> None:
+        is_due = now >= self._reconnect_at
+        if is_due:
+            self._reconnect_at = now + RECONNECT_S
+        for address in self._addresses:
+            if address.follow_lookup(now):
+                self._list_connections()
+            elif is_due:
+                address.look_up_again()
+        for connection in self._connections:
+            connection.reconnect(now)
+
+    def _key_refusals(self) -> dict[str, str]:
+        return {
+            address.text: one.dialer.refusal
+            for address in self._addresses
+            for one in address.connections.values()
+            if one.dialer.refusal and not one.is_ready
+        }
+
+    def _have_all_refused_key(self) -> bool:
+        """Return True if every address has refused the key since calls began to wait."""
+        dialers = [[one.dialer for one in at.connections.values()] for at in self._addresses]
+        since = self._waiting_since
+        return all(any(d.refusal and d.failed_at >= since for d in each) for each in dialers)
+
+    def _warn_of_refused_keys(self) -> None:
+        """Log a refusal of the key, because no call shows it while another address answers."""
+        refusals = self._key_refusals() if len(self._addresses) > 1 else {}
+        for address in refusals.keys() - self._warned:
+            import logging  # takes long to load
+
+            text = describe_refusals({address: refusals[address]})
+            logging.getLogger("balancer.client").warning(text)
+        self._warned = set(refusals)
+
+    def _unreachable(self, call: Call[Owner]) -> Reply:
+        addresses = [address.text for address in self._addresses]
+        return unreachable_reply(call.may_have_run, addresses, self._key_refusals())
+
+
+def _is_passed_on(answer: bytes) -> bool:
+    """Return True if the answer is a refusal after which another cluster may get the call."""
+    head = answer[:REFUSAL_BYTES]
+    if b"no_workers" not in head and b"queue_full" not in head:
+        return False
+    reply = read_refusal(answer)
+    return reply is not None and reply.reason in _PASSED_ON and not reply.may_have_run
+
+
+def _final_refusal(call: Call[Owner]) -> bytes | None:
+    """Return the first refusal of the call by a cluster that is not stopping."""
+    return next(filter(None, (call.refused_by or {}).values()), None)

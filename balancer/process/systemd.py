@@ -1,0 +1,57 @@
+"""Talk to systemd: tell it the state, take its socket, and give log lines their priority."""
+
+import os
+import socket
+from contextlib import suppress
+
+JOURNAL_VARIABLE = "FAILOVER_CLUSTER_JOURNAL"
+"""Tells a worker that its launcher passes the priorities of its lines on to the journal."""
+PRIORITIES = {"error": "<3>", "warning": "<4>"}
+"""The prefixes of sd-daemon(3), by level. Other lines have the unit's default, which is info."""
+_FIRST_PASSED_DESCRIPTOR = 3
+
+
+def notify(state: str, address: str | None = None) -> None:
+    """Send a state such as ``READY=1`` (sd_notify(3)), by default to ``$NOTIFY_SOCKET``. Ignore a
+    failure to do so."""
+    address = os.environ.get("NOTIFY_SOCKET", "") if address is None else address
+    if not address:
+        return
+    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
+        sender.settimeout(1.0)
+        sender.sendto(state.encode(), "\0" + address[1:] if address.startswith("@") else address)
+
+
+def take_sockets() -> list[socket.socket]:
+    """Return the sockets that a socket unit has passed (sd_listen_fds(3)). Child processes get
+    neither them nor their variables. Raise OSError if a descriptor is no socket."""
+    if os.environ.get("LISTEN_PID") != str(os.getpid()):
+        return []
+    _, count, _ = (os.environ.pop(f"LISTEN_{name}", "") for name in ("PID", "FDS", "FDNAMES"))
+    numbers = range(int(count) if count.isdecimal() else 0)
+    sockets = [socket.socket(fileno=_FIRST_PASSED_DESCRIPTOR + number) for number in numbers]
+    for one in sockets:
+        one.set_inheritable(False)
+    return sockets
+
+
+def is_journal(descriptor: int = 2) -> bool:
+    """Return True if what is written to this descriptor goes to the journal (systemd.exec(5))."""
+    with suppress(OSError):
+        file = os.fstat(descriptor)
+        return os.environ.get("JOURNAL_STREAM") == f"{file.st_dev}:{file.st_ino}"
+    return False
+
+
+def with_priority(lines: str, level: str) -> str:
+    """Return whole lines with the prefix of their level, which the journal removes."""
+    prefix = PRIORITIES.get(level, "")
+    return "".join(f"{prefix}{line}\n" for line in lines.removesuffix("\n").split("\n"))
+
+
+def split_priority(line: str) -> tuple[str, str]:
+    """Return a line without the prefix of ``with_priority``, and its level."""
+    for level, prefix in PRIORITIES.items():
+        if line.startswith(prefix):
+            return line.removeprefix(prefix), level
+    return line, "info"
