@@ -89,7 +89,10 @@ class NothingToRun(Exception):
 
 def fail(text: str, code: int) -> int:
     """Print an error in one line and return ``code``."""
-    print(f"{PROGRAM}: error: {short_message(text)}", file=sys.stderr)
+    from balancer.process import systemd  # it imports socket, which is slow to load
+
+    line = f"{PROGRAM}: error: {short_message(text)}\n"
+    sys.stderr.write(systemd.with_priority(line, "error") if systemd.is_journal() else line)
     return code
 
 

@@ -294,12 +294,12 @@ _repeated_header = lru_cache(maxsize=64)(client_request.encode_header)
 
 
 def read_refusal(answer: bytes) -> Reply | None:
-    """Decode an answer if it is a 503; otherwise return None."""
+    """Decode an answer if it is a 503 or a 504; otherwise return None."""
     try:
         reply = decode_reply(answer)
     except encoding.WireError:
         return None
-    return reply if reply.status == 503 else None
+    return reply if reply.status in (503, 504) else None
 
 
 def hello_frames() -> list[bytes]:

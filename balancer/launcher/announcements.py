@@ -36,6 +36,7 @@ class Announcements:
             self._missing.add("gateway")
         self._release_timer = ResettableTimer(context.loop)
         self._has_failed = False
+        self._has_notified = False
         self._served_pools: set[str] = set()
         """The pools that have had a ready worker."""
         self._is_start_over = False
@@ -71,6 +72,14 @@ class Announcements:
                 address = describe_address(config.web_scheme, http)
             text = f"ready on {address}"
             self._context.console.write("cluster", text, event="cluster", is_ready=True)
+        self._notify_if_started()
+
+    def _notify_if_started(self) -> None:
+        """Tell systemd when no pool can fail the start any more."""
+        own_pools = {pool.name for pool in self._context.config.pools if pool.handler}
+        is_started = self.is_ready and own_pools.isdisjoint(self.starting_pools)
+        if is_started and not self._has_notified and not self._has_failed:
+            self._has_notified = True
             systemd.notify("READY=1", self.notify_address)
 
     def on_worker_ready(self, slot: str) -> None:

@@ -41,6 +41,7 @@ class HttpServer:
         self._connections = self.state.connections
         self._connecting: set[asyncio.Task[None]] = set()
         self._must_stop = asyncio.Event()
+        self._must_not_accept = asyncio.Event()
         # A third is for connections, one for handshakes, and one for refusals and the cluster.
         self._fd_share = raise_descriptor_limit() // 3
         self._connections_max = min(protocol.connections_max, self._fd_share)
@@ -52,12 +53,20 @@ class HttpServer:
             checking = group.create_task(self._check_periodically())
             accepting = group.create_task(self._accept(listener, access))
             accepting.add_done_callback(lambda _: listener.close())
-            await self._must_stop.wait()
+            await self._must_not_accept.wait()
             accepting.cancel()
+            for connection in () if self._must_stop.is_set() else list(self._connections):
+                connection.shutdown()
+            await self._must_stop.wait()
             await self._end_connections()
             checking.cancel()
 
+    def stop_accepting(self) -> None:
+        """Take no new connections, and close each open one after its response."""
+        self._must_not_accept.set()
+
     def stop(self) -> None:
+        self._must_not_accept.set()
         self._must_stop.set()
 
     def check_limits(self) -> None:

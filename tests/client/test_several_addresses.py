@@ -1,19 +1,24 @@
 """A call goes to the first address that is connected and has not refused it."""
 
 import asyncio
+import shutil
 import socket
 import subprocess
 import threading
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from time import monotonic
 
 import pytest
 
 from balancer.client import AsyncClient, Client
+from balancer.client.call import PackedRequest
 from balancer.client.connection import several_addresses
 from balancer.core.events import Reason
+from balancer.net.keys.curve import new_secret
 from tests.client.fake_balancer import answered, balancing, held, refused
-from tests.support.cluster import run_cluster_command
-from tests.support.ports import free_address
+from tests.keys.files import write_keys
+from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.ports import free_address, free_port
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 REFUSALS = [Reason.NO_WORKERS, Reason.QUEUE_FULL, Reason.DRAINING]
@@ -33,8 +38,8 @@ def named(name, port=0):
     return balancing(lambda asked: answered(name), port)
 
 
-def client_of(*balancers):
-    return Client([getattr(one, "address", one) for one in balancers], timeout=NEVER_S)
+def client_of(*balancers, key=None):
+    return Client([getattr(one, "address", one) for one in balancers], timeout=NEVER_S, key=key)
 
 
 @pytest.mark.parametrize("once", [False, True])
@@ -124,6 +129,8 @@ def names(monkeypatch):
     table, is_over, look_up = {}, threading.Event(), socket.getaddrinfo
 
     def getaddrinfo(name, *arguments, **options):
+        if isinstance(name, str):  # a number
+            return look_up(name, *arguments, **options)
         if name.decode() not in table:
             is_over.wait()
             raise socket.gaierror(socket.EAI_AGAIN, "no answer")
@@ -150,3 +157,46 @@ def test_a_look_up_that_hangs_holds_up_neither_another_address_nor_close(names, 
         addresses.insert(place, "tcp://silent.test:5555")
         with client_of(*addresses) as client:
             assert client.call(1) == "a"
+
+
+def test_a_name_reaches_a_cluster_on_ipv6_with_a_key_file_that_is_gone(names, tmp_path):
+    names["jobs.test"], port = ["127.0.0.1", "::1"], free_port()
+    key = write_keys(tmp_path / "cluster.key", new_secret())
+    with (
+        Cluster("workers.demo:echo", "-w", "1", "--key", key, bind=f"tcp://[::1]:{port}"),
+        client_of(f"tcp://jobs.test:{port}", key=shutil.copy(key, tmp_path / "copy")) as client,
+    ):
+        (tmp_path / "copy").unlink()
+        assert client.call(1, timeout=PATIENCE_S) == 1
+
+
+def test_a_repeated_id_goes_to_the_cluster_that_knows_it(monkeypatch):
+    def answer(asked):
+        return refused(Reason.QUEUE_FULL) if asked.payload == "other" else answered("a")
+
+    monkeypatch.setattr(several_addresses, "ASKED_LAST_S", NEVER_S)
+    with balancing(answer) as first, named("b") as second, client_of(first, second) as client:
+        calls = [("pay", "x"), ("other", "y"), ("pay", "x"), ("pay", "z")]
+        assert [client.call(one, once=True, id=id) for one, id in calls] == ["a", "b", "a", "b"]
+
+
+def test_a_cluster_that_lets_a_call_expire_unrun_is_asked_last(monkeypatch):
+    monkeypatch.setattr(several_addresses, "ASKED_LAST_S", NEVER_S)
+    with refusing(Reason.DEADLINE) as first, named("b") as b, client_of(first, b) as client:
+        assert [client.send(1).reason, client.call(1)] == ["deadline", "b"]
+
+
+def test_an_idle_client_tries_an_address_that_was_gone_before_it_gives_up():
+    port, now = free_port(), monotonic()
+    with refusing(Reason.QUEUE_FULL) as full:
+        addresses = [f"tcp://127.0.0.1:{port}", full.address]
+        with closing(several_addresses.connect(addresses, now, None, may_be_plain=False)) as link:
+
+            def status_after(idle_s):
+                call = link.submit(PackedRequest(b"\x01", NEVER_S), None, monotonic() + idle_s)
+                wait_until(lambda: link.advance(monotonic() + idle_s) or call in link.ended)
+                return call.reply().status
+
+            assert status_after(0) == 503
+            with named("back", port):
+                assert status_after(2 * several_addresses.IDLE_S) == 200

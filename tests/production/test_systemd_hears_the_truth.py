@@ -1,10 +1,13 @@
 """What systemd learns of a start and a reload, the socket that it passes, and its journal."""
 
 import os
+import select
 import socket
 import subprocess
 import sys
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
 from urllib.request import urlopen
 
 import pytest
@@ -19,7 +22,7 @@ from tests.cli.test_systemd import (
     unit_in,
     unread_messages,
 )
-from tests.support.cluster import run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, run_cluster_command
 from tests.support.ports import free_address, free_port
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -34,6 +37,9 @@ class Model:
             time.sleep(0.01)
         assert not os.path.exists("broken"), "no model"
     def __call__(self, request):
+        while os.path.exists("hold"):
+            open("held", "w").close()
+            time.sleep(0.01)
         print("<4>it is warm")
         print("it is plain")
         return 1 / request
@@ -110,15 +116,40 @@ def with_socket(project, listener, *options):
         yield service
 
 
-def test_a_passed_socket_serves_http_and_keeps_requests_between_two_starts(project):
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        port = listener.getsockname()[1]
-        for _ in range(2):
-            with with_socket(project, listener, "--http", f"127.0.0.1:{port}") as service:
-                with urlopen(f"http://127.0.0.1:{port}/", b"4", PATIENCE_S) as answer:
-                    assert answer.read().strip() == b"0.25"
+def test_a_passed_socket_serves_http_and_keeps_requests_for_the_next_start(project):
+    def ask(body):
+        with urlopen(f"http://{address}/", body, PATIENCE_S) as answer:
+            return answer.read().strip()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as threads:
+        address = f"127.0.0.1:{listener.getsockname()[1]}"
+        with with_socket(project, listener, "--http", address, *LONG_TIMEOUTS) as service:
+            with closing(HTTPConnection(address, timeout=PATIENCE_S)) as idle:
+                idle.request("POST", "/", b"4")
+                assert idle.getresponse().read().strip() == b"0.25"
+                (project / "hold").touch()
+                held = threads.submit(ask, b"2")
+                wait_until((project / "held").exists)
                 service.terminate()
-                assert service.wait(PATIENCE_S) == 0
+                assert idle.sock.recv(1) == b""  # the gateway has stopped accepting
+            late = threads.submit(ask, b"8")
+            wait_until(lambda: late.done() or select.select([listener], [], [], 0)[0])
+            (project / "hold").unlink()
+            assert (held.result(), service.wait(PATIENCE_S)) == (b"0.5", 0)
+        with with_socket(project, listener, "--http", address):
+            assert late.result() == b"0.125"
+
+
+def test_a_cluster_is_not_started_while_one_of_its_pools_may_still_fail(project):
+    (project / "hold").touch()
+    (project / "broken").touch()
+    address = free_address()
+    unit = settings_of(unit_in(project, "workers.demo:echo", *cluster_options(address)))
+    with supervised(unit) as (service, manager), Client(address, timeout=PATIENCE_S) as client:
+        assert client.call(1) == 1
+        (project / "hold").unlink()
+        assert service.wait(PATIENCE_S) == 1
+        assert unread_messages(manager) == []
 
 
 @pytest.mark.parametrize(("has_http", "fix"), [(False, b"add --http"), (True, b"--allow-plain")])

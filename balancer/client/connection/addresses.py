@@ -3,13 +3,16 @@
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Generic
+from typing import TYPE_CHECKING, Generic
 
 from balancer.client.call import Owner
 from balancer.client.connection.connection import Connection
-from balancer.client.connection.dial_and_reconnect import HINT, KeyPath
+from balancer.client.connection.dial_and_reconnect import HINT
 from balancer.net.host_lookup import Lookup, needs_lookup
 from balancer.text.printable_text import quoted
+
+if TYPE_CHECKING:
+    from balancer.net.keys.key_file import KeyFile
 
 
 def as_list(address: str | Sequence[str]) -> list[str]:
@@ -32,10 +35,10 @@ def host_name_in(address: str) -> str:
 class Address(Generic[Owner]):
     """One address of the client's list, with a connection for each of its IP addresses."""
 
-    def __init__(self, text: str, key: KeyPath, now: float) -> None:
+    def __init__(self, text: str, keys: "KeyFile | None", now: float) -> None:
         """Start to connect, or to look the name up. Raise ValueError if the address is invalid."""
         self.text = text
-        self._key = key
+        self._keys = keys
         self._host = host_name_in(text)
         self._lookup = Lookup(self._host, []) if self._host else None
         self._known: list[str] = []
@@ -44,7 +47,7 @@ class Address(Generic[Owner]):
             self._connect(text, now)
 
     def _connect(self, address: str, now: float) -> None:
-        self.connections[address] = Connection(address, now, self._key, is_one_of_several=True)
+        self.connections[address] = Connection(address, now, self._keys, is_one_of_several=True)
 
     @property
     def is_looking_up(self) -> bool:

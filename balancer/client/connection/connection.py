@@ -24,7 +24,7 @@ import math
 from collections import deque
 from dataclasses import dataclass, field
 from os import getpid
-from typing import Generic
+from typing import TYPE_CHECKING, Generic
 
 from balancer.client.call import (
     DRAINING,
@@ -37,7 +37,7 @@ from balancer.client.call import (
 )
 from balancer.client.connection.call_queue import CallDeadlines, CallQueue
 from balancer.client.connection.dealer import HEARTBEAT_INTERVAL_S, Dealer, PlainDealer
-from balancer.client.connection.dial_and_reconnect import Dialer, KeyPath
+from balancer.client.connection.dial_and_reconnect import Dialer
 from balancer.client.error_replies import (
     CLOSED,
     LOST,
@@ -49,6 +49,9 @@ from balancer.client.error_replies import (
     unreachable_reply,
 )
 from balancer.wire.reply import Reply, read_welcome
+
+if TYPE_CHECKING:
+    from balancer.net.keys.key_file import KeyFile
 
 BURST_S = 0.001
 """How long requests may be collected for one ``advance``, while their caller is busy with replies
@@ -82,12 +85,12 @@ class Connection(Generic[Owner]):
         self,
         address: str,
         now: float,
-        key: KeyPath = None,
+        keys: "KeyFile | None" = None,
         *,
         may_be_plain: bool = False,
         is_one_of_several: bool = False,
     ) -> None:
-        """Start to connect. Raise TypeError or ValueError if the address or the key is invalid.
+        """Start to connect. Raise ValueError if the address is invalid.
 
         With ``may_be_plain``, a balancer on this machine is reached without libzmq. The caller must
         then also poll ``blocked`` for output, and never stay away for long while ``is_busy``.
@@ -96,10 +99,10 @@ class Connection(Generic[Owner]):
         ``stranded_calls`` and the refused ones among ``ended``, and call ``reconnect``.
         """
         self._is_one_of_several = is_one_of_several
-        self.dialer = Dialer(address, key, now, may_be_plain=may_be_plain)
+        self.dialer = Dialer(address, keys, now, may_be_plain=may_be_plain)
         self._reconnect = self.dialer.policy
         self._pid = getpid()
-        self._check_silence_at = now if key is not None or may_be_plain else math.inf
+        self._check_silence_at = now if keys is not None or may_be_plain else math.inf
         self._caught_up_at = -math.inf
         self._ids = itertools.count(1)
         self._calls: dict[bytes, Call[Owner]] = {}

@@ -16,6 +16,7 @@ from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
 
 if TYPE_CHECKING:
     from balancer.client.connection.libzmq_dealer import LibzmqSockets
+    from balancer.net.keys.key_file import KeyFile
 
 KeyPath = str | os.PathLike[str] | None
 KEY_CHECK_INTERVAL_S = 1.0
@@ -82,18 +83,24 @@ def _local_address(address: str) -> SocketAddress | None:
     return None
 
 
+def read_keys(key: KeyPath) -> "KeyFile | None":
+    """Read the key file, if there is one. Raise TypeError or ValueError if it is invalid."""
+    if key is None:
+        return None
+    from balancer.net.keys.key_file import KeyFile  # a client without a key starts faster
+
+    return KeyFile(key)
+
+
 class Dialer:
     """Opens and closes the sockets to one address, and keeps track of failed handshakes."""
 
-    def __init__(self, address: str, key: KeyPath, now: float, *, may_be_plain: bool) -> None:
-        """Read the key file. Raise TypeError or ValueError if it is invalid."""
+    def __init__(
+        self, address: str, keys: "KeyFile | None", now: float, *, may_be_plain: bool
+    ) -> None:
         self.address = address
-        self._keys = None
-        if key is not None:
-            from balancer.net.keys.key_file import KeyFile  # a client without a key starts faster
-
-            self._keys = KeyFile(key)
-        self.has_key = key is not None and not address.startswith("ipc:")
+        self._keys = keys
+        self.has_key = keys is not None and not address.startswith("ipc:")
         self.policy = ReconnectPolicy(handshake_limit_s(self.has_key) + CONNECT_MARGIN_S, now)
         self._plain_address = _local_address(address) if may_be_plain and not self.has_key else None
         self._libzmq: LibzmqSockets | None = None

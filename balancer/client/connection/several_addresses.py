@@ -7,7 +7,8 @@ gone or stopping, the call waits for the next cluster, as it does with one addre
 
 An address that has just refused a call is asked last for a while, because each refusal may take a
 second. At the start, calls wait briefly for an address that is still connecting, so that the order
-of the list decides and not the speed of a handshake.
+of the list decides and not the speed of a handshake. A ``once`` call that repeats an id goes first
+to the address that got that id, because only that cluster can recognize it.
 
 Each address has a ``Connection``, which decides whether a call may be sent again. This module only
 moves the calls that are not in flight. A host name stands for all its IP addresses.
@@ -15,7 +16,7 @@ moves the calls that are not in flight. A host name stands for all its IP addres
 
 import itertools
 import math
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Sequence
 from contextlib import ExitStack
 from os import getpid
@@ -32,7 +33,7 @@ from balancer.client.call import (
 from balancer.client.connection.addresses import Address, as_list, host_name_in
 from balancer.client.connection.call_queue import CallDeadlines
 from balancer.client.connection.connection import FORKED, Connection
-from balancer.client.connection.dial_and_reconnect import KeyPath
+from balancer.client.connection.dial_and_reconnect import KeyPath, read_keys
 from balancer.client.error_replies import (
     CLOSED,
     STREAM_LOST,
@@ -50,8 +51,12 @@ RECONNECT_S = 1.0
 """How often a lost address is tried while another one takes the calls."""
 POLL_S = 0.01
 """How often calls that wait look for a connection. A look-up has no descriptor to poll."""
-GONE_FOR_S = 7.0
-"""How long a failed connection counts. An idle client does not try again meanwhile."""
+PLACE_AGAIN_S = 0.1
+"""How often all calls that wait are looked at while no connection changes."""
+IDLE_S = 2.0
+"""After so long without a step, an address that was gone may be back, and is tried first."""
+IDS_MAX = 65_536
+"""As many ids of ``once`` calls as a cluster remembers."""
 _PASSED_ON = ("no_workers", "queue_full")
 
 
@@ -66,7 +71,7 @@ def connect(
     first, *others = addresses = as_list(address)
     if others or host_name_in(first):
         return SeveralAddresses(addresses, now, key)
-    return Connection(first, now, key, may_be_plain=may_be_plain)
+    return Connection(first, now, read_keys(key), may_be_plain=may_be_plain)
 
 
 class SeveralAddresses(Generic[Owner]):
@@ -76,10 +81,7 @@ class SeveralAddresses(Generic[Owner]):
     """libzmq's thread does the writing."""
 
     def __init__(self, addresses: Sequence[str], now: float, key: KeyPath) -> None:
-        if key is not None:
-            from balancer.net.keys.key_file import KeyFile  # a client without a key starts faster
-
-            KeyFile(key)  # an invalid one is refused now, and not after a look-up
+        keys = read_keys(key)  # now, and not after a look-up
         self.ended: deque[Call[Owner]] = deque()
         self.streams: set[StreamBinding] = set()
         self.is_closed = False
@@ -91,7 +93,10 @@ class SeveralAddresses(Generic[Owner]):
         self._deadlines = CallDeadlines(self._waiting)
         self._asked_last_until: dict[Connection[Owner], float] = {}
         self._warned: set[str] = set()
-        self._started_at = self._advanced_at = now
+        self._sent_ids: OrderedDict[object, Connection[Owner]] = OrderedDict()
+        self._first_call_at = math.inf
+        self._advanced_at = self._active_since = self._place_at = now
+        self._states: list[tuple[bool, bool, float]] = []
         self._reconnect_at = now + RECONNECT_S
         self._earlier_generations = 0
         self._connections: list[Connection[Owner]] = []
@@ -99,7 +104,7 @@ class SeveralAddresses(Generic[Owner]):
         with ExitStack() as undo:
             undo.callback(self.close)
             for text in dict.fromkeys(addresses):
-                self._addresses.append(Address(text, key, now))
+                self._addresses.append(Address(text, keys, now))
                 self._list_connections()
             undo.pop_all()
 
@@ -142,13 +147,21 @@ class SeveralAddresses(Generic[Owner]):
 
     def submit(self, request: PackedRequest, owner: Owner, now: float) -> Call[Owner]:
         call = Call(next(self._ids).to_bytes(8, "big"), request, now + request.timeout_s, owner)
+        self._first_call_at = min(now, self._first_call_at)
         if request.stream is not None and request.only_dealer is not None:
             self._continue_stream(call)
         elif not self._waiting and (connection := self._choose(call, now)) is not None:
-            connection.add(call)
+            self._send(call, connection)
         else:
             self._wait(call, now)
         return call
+
+    def _send(self, call: Call[Owner], connection: Connection[Owner]) -> None:
+        connection.add(call)
+        if call.request.once and call.request.request_id is not None:
+            self._sent_ids[call.request.request_id] = connection
+            if len(self._sent_ids) > IDS_MAX:
+                self._sent_ids.popitem(last=False)
 
     def _continue_stream(self, call: Call[Owner]) -> None:
         for connection in self._connections:
@@ -175,6 +188,8 @@ class SeveralAddresses(Generic[Owner]):
     def advance(self, now: float) -> None:
         if self.is_closed:
             return
+        if now > self._advanced_at + IDLE_S:
+            self._active_since = now
         self._advanced_at = now
         self._advance_connections(now)
         if self._waiting or now >= self._reconnect_at:
@@ -214,8 +229,12 @@ class SeveralAddresses(Generic[Owner]):
     def _on_ended(self, call: Call[Owner], connection: Connection[Owner], now: float) -> None:
         """Pass an ended call on to its owner, or take a refused one back."""
         answer = call.answer
-        if isinstance(answer, bytes) and (answer is call.refusal or _is_passed_on(answer)):
+        reason = _why_unrun(answer) if isinstance(answer, bytes) else ""
+        is_passed_on = reason in _PASSED_ON or answer is call.refusal
+        if isinstance(answer, bytes) and (reason or is_passed_on):
             self._asked_last_until[connection] = now + ASKED_LAST_S
+        if isinstance(answer, bytes) and is_passed_on:
+            self._place_at = now
             final = None if answer is call.refusal else answer
             call.refused_by = {**(call.refused_by or {}), connection.dialer.address: final}
             call.dealer, call.may_have_run = None, call.losses > 0
@@ -228,7 +247,7 @@ class SeveralAddresses(Generic[Owner]):
 
     def _wait(self, call: Call[Owner], now: float) -> None:
         if not self._waiting:
-            self._waiting_since = now
+            self._waiting_since = self._place_at = now
         self._waiting[call.id] = call
         self._deadlines.add(call)
 
@@ -237,10 +256,14 @@ class SeveralAddresses(Generic[Owner]):
     def _place_waiting(self, now: float) -> None:
         for call in self._deadlines.due(now):
             self._end(call, _final_refusal(call) or call.refusal or self._unreachable(call))
+        states = [(c.is_ready, c.dialer.is_first, c.dialer.failed_at) for c in self._connections]
+        if now < self._place_at and states == self._states:
+            return
+        self._place_at, self._states = now + PLACE_AGAIN_S, states
         is_key_refused = self._have_all_refused_key()
         for call in list(self._waiting.values()):
             if (connection := self._choose(call, now)) is not None:
-                connection.add(call)
+                self._send(call, connection)
                 del self._waiting[call.id]
             elif is_key_refused:
                 self._end(call, refused_reply(call.may_have_run, self._key_refusals()))
@@ -251,7 +274,10 @@ class SeveralAddresses(Generic[Owner]):
 
     def _choose(self, call: Call[Owner], now: float) -> Connection[Owner] | None:
         """Return the connection for a call, or None if the call must wait."""
-        is_start = now < self._started_at + FIRST_WAIT_S
+        known = self._sent_ids.get(call.request.request_id) if call.request.once else None
+        if known and known.is_ready and known.dialer.address not in (call.refused_by or ()):
+            return known
+        is_start = now < self._first_call_at + FIRST_WAIT_S
         asked_last = []
         for address in self._addresses:
             if is_start and address.is_looking_up:
@@ -272,10 +298,10 @@ class SeveralAddresses(Generic[Owner]):
         """Return True if an address that has not refused the call may still take it."""
         asked = call.refused_by or {}
         left = [one for one in self._connections if one.dialer.address not in asked]
-        is_start = now < self._started_at + FIRST_WAIT_S
+        is_start = now < self._first_call_at + FIRST_WAIT_S
         if is_start and any(address.is_looking_up for address in self._addresses):
             return True
-        return any(one.is_ready or now > one.dialer.failed_at + GONE_FOR_S for one in left)
+        return any(one.is_ready or one.dialer.failed_at < self._active_since for one in left)
 
     # --- connecting -------------------------------------------------------------------------------
 
@@ -320,13 +346,14 @@ class SeveralAddresses(Generic[Owner]):
         return unreachable_reply(call.may_have_run, addresses, self._key_refusals())
 
 
-def _is_passed_on(answer: bytes) -> bool:
-    """Return True if the answer is a refusal after which another cluster may get the call."""
+def _why_unrun(answer: bytes) -> str:
+    """Return the reason if the cluster had no worker for a call, else an empty text. A call with a
+    short timeout reaches its deadline before the cluster stops waiting for a worker."""
     head = answer[:REFUSAL_BYTES]
-    if b"no_workers" not in head and b"queue_full" not in head:
-        return False
+    if b"no_workers" not in head and b"queue_full" not in head and b"deadline" not in head:
+        return ""
     reply = read_refusal(answer)
-    return reply is not None and reply.reason in _PASSED_ON and not reply.may_have_run
+    return "" if reply is None or reply.may_have_run else reply.reason
 
 
 def _final_refusal(call: Call[Owner]) -> bytes | None:

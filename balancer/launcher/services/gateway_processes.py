@@ -122,6 +122,7 @@ class HttpProcess(WebProcess):
             "runtime_directory": str(self._context.directory.path),
             "cluster": self._told,
             "is_draining": self._drain_ends_at is not None,
+            "has_passed_socket": self._context.http_socket is not None,
         }
 
     def update(self) -> None:

@@ -32,6 +32,12 @@ async def serve(
     paths.is_draining = configuration["is_draining"]
     server = HttpServer(compose(configuration, access, clients, paths), GatewayProtocol)
 
+    def leave_connections_to_next_cluster() -> None:
+        if configuration["has_passed_socket"] and paths.is_draining:
+            server.stop_accepting()
+
+    leave_connections_to_next_cluster()
+
     async def follow_commands() -> None:
         async for message in commands:  # also after "stop", because reading answers the pings
             match message:
@@ -39,6 +45,7 @@ async def serve(
                     paths.update(cluster)
                 case {"op": "drain"}:
                     paths.drain()
+                    leave_connections_to_next_cluster()
                 case {"op": "stop"}:
                     clients.close()
                     server.stop()
