@@ -129,7 +129,7 @@ async def run(
     verdict.history = load(sorted(directory.glob("*.jsonl")))
     verdict.history.has_batches = batch_max > 1
     verdict.history.concurrency = jobs.concurrency
-    verdict.history.stops_first = jobs.stop_first
+    verdict.history.stops_first = jobs.stops_first
     found += (violations if is_timed else violations_at_any_speed)(verdict.history)
     return verdict
 
