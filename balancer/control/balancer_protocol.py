@@ -297,6 +297,7 @@ class WorkerCounts(TypedDict, total=False):
     """How the attempts of all processes of one slot have ended, and how long they took."""
 
     served: int
+    errors: int
     undelivered: int
     empty: int
     garbled: int

@@ -5,11 +5,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 
 _R10 = (1.0, 1.25, 1.6, 2.0, 2.5, 3.15, 4.0, 5.0, 6.3, 8.0)
-LIMITS_S = (
-    *(float(f"{number}e{power}") for power in range(-4, 2) for number in _R10),
-    *(100.0, 125.0, 160.0, 200.0, 250.0, 315.0),
-)
-"""The inclusive upper limit of each bucket, from 0.1 ms to beyond the longest deadline. One more
+LIMITS_S = (*(float(f"{number}e{power}") for power in range(-4, 9) for number in _R10), 1e9)
+"""The inclusive upper limit of each bucket, from 0.1 ms to the longest possible deadline. One more
 bucket counts longer durations. Each limit is about 25 % above the one before, which is the
 precision of a quantile."""
 

@@ -23,6 +23,7 @@ _COLUMNS = (
     ("own_memory_bytes", "OWN"),
     ("shared_memory_bytes", "SHARED"),
     ("running", "RUNNING"),
+    ("errors", "ERRORS"),
     ("why", "WHY"),
 )
 """Scripts read the columns by position, so a new one goes last, before the free text of WHY."""
@@ -116,6 +117,8 @@ def _worker_lines(workers: Sequence[Mapping[str, Any]]) -> list[str]:
     if not workers:
         return ["no workers"]
     blank = {key for key in _OPTIONAL if all(_field(worker, key) == "-" for worker in workers)}
+    if not any(worker.get("errors") for worker in workers):
+        blank.add("errors")
     columns = [(key, title) for key, title in _COLUMNS if key not in blank]
     rows = [[title for _, title in columns]]
     rows += [[_field(worker, key) for key, _ in columns] for worker in workers]

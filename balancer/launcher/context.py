@@ -2,6 +2,7 @@
 
 import os
 import socket
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
@@ -37,6 +38,8 @@ class LauncherContext:
     """Where workers look for modules first. Empty: in the current directory."""
     http_socket: socket.socket | None = None
     """The listening socket that systemd has passed on. It replaces the address of ``http``."""
+    http_errors: Counter[str] = field(default_factory=Counter)
+    """The errors that the HTTP gateway has answered itself, by status. They outlast its process."""
     deploy_symlink: DeploySymlink = field(default_factory=DeploySymlink)
     working_directory: WorkingDirectory = field(default_factory=WorkingDirectory)
     endpoints: EndpointLists = field(default_factory=EndpointLists)

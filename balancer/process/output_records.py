@@ -80,6 +80,8 @@ def bounded(value: Any, depth: int = DEPTH_MAX) -> Any:
         return {str(key): bounded(one, depth - 1) for key, one in value.items()} if depth else "…"
     if isinstance(value, list | tuple):
         return [bounded(one, depth - 1) for one in value] if depth else "…"
+    if type(value).__module__ == "numpy" and getattr(value, "shape", None) == ():
+        value = value.item() if value.dtype.kind in "biuf" else value
     is_number = isinstance(value, int) or (isinstance(value, float) and math.isfinite(value))
     return value if value is None or is_number else _as_text(value)
 

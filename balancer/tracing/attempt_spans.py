@@ -5,18 +5,19 @@ reply on to another worker (``server/reports/lost_attempts.py``).
 """
 
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from contextvars import Token
-from typing import Any
 
 from opentelemetry import context
 from opentelemetry.context import Context
 from opentelemetry.trace import Span, SpanKind, StatusCode, set_span_in_context
 
 from balancer.core.events import Outcome
+from balancer.tracing import http_requests
 from balancer.tracing.tracer import PROPAGATOR, TRACER, span_name
 from balancer.wire.binary_task import Task
+from balancer.wire.http_messages import HttpRequest
 from balancer.wire.trace_context import LostAttempt, lost_attempts_in, parent_in
 from balancer.wire.worker_reply import decode_worker_reply
 
@@ -32,12 +33,33 @@ class AttemptSpans:
         self._open: dict[tuple[str, int], Span] = {}
         """By the id of the request and the number of the attempt."""
 
-    def start(self, task: Task, http_method: str | None = None) -> "AttemptSpan":
+    def start(self, task: Task) -> "AttemptSpan":
         """Start the span of an attempt, as a child of its caller's span if there is one."""
-        parent = PROPAGATOR.extract(parent_in(task.trace), Context())
-        name = span_name("attempt", http_method or task.route)
-        attributes = _attributes(task.id, task.attempt, self._worker)
-        span = TRACER.start_span(name, parent, SpanKind.SERVER, attributes)
+        return self._start(task, task.route, _caller_of(task), SpanKind.SERVER, {})
+
+    def start_http(self, task: Task, request: HttpRequest) -> "AttemptSpan":
+        """Start the span of a web application's attempt, and name it in the request's headers."""
+        parent = http_requests.read_context(request, _caller_of(task))
+        attributes = http_requests.attributes_of(request)
+        method = str(attributes["http.request.method"]).replace("_OTHER", "HTTP")
+        is_instrumented = http_requests.has_instrumentation()
+        kind = SpanKind.INTERNAL if is_instrumented else SpanKind.SERVER
+        attempt = self._start(task, method, parent, kind, attributes)
+        http_requests.pass_on(request, attempt.span)
+        if is_instrumented:
+            attempt.inside = context.get_current()
+        return attempt
+
+    def _start(
+        self,
+        task: Task,
+        route: str | None,
+        parent: Context,
+        kind: SpanKind,
+        attributes: dict[str, str | int],
+    ) -> "AttemptSpan":
+        attributes = attributes | _attributes(task.id, task.attempt, self._worker)
+        span = TRACER.start_span(span_name("attempt", route), parent, kind, attributes)
         self._open[task.id, task.attempt] = span
         return AttemptSpan(span, set_span_in_context(span, parent), lambda: self._on_ended(task))
 
@@ -67,44 +89,34 @@ class AttemptSpan:
     _has_failed_response = False
 
     def __init__(self, span: Span, inside: Context, on_ended: Callable[[], None]) -> None:
-        self._span = span
-        self._inside = inside
+        self.span = span
+        self.inside = inside
+        """The context of the user's code."""
         self._on_ended: Callable[[], None] | None = on_ended
 
     def __enter__(self) -> None:
-        self._token = context.attach(self._inside)
+        self._token = context.attach(self.inside)
 
     def __exit__(self, *_: object) -> None:
-        self._inside = context.get_current()  # a generator may yield inside a span of its own
+        self.inside = context.get_current()  # a generator may yield inside a span of its own
         context.detach(self._token)
 
-    def as_parent_in(self, headers: Sequence[Any]) -> list[Any]:
-        """Return HTTP headers whose ``traceparent`` names this span. A framework that reads the
-        header itself then puts its spans below the attempt."""
-        fields: dict[str, str] = {}
-        PROPAGATOR.inject(fields, self._inside)
-        if not fields:  # no SDK and no caller's trace
-            return [*headers]
-        others = [pair for pair in headers if pair[0] != b"traceparent"]
-        return [*others, [b"traceparent", fields["traceparent"].encode()]]
-
-    def record_response(self, request: Mapping[str, Any], status: int) -> None:
-        """Add an HTTP request, and the status of its response if that has begun."""
-        self._span.set_attribute("http.request.method", request["method"])
-        self._span.set_attribute("url.path", request["raw_path"].decode(errors="replace"))
-        if status:
-            self._span.set_attribute("http.response.status_code", status)
-        if status >= 500:
-            self._has_failed_response = True
-            self._span.set_status(StatusCode.ERROR)
+    def record_status(self, status: int) -> None:
+        """Add the status of an HTTP response, or 0 if that has not begun."""
+        if status and self._on_ended is not None:
+            self.span.set_attribute("http.response.status_code", status)
+            if status >= 500:
+                self._has_failed_response = True
+                self.span.set_attribute("error.type", str(status))
+                self.span.set_status(StatusCode.ERROR)
 
     def end(self, reply: Sequence[bytes] | None) -> None:
         """End the span with the worker's last reply, or with None if nobody waits for one."""
         on_ended, self._on_ended = self._on_ended, None
         if on_ended is not None:
             outcome = "cancelled" if reply is None else self._record_reply(reply)
-            self._span.set_attribute("failover.outcome", outcome)
-            self._span.end()
+            self.span.set_attribute("failover.outcome", outcome)
+            self.span.end()
             on_ended()
 
     def _record_reply(self, frames: Sequence[bytes]) -> str:
@@ -115,14 +127,18 @@ class AttemptSpan:
         if reply.outcome is not Outcome.ANSWER or reply.status < 400:
             return _OUTCOMES.get(reply.outcome, reply.outcome.value)
         if reply.status >= 500:
-            self._span.set_status(StatusCode.ERROR, reply.error)
+            self.span.set_status(StatusCode.ERROR, reply.error)
         return "error"
+
+
+def _caller_of(task: Task) -> Context:
+    return PROPAGATOR.extract(parent_in(task.trace), Context())
 
 
 def _record_lost(lost: LostAttempt) -> None:
     span = TRACER.start_span(
         span_name("lost attempt", lost.route),
-        PROPAGATOR.extract({"traceparent": lost.traceparent}, Context()),
+        PROPAGATOR.extract(parent_in(lost._asdict()), Context()),
         SpanKind.SERVER,
         _attributes(lost.request, lost.attempt, lost.worker),
         start_time=lost.began_ns,

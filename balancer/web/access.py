@@ -38,9 +38,13 @@ class WarningLog:
     def warn(self, event: str, cause: str) -> None:
         """Log "event: cause", unless this cause was logged within the last minute."""
         if self._throttle.allows(cause, monotonic()):
-            message = encode_message({"op": "log", "text": f"{event}: {cause}"})
-            with suppress(OSError):
-                self._launcher.send(message, socket.MSG_DONTWAIT)
+            self.send({"op": "log", "text": f"{event}: {cause}"})
+
+    def send(self, message: Message) -> bool:
+        """Send the launcher a short message. Return False if there is no room for it now."""
+        with suppress(OSError):
+            return self._launcher.send(encode_message(message), socket.MSG_DONTWAIT) > 0
+        return False
 
 
 class Tokens:

@@ -1,11 +1,11 @@
 """W3C Trace Context on the wire, and the attempts that a worker records for a lost one.
 
 A client's header has ``traceparent`` and ``tracestate``. A worker's header has both in the map
-``trace``, beside ``lost``. As the standard asks, what is invalid is ignored.
+``trace``, beside ``lost`` and ``lost_states``. As the standard asks, what is invalid is ignored.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 import msgpack
@@ -29,6 +29,7 @@ class LostAttempt(NamedTuple):
     why: str
     began_ns: int
     ended_ns: int
+    tracestate: str = ""
 
 
 _LOST_TYPES = [str, str, str, int, str, str, int, int]
@@ -50,13 +51,25 @@ def size_bytes_of(lost: LostAttempt) -> int:
     return len(msgpack.packb(lost))
 
 
+def fields_for(lost: Sequence[LostAttempt]) -> dict[str, Any]:
+    """Return the fields of ``trace`` that carry these attempts. Each ``tracestate`` stands apart,
+    because older workers ignore a longer entry."""
+    fields: dict[str, Any] = {"lost": [one[: len(_LOST_TYPES)] for one in lost]}
+    if any(one.tracestate for one in lost):
+        fields["lost_states"] = [one.tracestate for one in lost]
+    return fields
+
+
 def lost_attempts_in(trace: Trace | None) -> list[LostAttempt]:
     """Return the valid entries of ``lost``."""
     entries = trace.get("lost") if trace else None
-    if type(entries) is not list:
+    if trace is None or type(entries) is not list:
         return []
+    states = trace.get("lost_states")
+    if type(states) is not list or len(states) != len(entries):
+        states = [""] * len(entries)
     return [
-        LostAttempt(*entry)
-        for entry in entries
+        LostAttempt._make([*entry, state])
+        for entry, state in zip(entries, states, strict=True)
         if type(entry) is list and [type(field) for field in entry] == _LOST_TYPES
     ]

@@ -6,6 +6,8 @@ import signal
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from balancer.cli.top.worker_table import columns
+from balancer.control.status_text import render
 from tests.http_gateway.running import pid_of
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
@@ -78,3 +80,35 @@ def test_the_dashboard_is_replaced_after_its_death_and_ends_with_its_launcher(
     pid = wait_until(lambda: pid_of(cluster, MODULE))
     cluster.launcher.kill()
     wait_until(lambda: not is_alive(pid))
+
+
+def test_status_and_top_show_the_errors_of_each_worker(cluster):
+    with asker(cluster.address) as client:
+        assert "ERRORS" not in render(cluster.look())
+        assert [client.ask({"sleep_s": "no number"}).status for _ in range(2)] == [500] * 2
+    status = cluster.look()
+    titles, row = (line.split() for line in render(status).splitlines()[3:5])
+    assert row[titles.index("ERRORS")] == "2"
+    shown = {one.title: one.cell(status["workers"][0]) for one in columns(status["workers"], 80)}
+    assert shown["ERRORS"].plain == "2"
+
+
+def test_the_errors_of_the_gateway_are_counted_from_zero_and_outlast_its_process(page):
+    http = HttpClient(free_port())
+    options = ("-w", "1", "--dashboard", page.host, "--http", http.host, *LONG_TIMEOUTS)
+    with Cluster("tests.cluster.jobs:work", *options) as cluster:
+
+        def counts():
+            found = metrics_of(page)
+            return [found.get(("failover_http_errors_total", one)) for one in ("400", "404", "500")]
+
+        wait_until(lambda: counts() == [0, 0, 0])
+        assert metrics_of(page)["failover_requests_total", "app_error", "500"] == 0
+        assert http.post("/absent", 1).status == 404
+        assert http.post("/", {"sleep_s": "no number"}).status == 500  # the balancer counts it
+        wait_until(lambda: counts() == [0, 1, 0])
+        os.kill(pid_of(cluster, "balancer.web.gateway"), signal.SIGKILL)
+        cluster.wait_for_log("killed by SIGKILL")
+        assert http.request("POST", "/", {"Content-Type": "application/json"}, b"{").status == 400
+        wait_until(lambda: counts() == [1, 1, 0])
+        assert metrics_of(page)["failover_errors_total", "4xx", "gateway"] == 2

@@ -60,6 +60,16 @@ class Browser:
     def open(self, url: str) -> None:
         self.driver.get(url)
 
+    @contextmanager
+    def at_width(self, width: int) -> Iterator[None]:
+        """Show the page as a device of this width does. A window cannot be as narrow as a phone."""
+        device = {"width": width, "height": 844, "deviceScaleFactor": 1, "mobile": False}
+        self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", device)
+        try:
+            yield
+        finally:
+            self.driver.execute_cdp_cmd("Emulation.clearDeviceMetricsOverride", {})
+
     def find(self, selector: str) -> WebElement:
         return self.driver.find_element("css selector", selector)
 

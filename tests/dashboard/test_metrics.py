@@ -241,6 +241,8 @@ def test_without_a_balancer_only_the_metrics_of_the_launcher_are_exported() -> N
         "failover_worker_shared_memory_bytes",
         "failover_worker_restarts_total",
         "failover_balancer_restarts_total",
+        "failover_errors_total",
+        "failover_http_errors_total",
         "failover_queue_limit",
         "failover_queue_limit_bytes",
     }
@@ -327,3 +329,11 @@ def test_the_statuses_of_a_web_application_are_counted():
         ("500", "app_error"): 1,
         ("502", "app_error"): 2,
     }
+
+
+@pytest.mark.parametrize(("deadline_max_s", "last_s"), [(1, 250), (1800, 2500), (1e9, 1e9)])
+def test_the_buckets_reach_the_longest_deadline(deadline_max_s, last_s) -> None:
+    found = busy_status()
+    found["cluster"]["deadline_max_ms"] = deadline_max_s * 1000
+    names = [name for name in values_of(found) if name[0].endswith("duration_seconds_bucket")]
+    assert max(float(name[1]) for name in names if name[1] != "+Inf") == last_s

@@ -2,6 +2,7 @@
 
 import json
 
+import numpy
 import pytest
 
 from balancer.process.output_records import (
@@ -9,6 +10,7 @@ from balancer.process.output_records import (
     MARK,
     RECORD_BYTES_MAX,
     OutputRecord,
+    bounded,
     encode_record,
     read_records,
 )
@@ -53,3 +55,9 @@ def test_a_large_record_is_shortened_and_keeps_its_level_and_request():
 def test_a_record_of_loguru_keeps_its_level():
     (record,) = read_records('{"text": "…", "record": {"level": {"name": "ERROR", "no": 40}}}')
     assert record.level == "error"
+
+
+def test_the_numbers_of_numpy_are_numbers():
+    numbers = [numpy.float32(0.75), numpy.int64(1), numpy.bool_(True), numpy.float32("nan")]
+    shown = bounded([*numbers, numpy.zeros(2), numpy.complex64(1)])
+    assert json.dumps(shown) == '[0.75, 1, true, "nan", "<ndarray>", "<complex64>"]'

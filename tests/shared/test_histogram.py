@@ -48,9 +48,9 @@ def test_an_empty_histogram_has_no_quantile() -> None:
 
 
 def test_a_value_above_the_last_bucket_is_counted() -> None:
-    histogram = histogram_of(1000.0)
+    histogram = histogram_of(2e9)
     assert quantile_s(histogram.counts, 0.5) == LIMITS_S[-1]
-    assert histogram.sum_s == 1000.0
+    assert histogram.sum_s == 2e9
 
 
 def test_the_difference_has_only_the_values_recorded_since() -> None:
@@ -70,3 +70,9 @@ def test_counts_that_have_fallen_are_taken_as_a_restart_from_zero() -> None:
 def test_counts_come_back_from_json() -> None:
     counts = total([histogram_of(0.001).counts, histogram_of(0.001, 2.0).counts])
     assert from_json(json.loads(json.dumps(counts))) == counts
+
+
+def test_a_long_job_is_rounded_up_like_a_short_one() -> None:
+    histogram = Histogram()
+    histogram.record(480.0)
+    assert quantile_s(histogram.counts, 0.99) == 500.0

@@ -6,7 +6,7 @@ import os
 import signal
 import time
 
-from opentelemetry import trace
+from opentelemetry import baggage, trace
 from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, SimpleSpanProcessor
@@ -86,3 +86,20 @@ async def asgi(scope, receive, send):
         body = act(scope["path"].split("/")[1:]).encode()
         await send({"type": "http.response.start", "status": 200, "headers": []})
         await send({"type": "http.response.body", "body": body})
+
+
+class _LingeringBody(list):
+    def close(self):
+        time.sleep(3600)
+
+
+def lingering_wsgi(environ, start_response):
+    start_response("200 OK", [])
+    return _LingeringBody([baggage.get_baggage("to").encode()])
+
+
+async def lingering_asgi(scope, receive, send):
+    if scope["type"] == "http":
+        await send({"type": "http.response.start", "status": 200, "headers": []})
+        await send({"type": "http.response.body", "body": baggage.get_baggage("to").encode()})
+        await asyncio.sleep(3600)

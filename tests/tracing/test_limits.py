@@ -3,6 +3,7 @@
 import subprocess
 import sys
 
+import msgpack
 import pytest
 
 from balancer.core.events import Forward, Reason, Refuse, TryFailed, Why, WorkerId
@@ -43,6 +44,10 @@ def test_a_worker_ignores_invalid_lost_attempts(lost):
     assert lost_attempts_in({"lost": lost}) == []
 
 
+def wire(trace):
+    return msgpack.unpackb(msgpack.packb(trace))
+
+
 def after_deaths(count, route):
     """Return the state after so many requests were lost and refused, and a new request."""
     traced = ClientRequest(None, b"", Header(parent=LONGEST), b"\x01")
@@ -71,7 +76,7 @@ def test_many_lost_attempts_are_spread_over_the_following_requests(route):
 def test_only_the_latest_lost_attempts_wait():
     lost, _ = after_deaths(WAITING_MAX + 5, None)
     traces = iter(lost.trace_for_ping, None)
-    numbers = [int(one.request) for trace in traces for one in trace["lost"]]
+    numbers = [int(one.request) for trace in traces for one in lost_attempts_in(wire(trace))]
     assert sorted(numbers) == [*range(5, WAITING_MAX + 5)]
 
 

@@ -206,8 +206,7 @@ def test_a_function_over_http_continues_the_trace(collector, cluster):
     answer = cluster.http.post("/plain", ["die", "answer"], traceparent=parent, tracestate="a=b")
     assert answer.json == "done"
     collector.expect(trace_id, "lost attempt plain 1 died !", "attempt plain 2 answer", "  own")
-    (own,) = [span for span in collector.spans_of(trace_id) if span.name == "own"]
-    assert own.trace_state == "a=b"
+    assert {span.trace_state for span in collector.spans_of(trace_id)} == {"a=b"}
 
 
 @pytest.mark.parametrize("headers", [{}, {"traceparent": "00-garbage"}])
@@ -238,6 +237,19 @@ def test_an_application_continues_the_trace(collector, app, concurrency):
         trace_id, parent = new_traceparent()
         assert cluster.http.post("/die", 1, traceparent=parent).status == 503
         collector.expect(trace_id, "lost attempt 1 died !")
+
+
+@pytest.mark.parametrize("app", ["wsgi", "asgi"])
+def test_the_span_of_a_request_has_its_attributes_and_ends_with_the_response(collector, app):
+    with serving(collector, "--app", f"{JOBS}:lingering_{app}", "--otel") as cluster:
+        trace_id, parent = new_traceparent()
+        assert cluster.http.get("/a?secret", traceparent=parent, baggage="to=me").text == "me"
+        collector.expect(trace_id, "attempt GET 1 answer")
+        cluster.kill(attributes_of(collector.spans_of(trace_id)[0])["failover.worker"])
+    found = attributes_of(collector.spans_of(trace_id)[0])
+    assert (found["url.path"], found["url.scheme"]) == ("/a", "http")
+    assert found["http.response.status_code"] == 200
+    assert "secret" not in str(found)
 
 
 def test_the_spans_of_fastapi_are_below_the_attempt(collector):

@@ -594,3 +594,9 @@ def check_size(request: Any) -> Any:
 class CheckSizes:
     def batch(self, requests: list[Any]) -> list[Any]:
         return [check_size(request) for request in requests]
+
+
+class Inverses:
+    def batch(self, numbers: list[int]) -> list[float]:
+        assert len(numbers) < 4, "out of memory"
+        return [1 / number for number in numbers]

@@ -166,11 +166,17 @@ def test_if_batch_raises_each_request_is_retried_alone(capsys: pytest.CaptureFix
     ]
     log = capsys.readouterr().err
     what = "request 'r0' and 2 more in its batch failed (try 1), retrying each request alone"
-    assert log.startswith(f"{what}: Traceback")
-    assert log.endswith("ValueError: no good\nrequest 'r0' failed (try 1): ValueError: no good\n")
+    assert log.startswith(f"{what}: ValueError: no good\nrequest 'r0' failed (try 1): Traceback")
     assert log.count("Traceback") == 1
     assert "handler.py" not in log
     assert "handler_calls.py" not in log
+
+
+def test_the_stack_names_the_request_that_fails_alone_or_else_the_batch(capsys) -> None:
+    reply_to("Inverses", 1, 0, 2)
+    assert "request 'r1' failed (try 2): Traceback" in capsys.readouterr().err
+    reply_to("Inverses", 1, 2, 3, 4)
+    assert "but no request fails alone: Traceback" in capsys.readouterr().err
 
 
 def test_a_traceback_is_logged_once_for_a_batch(capsys: pytest.CaptureFixture[str]) -> None:

@@ -119,6 +119,7 @@ def _why(worker: Worker) -> Text:
 _STATE = Column("STATE", 10, _state)
 _REQUEST = Column("REQUEST", 7, _request, True)
 _SERVED = Column("SERVED", 7, _counted("served"), True)
+_ERRORS = Column("ERRORS", 6, _counted("errors", WARNING), True)
 _FAILED = Column("FAILED", 6, _failures, True)
 _KINDS = [Column(kind.upper(), len(kind), _counted(kind, WARNING), True) for kind in FAILURES]
 _P50 = Column("P50", 6, _latency("p50_ms"), True)
@@ -133,13 +134,13 @@ _LAYOUTS: tuple[Sequence[Column], ...] = (
     (_STATE,),
     (_STATE, _REQUEST),
     (_STATE, _REQUEST, _WHY),
-    (_STATE, _REQUEST, _SERVED, _WHY),
-    (_STATE, _REQUEST, _SERVED, _FAILED, _WHY),
-    (_STATE, _REQUEST, _SERVED, _FAILED, _P99, _WHY),
-    (_STATE, _REQUEST, _SERVED, _FAILED, _P99, _RESTARTS, _WHY),
-    (_STATE, _REQUEST, _SERVED, _FAILED, _P50, _P99, _RESTARTS, _WHY),
-    (_STATE, _REQUEST, _SERVED, _FAILED, _P50, _P99, _RESTARTS, _OWN, _SHARED, _WHY),
-    (_STATE, _REQUEST, _SERVED, *_KINDS, _P50, _P99, _RESTARTS, _OWN, _SHARED, _WHY),
+    (_STATE, _REQUEST, _SERVED, _ERRORS, _WHY),
+    (_STATE, _REQUEST, _SERVED, _ERRORS, _FAILED, _WHY),
+    (_STATE, _REQUEST, _SERVED, _ERRORS, _FAILED, _P99, _WHY),
+    (_STATE, _REQUEST, _SERVED, _ERRORS, _FAILED, _P99, _RESTARTS, _WHY),
+    (_STATE, _REQUEST, _SERVED, _ERRORS, _FAILED, _P50, _P99, _RESTARTS, _WHY),
+    (_STATE, _REQUEST, _SERVED, _ERRORS, _FAILED, _P50, _P99, _RESTARTS, _OWN, _SHARED, _WHY),
+    (_STATE, _REQUEST, _SERVED, _ERRORS, *_KINDS, _P50, _P99, _RESTARTS, _OWN, _SHARED, _WHY),
 )
 
 
@@ -153,7 +154,8 @@ def columns(workers: Sequence[Worker], width: int) -> list[Column]:
     fitting = [name]
     room = width - MARGIN - RIGHT_MARGIN
     running = _running_column(workers)
-    blank = () if any(map(_has_memory, workers)) else (_OWN, _SHARED)
+    blank = [] if any(map(_has_memory, workers)) else [_OWN, _SHARED]
+    blank += [] if any(worker.get("errors") for worker in workers) else [_ERRORS]
     for state, *others in _LAYOUTS:
         shown = [name, state, *running, *(column for column in others if column not in blank)]
         if _width_of(shown) <= room:

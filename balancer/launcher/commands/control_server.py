@@ -349,7 +349,7 @@ class ControlServer:
                 self._memory.by_pid,
             )
             state["cluster"]["starting_pools"] = self._announcements.starting_pools
-            reply({"op": "status", **state})
+            reply({"op": "status", **state, "http_errors": self._context.http_errors})
 
         pids = status.worker_pids(self._supervisor)
         self._memory.refresh(pids, lambda: self.queries.ask({"op": "status", "id": 0}, combine))

@@ -52,6 +52,7 @@ def assemble(
             "started_at": started_at.isoformat(timespec="milliseconds"),
             "uptime_s": round((datetime.now(UTC) - started_at).total_seconds(), 1),
             "draining": counted["draining"],
+            "deadline_max_ms": round(config.limits.deadline_max_s * 1000),
             "dashboard": config.dashboard and f"{config.web_scheme}://{config.dashboard}/",
         },
         "workers": [
@@ -239,6 +240,7 @@ def _pool_settings(pool: PoolConfig | None) -> dict[str, Any]:
 def _counted(figures: WorkerFigures) -> dict[str, float | str | None]:
     return {
         "served": figures.get("served", 0),
+        "errors": figures.get("errors", 0),
         "empty": figures.get("empty", 0),
         "timeout": figures.get("timeout", 0),
         "died": figures.get("died", 0),

@@ -89,6 +89,8 @@ class WebProcess(SupervisedProcess[Message, Message]):
                 pass  # the cluster has ended while this process was starting
             case {"op": "cannot_serve", "error": error} if not self.was_ever_ready:
                 self._fail_cluster(str(error), CANNOT_BIND)
+            case {"op": "own_errors", "counts": dict(counts)}:
+                self._context.http_errors.update(counts)
             case {"error": text} | {"text": text}:
                 self._log_trouble(text)
 

@@ -25,7 +25,13 @@ from balancer.core.events import (
 )
 from balancer.server.clients.open_requests import ClientRequest
 from balancer.server.reports.stream_requests import StreamRequests
-from balancer.wire.trace_context import LOST_BYTES_MAX, LostAttempt, Trace, size_bytes_of
+from balancer.wire.trace_context import (
+    LOST_BYTES_MAX,
+    LostAttempt,
+    Trace,
+    fields_for,
+    size_bytes_of,
+)
 
 WAITING_MAX = 10_000
 """Beyond this number of lost attempts, the oldest are dropped."""
@@ -38,6 +44,7 @@ class Sent(NamedTuple):
     """What the span of a lost attempt needs. The first message of a stream is gone by then."""
 
     traceparent: str
+    tracestate: str
     route: str
 
 
@@ -89,6 +96,7 @@ class LostAttempts:
                 failed.why.value,
                 ended_ns - int(failed.took_s * 1e9),
                 ended_ns,
+                sent.tracestate,
             )
             self._waiting.append((failed.request, lost))
 
@@ -98,11 +106,13 @@ class LostAttempts:
         """Return the ``trace`` of a request that goes to a worker now."""
         trace: dict[str, Any] = {**(self._open_requests[request].header.parent or {})}
         if trace:
-            self._traced[request] = Sent(trace["traceparent"], route or "")
+            self._traced[request] = Sent(
+                trace["traceparent"], trace.get("tracestate", ""), route or ""
+            )
         if self._waiting and has_room:
             taken = self._take(lambda _: True)
             self._carried.setdefault(request, []).extend(taken)
-            trace["lost"] = [lost for _, lost in taken]
+            trace |= fields_for([lost for _, lost in taken])
         return trace or None
 
     def traces_for(
@@ -119,7 +129,7 @@ class LostAttempts:
         """Return the ``trace`` for a new worker. It leaves out the attempts of open requests,
         because they may kill this worker, too, before it has exported anything."""
         taken = self._take(lambda request: request not in self._open_requests)
-        return {"lost": [lost for _, lost in taken]} if taken else None
+        return fields_for([lost for _, lost in taken]) if taken else None
 
     def _take(self, is_wanted: Callable[[RequestId], bool]) -> list[Waiting]:
         """Remove and return the latest lost attempts, as many as fit into a header."""

@@ -59,6 +59,8 @@ class WorkerCounters:
     slot: str
     pool: PoolCounters
     failures: Counter[str] = field(default_factory=Counter)
+    errors: int = 0
+    """Answers with a status from 500. A wrong request is no error of the worker."""
     busy_s: float = 0.0
     busy_until: float = 0.0
     took: Histogram = field(default_factory=Histogram)
@@ -73,6 +75,7 @@ class WorkerCounters:
         counts = self.took.counts
         return {
             "served": counts.total(),
+            "errors": self.errors,
             "undelivered": self.failures[Why.UNDELIVERED],
             "empty": self.failures[Why.EMPTY],
             "garbled": self.failures[Why.GARBLED],
@@ -154,6 +157,7 @@ class Counters:
         if reason:
             self.by_reason[reason] += 1
             worker.pool.errors += 1
+            worker.errors += shown_status(reply) >= 500
         self._settle_if_many(1)
 
     def count_failed_try(self, failed: TryFailed, ended_at: float, *, is_follower: bool) -> None:

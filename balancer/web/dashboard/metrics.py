@@ -26,7 +26,7 @@ BUCKETS = tuple(
 )
 """The classes of a Histogram that end at 1, 2.5 or 5 times a power of ten. Finer buckets would only
 add time series."""
-
+LAST_BUCKET_MIN_S = 250.0
 
 Status = Mapping[str, Any]
 Reading = tuple[Any, ...]
@@ -47,6 +47,13 @@ REASONS = {
 }
 """Reasons and their status. An error that a worker returns has one of the reasons of its status."""
 STATUSES = tuple(sorted({200, *REASONS.values()}))
+APP_STATUSES = (500, 502, 503, 504)
+"""The errors of a web application whose series exist from the start. Prometheus sees no increase in
+the first value of a series."""
+GATEWAY_STATUSES = (
+    *(400, 401, 403, 404, 405, 408, 413, 414, 415, 421, 431),
+    *(500, 501, 502, 503, 504, 507),
+)
 
 
 def requests(status: Status) -> Iterator[Reading]:
@@ -67,8 +74,26 @@ def requests(status: Status) -> Iterator[Reading]:
             count = min(rest, by_reason.get(reason, 0))
             yield (str(code), reason), count
             rest -= count
-        if rest or code == 200:
-            yield (str(code), "app_error" if code >= 500 and is_app else NONE), rest
+        of_app = rest if code >= 500 and is_app else 0
+        if of_app or code in APP_STATUSES:
+            yield (str(code), "app_error"), of_app
+        if rest - of_app or code == 200:
+            yield (str(code), NONE), rest - of_app
+
+
+def errors_by_class(status: Status) -> Iterator[Reading]:
+    sources = {"gateway": status["http_errors"]}
+    if status["totals"]:
+        sources["balancer"] = status["totals"]["by_status"]
+    for source, counts in sources.items():
+        for digit in "45":
+            yield (f"{digit}xx", source), sum(n for code, n in counts.items() if code[0] == digit)
+
+
+def http_errors(status: Status) -> Iterator[Reading]:
+    counts = {str(code): 0 for code in GATEWAY_STATUSES} | status["http_errors"]
+    for code, count in counts.items():
+        yield (code,), count
 
 
 def tries(status: Status) -> Iterator[Reading]:
@@ -98,8 +123,9 @@ def durations_of(which: str) -> Reader:
             name = pool["name"] or NONE  # a configured pool may have this name, too
             counts.setdefault(name, Counter()).update(from_json(pool[which]["counts"]))
             sums_s[name] += pool[which]["sum_s"]
+        deadline_max_s = status["cluster"].get("deadline_max_ms", 0) / 1000
         for name in counts:
-            yield (name,), _buckets(counts[name]), sums_s[name]
+            yield (name,), _buckets(counts[name], deadline_max_s), sums_s[name]
 
     return read
 
@@ -208,6 +234,18 @@ METRICS = (
         "answered requests; `reason` is `none` if the status needs no explanation",
         requests,
         ("status", "reason"),
+    ),
+    counter(
+        "failover_http_errors_total",
+        "errors that the HTTP gateway has answered itself, such as 400 for invalid JSON",
+        http_errors,
+        ("status",),
+    ),
+    counter(
+        "failover_errors_total",
+        "all errors of the two metrics above; `class` is `4xx` or `5xx`",
+        errors_by_class,
+        ("class", "source"),
     ),
     gauge("failover_requests_in_flight", "requests that are queued or running", total_of("open")),
     histogram(
@@ -371,10 +409,14 @@ class StatusCollector(Collector):
             yield family
 
 
-def _buckets(counts: Mapping[int, int]) -> list[tuple[str, float]]:
-    """Return the buckets of a Prometheus histogram: each counts all durations up to its limit."""
-    buckets = [
-        (repr(LIMITS_S[last]), float(sum(n for c, n in counts.items() if c <= last)))
-        for last in BUCKETS
-    ]
+def _buckets(counts: Mapping[int, int], deadline_max_s: float) -> list[tuple[str, float]]:
+    """Return the buckets of a Prometheus histogram, up to the first that holds the longest
+    deadline. Each counts all durations up to its limit."""
+    buckets = []
+    for last in BUCKETS:
+        buckets.append(
+            (repr(LIMITS_S[last]), float(sum(n for c, n in counts.items() if c <= last)))
+        )
+        if LIMITS_S[last] >= max(LAST_BUCKET_MIN_S, deadline_max_s):
+            break
     return [*buckets, ("+Inf", float(sum(counts.values())))]

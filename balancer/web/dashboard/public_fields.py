@@ -16,10 +16,11 @@ TEXT_CHARACTERS_MAX = 16 * 1024
 _CLUSTER = (
     *("name", "bind", "launcher_pid", "balancer_pid", "balancer_restarts", "started_at"),
     *("uptime_s", "draining", "dashboard", "balancer_pulse_ms", "starting_pools"),
+    "deadline_max_ms",
 )
 _WORKER = (
     *("name", "pool", "pid", "incarnation", "state", "why", "endpoint", "restarts"),
-    *("served", "empty", "timeout", "died", "garbled", "undelivered", "busy_ms"),
+    *("served", "errors", "empty", "timeout", "died", "garbled", "undelivered", "busy_ms"),
     *("request", "request_age_ms", "p50_ms", "p99_ms", "last_death", "last_death_age_s"),
     *("own_memory_bytes", "shared_memory_bytes", "running", "concurrency", "is_scaling"),
 )
@@ -56,6 +57,7 @@ def public_status(status: Mapping[str, Any]) -> Message:
         "pools": [_only(_POOL, pool) for pool in status["pools"]],
         "queue": _only(_QUEUE, status["queue"]),
         "totals": _only(_TOTALS, status["totals"]),
+        "http_errors": _escaped(status.get("http_errors", {})),
         "restarts": _escaped(status["restarts"]),
     }
 

@@ -11,7 +11,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from balancer.client.streams import CHUNK, END, ONE
 from balancer.web.access import WarningLog
-from balancer.web.gateway import health
+from balancer.web.gateway import health, own_errors
 from balancer.web.gateway.cluster_paths import TIMEOUT_MIN_S, ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest, GatewayStream
 from balancer.web.gateway.http_request import RawHeaders, read_caller, read_headers
@@ -82,6 +82,7 @@ class AppRequests:
         paths = self._paths
         if b"sec-websocket-key" in headers:
             self._log.warn("a request was refused", NO_WEBSOCKETS)
+            own_errors.count(501)
             return PlainTextResponse(f"{NO_WEBSOCKETS}\n", 501)
         paths.refuse_if_draining()
         with closing(self._shared.begin_request()) as files:

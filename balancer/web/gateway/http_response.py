@@ -11,6 +11,7 @@ from typing import Any
 from starlette.types import Message, Receive, Scope, Send
 
 from balancer.web.connection_limits import STOPPING
+from balancer.web.gateway import own_errors
 from balancer.wire.reply import Reply
 from balancer.wire.value_paths import find_problem
 
@@ -56,6 +57,7 @@ class Refusal(Exception):
         self.body = {"error": error, "reason": reason, "may_have_run": False, **fields}
 
     def response(self) -> WholeResponse:
+        own_errors.count(self.status)
         return json_response(self.body, self.status, self.headers)
 
 
@@ -76,6 +78,7 @@ def to_response(reply: Reply) -> WholeResponse:
     """Convert a reply of the cluster, a result or an error, into an HTTP response."""
     headers = reply_headers(reply)
     if reply.status != 200:
+        count_if_own(reply)
         return json_response(error_fields(reply), reply.status, headers)
     if isinstance(reply.body, bytes):
         return WholeResponse(reply.body, 200, headers, b"application/octet-stream")
@@ -83,6 +86,12 @@ def to_response(reply: Reply) -> WholeResponse:
         return json_response(reply.body, 200, headers)
     except NOT_JSON as error:
         return to_response(not_json_reply(reply, error))
+
+
+def count_if_own(error: Reply) -> None:
+    """Count an error unless the balancer has done so. Only its errors have a request id."""
+    if not error.request:
+        own_errors.count(error.status)
 
 
 def not_json_reply(reply: Reply, error: Exception) -> Reply:

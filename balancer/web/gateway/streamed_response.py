@@ -11,6 +11,7 @@ from balancer.web.gateway.connection_pool import GatewayStream
 from balancer.web.gateway.http_request import read_qualities
 from balancer.web.gateway.http_response import (
     NOT_JSON,
+    count_if_own,
     encode_json,
     error_fields,
     not_json_reply,
@@ -75,6 +76,7 @@ class StreamedResponse:
             error = self._encode(reply)
             self._has_more = reply.status == CHUNK and error is None
             if error is not None:
+                count_if_own(error)
                 # The error may be only that of the next chunk, but others have come before.
                 fields = {**error_fields(error), "may_have_run": True, "pieces": self._chunks}
                 self._unsent = self._format.error % encode_json(fields)

@@ -8,6 +8,7 @@ from starlette.types import ASGIApp
 from balancer.control.channel import Message
 from balancer.web.access import Access
 from balancer.web.connection_limits import HttpServer
+from balancer.web.gateway import own_errors
 from balancer.web.gateway.app_requests import AppRequests
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool
@@ -52,7 +53,9 @@ async def serve(
 
     async with asyncio.TaskGroup() as group:
         following = group.create_task(follow_commands())
+        reporting = group.create_task(own_errors.report(access.log))
         await server.serve_at(listener, access)
+        reporting.cancel()
         following.cancel()
 
 

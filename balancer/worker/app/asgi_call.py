@@ -23,6 +23,7 @@ class AsgiCall:
     """True if the balancer has cancelled the request, so that a CancelledError is no failure."""
 
     _body: BinaryIO
+    _end_span: Callable[[], None]
     _has_given_body = False
     _has_ended_response = False
     _awaits_disconnect = False
@@ -44,7 +45,7 @@ class AsgiCall:
         """Run the application to its end."""
         exchange = self._exchange
         own_request.set(exchange.current)
-        with span_of(exchange):
+        with span_of(exchange) as self._end_span:
             try:
                 with open_body(exchange.request) as self._body:
                     await app(scope_of(exchange.request, state), self._receive, self._send)
@@ -106,6 +107,7 @@ class AsgiCall:
                     response.add(message.get("body", b""))
                     response.end()
             self._has_ended_response = True
+            self._end_span()
             self._end()
 
     async def _write(self, part: bytes) -> None:

@@ -1,6 +1,6 @@
 """With ``--otel``: run a web application inside the span of its attempt."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TYPE_CHECKING
 
@@ -11,22 +11,27 @@ from balancer.worker.handler import current_request
 if TYPE_CHECKING:  # without the option, nothing of OpenTelemetry is imported
     from balancer.tracing.attempt_spans import AttemptSpans
 
-_NO_SPAN = nullcontext()
+_NO_SPAN = nullcontext(lambda: None)
 
 
-def span_of(exchange: Exchange) -> AbstractContextManager[None]:
-    """Return what runs a web application inside the span of its attempt, if that is traced."""
+def span_of(exchange: Exchange) -> AbstractContextManager[Callable[[], None]]:
+    """Return what runs a web application inside the span of its attempt, if that is traced. It
+    yields a function that ends the span early, for an application that works on after its
+    response."""
     spans = current_request.spans
     return _NO_SPAN if spans is None else _in_span(spans, exchange)
 
 
 @contextmanager
-def _in_span(spans: "AttemptSpans", exchange: Exchange) -> Iterator[None]:
-    span = spans.start(exchange.task, exchange.request["method"])
-    exchange.request["headers"] = span.as_parent_in(exchange.request["headers"])
+def _in_span(spans: "AttemptSpans", exchange: Exchange) -> Iterator[Callable[[], None]]:
+    span = spans.start_http(exchange.task, exchange.request)
+
+    def end() -> None:
+        span.record_status(exchange.response.status)
+        span.end(exchange.error_reply or (END_REPLY if exchange.response.is_complete else None))
+
     try:
         with span:
-            yield
+            yield end
     finally:
-        span.record_response(exchange.request, exchange.response.status)
-        span.end(exchange.error_reply or (END_REPLY if exchange.response.is_complete else None))
+        end()

@@ -51,12 +51,12 @@ class WsgiCall:
         """Run the application to its end, and send its response."""
         exchange = self._exchange
         current_request.make_current = exchange.current
-        with span_of(exchange):
+        with span_of(exchange) as end_span:
             try:
                 with open_body(exchange.request) as body:
                     environ = environ_of(exchange.request, body)
                     environ["wsgi.multithread"] = self._is_in_thread
-                    self._respond(app(environ, self._start_response))
+                    self._respond(app(environ, self._start_response), end_span)
             except BaseException as error:
                 exchange.fail(error)
         current_request.make_current = None
@@ -65,7 +65,7 @@ class WsgiCall:
             while not exchange.is_over:
                 exchange.advance(POLL_TIMEOUT_MS)
 
-    def _respond(self, result: Iterable[bytes]) -> None:
+    def _respond(self, result: Iterable[bytes], end_span: Callable[[], None]) -> None:
         exchange = self._exchange
         try:
             self._write_all(result)
@@ -76,6 +76,7 @@ class WsgiCall:
         except BaseException as error:
             exchange.fail(error)
         if hasattr(result, "close"):
+            end_span()
             result.close()
 
     def _write_all(self, result: Iterable[bytes]) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence, Set, Sized
 from functools import partial
 from typing import Any
 
+from balancer.text.printable_text import printable_line
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import Blob
@@ -23,7 +24,7 @@ from balancer.worker.calls.replies import (
 from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
 from balancer.worker.lifetime import handler_forks
 from balancer.worker.lifetime.background_work import background_work
-from balancer.worker.logs.exception_text import format_traceback
+from balancer.worker.logs.exception_text import describe
 
 _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 0.001)
 """For the rest of a batch, after the handler has called ``replace_worker``."""
@@ -184,18 +185,15 @@ def _call_batch(
     except BaseException as error:
         if len(batch) == 1:
             return [reply_to_error(batch[0], error, logged)]
-        logged = _log_batch_error(batch, error)
+        failure = _kept_for_log(error)
     else:
         logged = set() if logged is None else logged
         return [
             _reply_to_part(task, result, handler, max_body_bytes, logged)
             for task, result in zip(batch, results, strict=True)
         ]
-    if current_request.spoilt_because is not None:
-        raise _SpoiltBatch
-    # Call the handler again only after the ``except`` block. The exception keeps the objects of
-    # user code alive, and would become the context of the next one.
-    return _respond_one_by_one(batch, handler, max_body_bytes, logged)
+    # Not in the ``except`` block: the exception would become the context of the next one.
+    return _retry_each(batch, failure, handler, max_body_bytes)
 
 
 def _checked_results(results: Any, count: int, may_be_none: bool) -> list[Any]:
@@ -235,15 +233,43 @@ def _reply_to_part(
     return encode_reply(task, result, handler, max_body_bytes)
 
 
-def _log_batch_error(batch: list[Task], error: BaseException) -> set[str]:
-    """Log why ``batch()`` failed. Return the tracebacks that were logged."""
+def _kept_for_log(error: BaseException) -> BaseException | None:
+    """Return the exception of ``batch()`` if it is an error of the handler. Its frames lose their
+    variables, which may hold the memory that the next call needs."""
     _let_child_exit(error)
     if isinstance(error, Decline | Retry) or _is_bad_request(error):
-        return set()
+        return None
+    from traceback import clear_frames  # it is slow to import
+
+    seen: set[int] = set()
+    cause: BaseException | None = error
+    while cause is not None and id(cause) not in seen:
+        seen.add(id(cause))
+        clear_frames(cause.__traceback__)
+        cause = cause.__cause__ or cause.__context__
+    return error
+
+
+def _retry_each(
+    batch: list[Task], error: BaseException | None, handler: Handler, max_body_bytes: int
+) -> list[list[bytes]]:
+    """Answer a failed batch. The stack is logged for the request that fails alone, too. If none
+    does, it is logged for the batch."""
     first = batch[0]
     what = f"request {first.id!r} and {len(batch) - 1} more in its batch failed"
-    log_in_request(first, f"{what} (try {first.attempt}), retrying each request alone", error)
-    return {format_traceback(error)}
+    what += f" (try {first.attempt})"
+    if current_request.spoilt_because is not None:
+        if error is not None:
+            log_in_request(first, what, error)
+        raise _SpoiltBatch
+    if error is not None:
+        why = printable_line(describe(error))
+        log_in_request(first, f"{what}, retrying each request alone: {why}", None, "warning")
+    logged: set[str] = set()
+    replies = _respond_one_by_one(batch, handler, max_body_bytes, logged)
+    if error is not None and not logged:
+        log_in_request(first, f"{what}, but no request fails alone", error)
+    return replies
 
 
 def _respond_one_by_one(

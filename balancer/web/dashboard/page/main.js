@@ -60,7 +60,7 @@ function drawState(state) {
 
 // Only the balancer counts. Without it, the status has zeros in these places.
 function forgetCounters(worker) {
-  const counters = ["served", "empty", "timeout", "died", "garbled", "busy_ms"];
+  const counters = ["served", "errors", "empty", "timeout", "died", "garbled", "busy_ms"];
   for (const key of counters) worker[key] = null;
 }
 

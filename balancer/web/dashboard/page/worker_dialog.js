@@ -87,6 +87,7 @@ export class WorkerDialog {
       ["p50", duration(worker.p50_ms)],
       ["p99", duration(worker.p99_ms)],
       ["served", count(worker.served)],
+      ["errors", count(worker.errors ?? null), bad(worker.errors)],
       ["empty", count(worker.empty)],
       ["total busy time", duration(worker.busy_ms)],
       ["timeout", count(worker.timeout), bad(worker.timeout)],

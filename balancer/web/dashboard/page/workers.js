@@ -152,9 +152,12 @@ function drawTile(tile, worker) {
   setText(tile.what, activityOf(worker));
   setData(tile.what, "kind", worker.request ? "request" : worker.why ? "why" : "rest");
   drawAge(tile);
-  const [served, slow, restarts] = tile.figures.children;
+  const [served, second, restarts] = tile.figures.children;
   setText(served, `${count(worker.served)} served`);
-  setText(slow, worker.p99_ms ? `p99 ${duration(worker.p99_ms)}` : "");
+  // A tile has room for one more figure, and the worker's dialog shows both.
+  const p99 = worker.p99_ms ? `p99 ${duration(worker.p99_ms)}` : "";
+  setText(second, worker.errors ? `${count(worker.errors)} errors` : p99);
+  setData(second, "kind", worker.errors ? "errors" : "");
   setText(restarts, worker.restarts ? `↻ ${count(worker.restarts)}` : "");
   const [own, shared] = tile.memory.children;
   setText(own, worker.own_memory_bytes ? `${size(worker.own_memory_bytes)} own` : "");

@@ -1,0 +1,70 @@
+"""What the span of a web application's attempt reads from the HTTP request, and changes in it.
+
+An application with instrumentation of its own must record the same spans as without ours. So its
+code gets no current span from us, and its sampler sees the decision that the caller has made.
+"""
+
+import sys
+
+from opentelemetry import propagate
+from opentelemetry.context import Context
+from opentelemetry.trace import Span, get_current_span, set_span_in_context
+
+from balancer.tracing.tracer import PROPAGATOR
+from balancer.wire.http_messages import HttpRequest
+
+_INSTRUMENTATIONS = ("opentelemetry.instrumentation.asgi", "opentelemetry.instrumentation.wsgi")
+"""The instrumentation of each web framework imports one of these."""
+_KNOWN_METHODS = {"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"}
+
+
+def has_instrumentation() -> bool:
+    """Return True if OpenTelemetry's instrumentation for web applications is loaded. Below a
+    current span, it would ignore the headers and record no server span."""
+    return any(name in sys.modules for name in _INSTRUMENTATIONS)
+
+
+def read_context(request: HttpRequest, base: Context) -> Context:
+    """Return ``base`` with the trace and the baggage that the user's propagators find."""
+    return propagate.extract(_headers_of(request), base)
+
+
+def attributes_of(request: HttpRequest) -> dict[str, str | int]:
+    """Return the attributes of the conventions for HTTP servers. The query is left out, because it
+    may have secrets."""
+    method, client, server = request["method"], request["client"], request["server"]
+    found = {
+        "http.request.method": method if method in _KNOWN_METHODS else "_OTHER",
+        "http.request.method_original": None if method in _KNOWN_METHODS else method,
+        "url.path": request["raw_path"].decode(errors="replace"),
+        "url.scheme": request["scheme"],
+        "network.protocol.version": request["http_version"],
+        "client.address": client and client[0],
+        "server.address": server and server[0],
+        "server.port": server and server[1],
+        "user_agent.original": _headers_of(request).get("user-agent"),
+    }
+    return {key: value for key, value in found.items() if isinstance(value, str | int)}
+
+
+def pass_on(request: HttpRequest, attempt: Span) -> None:
+    """Put the attempt in place of the caller's span in ``traceparent``, so that a framework that
+    reads the header puts its spans below the attempt. The trace and its flags never change."""
+    caller = get_current_span(PROPAGATOR.extract(_headers_of(request), Context()))
+    theirs, ours = caller.get_span_context(), attempt.get_span_context()
+    is_same = (theirs.trace_id, theirs.trace_flags) == (ours.trace_id, ours.trace_flags)
+    if theirs.is_valid and is_same:
+        fields: dict[str, str] = {}
+        PROPAGATOR.inject(fields, set_span_in_context(attempt))
+        request["headers"] = [
+            (name, fields["traceparent"].encode() if name == b"traceparent" else value)
+            for name, value in request["headers"]
+        ]
+
+
+def _headers_of(request: HttpRequest) -> dict[str, str]:
+    """Return the headers by name. The lines of a repeated header are joined by commas."""
+    lines: dict[str, list[str]] = {}
+    for name, value in request["headers"]:
+        lines.setdefault(name.decode("latin-1"), []).append(value.decode("latin-1"))
+    return {name: ",".join(values) for name, values in lines.items()}
