@@ -45,7 +45,7 @@ class AttemptSpans:
         is_instrumented = http_requests.has_instrumentation()
         kind = SpanKind.INTERNAL if is_instrumented else SpanKind.SERVER
         attempt = self._start(task, method, parent, kind, attributes)
-        http_requests.pass_on(request, attempt.span)
+        http_requests.pass_on(request, attempt.span, may_begin_trace=not is_instrumented)
         if is_instrumented:
             attempt.inside = context.get_current()
         return attempt

@@ -47,19 +47,17 @@ def attributes_of(request: HttpRequest) -> dict[str, str | int]:
     return {key: value for key, value in found.items() if isinstance(value, str | int)}
 
 
-def pass_on(request: HttpRequest, attempt: Span) -> None:
-    """Put the attempt in place of the caller's span in ``traceparent``, so that a framework that
-    reads the header puts its spans below the attempt. The trace and its flags never change."""
+def pass_on(request: HttpRequest, attempt: Span, *, may_begin_trace: bool) -> None:
+    """Name the attempt in ``traceparent``, so that a framework that reads the header puts its spans
+    below the attempt. The caller's trace and its flags never change."""
     caller = get_current_span(PROPAGATOR.extract(_headers_of(request), Context()))
     theirs, ours = caller.get_span_context(), attempt.get_span_context()
     is_same = (theirs.trace_id, theirs.trace_flags) == (ours.trace_id, ours.trace_flags)
-    if theirs.is_valid and is_same:
+    if ours.is_valid and (is_same if theirs.is_valid else may_begin_trace):
         fields: dict[str, str] = {}
         PROPAGATOR.inject(fields, set_span_in_context(attempt))
-        request["headers"] = [
-            (name, fields["traceparent"].encode() if name == b"traceparent" else value)
-            for name, value in request["headers"]
-        ]
+        others = [pair for pair in request["headers"] if pair[0] != b"traceparent"]
+        request["headers"] = [*others, (b"traceparent", fields["traceparent"].encode())]
 
 
 def _headers_of(request: HttpRequest) -> dict[str, str]:

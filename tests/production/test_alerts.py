@@ -2,6 +2,7 @@
 on a healthy cluster or during a reload."""
 
 import json
+import os
 import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -105,5 +106,7 @@ def test_each_alert_fires_at_its_first_fault_and_not_before(tmp_path):
             cluster.wait_for_workers(1)
             cluster.kill("app-1")
             expect("WorkerDied")
+            os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
+            expect("BalancerDied")
             cluster.launcher.send_signal(signal.SIGTERM)
             expect("ClusterIsDown")

@@ -12,6 +12,7 @@ class SkipsOneRoute(Sampler):
     """It decides by what only the application's own server span shows."""
 
     def should_sample(self, parent_context, trace_id, name, kind=None, attributes=None, **_):
+        assert not name.startswith("attempt") or "url.path" in attributes
         is_skipped = not name.startswith("attempt") and "skipped" in f"{name} {attributes}"
         sampler = ALWAYS_OFF if is_skipped else ALWAYS_ON
         return sampler.should_sample(parent_context, trace_id, name, kind, attributes)

@@ -58,3 +58,6 @@ def test_the_option_only_adds_attempts(tmp_path, app, concurrency):
     assert sum(span["kind"] == "SpanKind.SERVER" for span in traced) == 11
     assert sum(span["attributes"].get("tenant") == "acme" for span in traced) == 4
     assert sum(span["name"] == "attempt GET" for span in traced) == 12
+    attempts = {span["context"]["span_id"] for span in traced if span["name"] == "attempt GET"}
+    below = [span["context"]["trace_id"] for span in traced if span["parent_id"] in attempts]
+    assert below == [f"0x{TRACE}01"] * 4

@@ -258,6 +258,9 @@ def test_the_spans_of_fastapi_are_below_the_attempt(collector):
     with serving(collector, "--app", f"{JOBS}:fastapi()", "--otel") as cluster:
         assert cluster.http.get("/answer", traceparent=good).json == "done"
         assert cluster.http.get("/raise", traceparent=bad).status == 500
+        assert cluster.http.get("/answer/untraced").json == "done"
+    untraced = [one for one in collector.spans if "/answer/untraced" in attributes_of(one).values()]
+    assert len({one.trace_id for one in untraced}) == 1
     tree = collector.tree(good_id)
     assert [line for line in tree if not line.startswith(" ")] == ["attempt GET 1 answer"]
     assert "own" in map(str.strip, tree)

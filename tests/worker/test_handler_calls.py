@@ -176,7 +176,7 @@ def test_the_stack_names_the_request_that_fails_alone_or_else_the_batch(capsys) 
     reply_to("Inverses", 1, 0, 2)
     assert "request 'r1' failed (try 2): Traceback" in capsys.readouterr().err
     reply_to("Inverses", 1, 2, 3, 4)
-    assert "but no request fails alone: Traceback" in capsys.readouterr().err
+    assert "as no request does alone: Traceback" in capsys.readouterr().err
 
 
 def test_a_traceback_is_logged_once_for_a_batch(capsys: pytest.CaptureFixture[str]) -> None:

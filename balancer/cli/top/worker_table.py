@@ -134,6 +134,7 @@ _LAYOUTS: tuple[Sequence[Column], ...] = (
     (_STATE,),
     (_STATE, _REQUEST),
     (_STATE, _REQUEST, _WHY),
+    (_STATE, _REQUEST, _SERVED, _WHY),
     (_STATE, _REQUEST, _SERVED, _ERRORS, _WHY),
     (_STATE, _REQUEST, _SERVED, _ERRORS, _FAILED, _WHY),
     (_STATE, _REQUEST, _SERVED, _ERRORS, _FAILED, _P99, _WHY),
@@ -248,7 +249,8 @@ def _process(worker: Worker) -> Iterator[Text]:
 
 def _figures(worker: Worker, is_counted: bool) -> Iterator[Text]:
     yield pair("served", count(worker["served"]) if is_counted else NOTHING)
-    failures = [f"{count(worker[kind])} {kind}" for kind in FAILURES if worker[kind]]
+    kinds = ("errors", *FAILURES)
+    failures = [f"{count(worker[kind])} {kind}" for kind in kinds if worker.get(kind)]
     none = "none" if is_counted else NOTHING
     yield pair("failures", ", ".join(failures) or none, WARNING if failures else "")
     yield pair("p50", latency(worker["p50_ms"]))

@@ -78,7 +78,8 @@ def to_response(reply: Reply) -> WholeResponse:
     """Convert a reply of the cluster, a result or an error, into an HTTP response."""
     headers = reply_headers(reply)
     if reply.status != 200:
-        count_if_own(reply)
+        if not reply.request:  # the balancer has counted the errors that have an id
+            own_errors.count(reply.status)
         return json_response(error_fields(reply), reply.status, headers)
     if isinstance(reply.body, bytes):
         return WholeResponse(reply.body, 200, headers, b"application/octet-stream")
@@ -86,12 +87,6 @@ def to_response(reply: Reply) -> WholeResponse:
         return json_response(reply.body, 200, headers)
     except NOT_JSON as error:
         return to_response(not_json_reply(reply, error))
-
-
-def count_if_own(error: Reply) -> None:
-    """Count an error unless the balancer has done so. Only its errors have a request id."""
-    if not error.request:
-        own_errors.count(error.status)
 
 
 def not_json_reply(reply: Reply, error: Exception) -> Reply:

@@ -7,11 +7,11 @@ from starlette.datastructures import Headers
 from starlette.types import Send
 
 from balancer.client.streams import CHUNK, END, ONE
+from balancer.web.gateway import own_errors
 from balancer.web.gateway.connection_pool import GatewayStream
 from balancer.web.gateway.http_request import read_qualities
 from balancer.web.gateway.http_response import (
     NOT_JSON,
-    count_if_own,
     encode_json,
     error_fields,
     not_json_reply,
@@ -76,7 +76,8 @@ class StreamedResponse:
             error = self._encode(reply)
             self._has_more = reply.status == CHUNK and error is None
             if error is not None:
-                count_if_own(error)
+                if error.reason == "not_json":  # the balancer counts a stream's other errors
+                    own_errors.count(error.status)
                 # The error may be only that of the next chunk, but others have come before.
                 fields = {**error_fields(error), "may_have_run": True, "pieces": self._chunks}
                 self._unsent = self._format.error % encode_json(fields)

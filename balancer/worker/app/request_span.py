@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 from balancer.wire.worker_messages import END_REPLY
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.handler import current_request
+from balancer.worker.logs.error_log import log_error
 
 if TYPE_CHECKING:  # without the option, nothing of OpenTelemetry is imported
-    from balancer.tracing.attempt_spans import AttemptSpans
+    from balancer.tracing.attempt_spans import AttemptSpan
 
 _NO_SPAN = nullcontext(lambda: None)
 
@@ -19,13 +20,17 @@ def span_of(exchange: Exchange) -> AbstractContextManager[Callable[[], None]]:
     yields a function that ends the span early, for an application that works on after its
     response."""
     spans = current_request.spans
-    return _NO_SPAN if spans is None else _in_span(spans, exchange)
+    if spans is None:
+        return _NO_SPAN
+    try:
+        return _in_span(spans.start_http(exchange.task, exchange.request), exchange)
+    except Exception as error:  # samplers and propagators are user code
+        log_error(f"request {exchange.task.id!r} has no span", error, exchange.task.id)
+        return _NO_SPAN
 
 
 @contextmanager
-def _in_span(spans: "AttemptSpans", exchange: Exchange) -> Iterator[Callable[[], None]]:
-    span = spans.start_http(exchange.task, exchange.request)
-
+def _in_span(span: "AttemptSpan", exchange: Exchange) -> Iterator[Callable[[], None]]:
     def end() -> None:
         span.record_status(exchange.response.status)
         span.end(exchange.error_reply or (END_REPLY if exchange.response.is_complete else None))

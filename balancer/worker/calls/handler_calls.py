@@ -24,7 +24,7 @@ from balancer.worker.calls.replies import (
 from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
 from balancer.worker.lifetime import handler_forks
 from balancer.worker.lifetime.background_work import background_work
-from balancer.worker.logs.exception_text import describe
+from balancer.worker.logs.exception_text import describe, format_traceback
 
 _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 0.001)
 """For the rest of a batch, after the handler has called ``replace_worker``."""
@@ -185,15 +185,22 @@ def _call_batch(
     except BaseException as error:
         if len(batch) == 1:
             return [reply_to_error(batch[0], error, logged)]
-        failure = _kept_for_log(error)
+        stack = _log_batch_error(batch, error)
     else:
         logged = set() if logged is None else logged
         return [
             _reply_to_part(task, result, handler, max_body_bytes, logged)
             for task, result in zip(batch, results, strict=True)
         ]
-    # Not in the ``except`` block: the exception would become the context of the next one.
-    return _retry_each(batch, failure, handler, max_body_bytes)
+    if current_request.spoilt_because is not None:
+        raise _SpoiltBatch
+    # Call the handler again only after the ``except`` block. The exception keeps the objects of
+    # user code alive, and would become the context of the next one.
+    logged = set()
+    replies = _respond_one_by_one(batch, handler, max_body_bytes, logged)
+    if stack and stack not in logged:
+        log_in_request(batch[0], f"{_failure_of(batch)}, as no request does alone: {stack}", None)
+    return replies
 
 
 def _checked_results(results: Any, count: int, may_be_none: bool) -> list[Any]:
@@ -233,43 +240,23 @@ def _reply_to_part(
     return encode_reply(task, result, handler, max_body_bytes)
 
 
-def _kept_for_log(error: BaseException) -> BaseException | None:
-    """Return the exception of ``batch()`` if it is an error of the handler. Its frames lose their
-    variables, which may hold the memory that the next call needs."""
+def _log_batch_error(batch: list[Task], error: BaseException) -> str:
+    """Log that ``batch()`` failed. Return the traceback if that must still be logged: the retries
+    show which request it belongs to."""
     _let_child_exit(error)
     if isinstance(error, Decline | Retry) or _is_bad_request(error):
-        return None
-    from traceback import clear_frames  # it is slow to import
-
-    seen: set[int] = set()
-    cause: BaseException | None = error
-    while cause is not None and id(cause) not in seen:
-        seen.add(id(cause))
-        clear_frames(cause.__traceback__)
-        cause = cause.__cause__ or cause.__context__
-    return error
-
-
-def _retry_each(
-    batch: list[Task], error: BaseException | None, handler: Handler, max_body_bytes: int
-) -> list[list[bytes]]:
-    """Answer a failed batch. The stack is logged for the request that fails alone, too. If none
-    does, it is logged for the batch."""
-    first = batch[0]
-    what = f"request {first.id!r} and {len(batch) - 1} more in its batch failed"
-    what += f" (try {first.attempt})"
+        return ""
     if current_request.spoilt_because is not None:
-        if error is not None:
-            log_in_request(first, what, error)
-        raise _SpoiltBatch
-    if error is not None:
-        why = printable_line(describe(error))
-        log_in_request(first, f"{what}, retrying each request alone: {why}", None, "warning")
-    logged: set[str] = set()
-    replies = _respond_one_by_one(batch, handler, max_body_bytes, logged)
-    if error is not None and not logged:
-        log_in_request(first, f"{what}, but no request fails alone", error)
-    return replies
+        log_in_request(batch[0], _failure_of(batch), error)
+        return ""
+    what = f"{_failure_of(batch)}, retrying each request alone"
+    log_in_request(batch[0], f"{what}: {printable_line(describe(error))}", None, "warning")
+    return format_traceback(error)
+
+
+def _failure_of(batch: list[Task]) -> str:
+    id, attempt = batch[0].id, batch[0].attempt
+    return f"request {id!r} and {len(batch) - 1} more in its batch failed (try {attempt})"
 
 
 def _respond_one_by_one(
