@@ -87,7 +87,7 @@ def test_the_wait_for_late_answers_lowers_the_throughput() -> None:
 
 
 def test_a_histogram_includes_its_empty_buckets() -> None:
-    shown = result_of(stats_of((0.1, 0.001, OK), (0.1, 0.002, OK), (0.1, 500.0, OK)))["histogram"]
+    shown = result_of(stats_of((0.1, 0.001, OK), (0.1, 0.002, OK), (0.1, 2e9, OK)))["histogram"]
     assert [one["up_to_ms"] for one in shown][:4] == [1.0, 1.25, 1.6, 2.0]
     assert [one["count"] for one in shown][:4] == [1, 0, 0, 1]
     assert shown[-1] == {"up_to_ms": None, "count": 1}

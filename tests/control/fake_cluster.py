@@ -109,6 +109,7 @@ def status(name: str, *workers: Message) -> Message:
             "by_reason": {},
             "retry_budget": {"spent": 0, "allowed": 8},
         },
+        "http_errors": {},
         "restarts": {**dict.fromkeys(causes, 0), "balancer": 0},
     }
 

@@ -560,7 +560,7 @@ def test_only_the_first_three_requests_of_a_batch_are_named() -> None:
 
 def figures(state: str, **others: object) -> dict[str, object]:
     nothing: dict[str, object] = {"served": 0, "busy_ms": 0.0, **{why.value: 0 for why in Why}}
-    nothing |= {"p50_ms": None, "p99_ms": None}
+    nothing |= {"errors": 0, "p50_ms": None, "p99_ms": None}
     return {"state": state, **nothing, **others}
 
 

@@ -52,9 +52,9 @@ def _note_harm(ledger: "Ledger", case: Case, attempt: Attempt, action: ev.TryFai
     why, is_alone = action.why, not attempt.is_batch and not is_host_lost(ledger.event)
     case.was_in_company = not is_alone
     if is_alone and why in (Why.TIMEOUT, Why.DIED):
-        if not action.is_overdue:
-            case.add_strike(ledger.limits.strikes)
+        case.strikes += not action.is_overdue
         case.has_hung = case.has_hung or why is Why.TIMEOUT
+    case.limit_runs(ledger.limits.strikes)
     case.is_poison = case.strikes >= ledger.limits.strikes
     if why in (Why.TIMEOUT, Why.DIED, Why.GARBLED):
         case.may_have_run = True

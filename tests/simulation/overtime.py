@@ -109,9 +109,10 @@ def note_end(
             slot = attempt.worker.slot
             is_silent = isinstance(event, ev.WorkerLost) and event.is_silent
             if not attempt.is_batch and not is_silent:  # else it need not have been the cause
-                case.add_strike(strikes_max)
+                case.strikes += 1
                 case.excluded_slots -= {slot}
             case.failed = [_as_death(one) if one.worker == slot else one for one in case.failed]
+        case.limit_runs(strikes_max)
     return is_dead
 
 

@@ -203,9 +203,10 @@ class Case:
     def is_suspect(self) -> bool:
         return self.deaths > 1 or self.has_hung
 
-    def add_strike(self, strikes_max: int) -> None:
-        self.strikes += 1
-        self.runs_max = min(self.runs_max, max(1, strikes_max - self.strikes))
+    def limit_runs(self, strikes_max: int) -> None:
+        """After each failure, because a reload may have lowered the limit since the last strike."""
+        if self.strikes:
+            self.runs_max = min(self.runs_max, max(1, strikes_max - self.strikes))
 
     @property
     def awaits_overdue(self) -> bool:
