@@ -111,6 +111,8 @@ class Agent:
                 self._start(command)
             case "stop" if process is not None:
                 process.stop()
+            case "finish" if process is not None:
+                process.finish()
             case "abort" if process is not None:
                 process.abort(command["reason"])
             case "kill" if process is not None:
@@ -188,6 +190,10 @@ class AgentProcess:
         """Let the worker close its handler and end."""
         self._process.signal(STOP_SIGNAL)
         self._kill_at = min(self._kill_at, time.monotonic() + self._stop_grace_s)
+
+    def finish(self) -> None:
+        """Let the worker answer its requests and end, however long that takes."""
+        self._process.signal(STOP_SIGNAL)
 
     def abort(self, reason: str) -> None:
         """Have the worker print its stack and end."""

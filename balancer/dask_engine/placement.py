@@ -208,13 +208,18 @@ class PoolPlacement:
             if is_lost:
                 self._log(worker, f"Dask worker {worker.host.address} is silent", "warning", "died")
             elif worker.host.is_retiring:
-                self._launcher.log(
-                    f"Dask worker {worker.host.address} is retiring", "info", worker.name
-                )
+                self._on_retiring(worker)
             if is_lost or worker.host.is_retiring or worker.number > self.size:
                 self._vacate(worker)
             elif not worker.address and waited_s > worker.version.config.startup_timeout_s:
                 worker.send("abort", reason="not ready in time: raise --startup-timeout")
+
+    def _on_retiring(self, worker: PlacedWorker) -> None:
+        """The balancer uses a worker until a successor is ready. Do not wait for one that has no
+        host."""
+        self._launcher.log(f"Dask worker {worker.host.address} is retiring", "info", worker.name)
+        if self._best_host(self._load()) is None:
+            worker.send("finish")
 
     def _vacate(self, worker: PlacedWorker) -> bool:
         """Remove a worker process from the pool's running or starting workers. Return False if it

@@ -2,14 +2,7 @@
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.core.events import (
-    SlotAdded,
-    SlotRetired,
-    SlotVacated,
-    StartWorker,
-    StopWorker,
-    WorkerId,
-)
+from balancer.core.events import SlotAdded, SlotRetired, StartWorker, StopWorker, WorkerId
 from balancer.server.transport import Transport
 
 
@@ -72,17 +65,10 @@ class EndpointSlots:
         for slot, address in before.items():
             if address and not self.addresses.get(slot):
                 endpoints.remove(slot)
-            if address and self.addresses.get(slot) == "":
-                self._vacate(slot)
             if slot not in self.addresses:
                 self._stopped.discard(slot)
                 self.on_demand.discard(slot)
                 self._transport.emit(SlotRetired(slot))
-
-    def _vacate(self, slot: str) -> None:
-        """Let the worker of a slot finish, although the engine has no successor for it yet."""
-        for worker in [one for one in self._ready if one.slot == slot]:
-            self._transport.emit(SlotVacated(worker))
 
     def _on_start(self, action: StartWorker) -> None:
         if action.slot in self.addresses:

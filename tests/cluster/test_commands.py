@@ -102,6 +102,7 @@ def test_status_as_json_has_stable_keys_and_true_pids(
         "queue",
         "totals",
         "restarts",
+        "http_errors",
     }
     assert [set(pool) for pool in status["pools"]] == [documented_keys("pools")] * 2
     assert set(status["cluster"]) == documented_keys("cluster")

@@ -71,7 +71,8 @@ def cluster(tmp_path_factory):
 def test_a_worker_gets_no_internal_environment_variables(cluster):
     found = evaluate(cluster, "dict(os.environ)")
     added = {name for name in found.keys() - os.environ.keys() if not name.endswith("_THREADS")}
-    assert added - {"PYTHONUNBUFFERED", "PWD", "SHLVL"} == {"WORKER_NUMBER", "CLUSTER_REGION"}
+    documented = {"WORKER_NUMBER", "CLUSTER_BIND", "CLUSTER_NAME"}
+    assert added - {"PYTHONUNBUFFERED", "PWD", "SHLVL"} == {*documented, "CLUSTER_REGION"}
     assert found["PYTHONUNBUFFERED"] == ""
     evaluate(cluster, "print('without a flush')")
     cluster.wait_for_log("| without a flush")

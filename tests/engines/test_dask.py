@@ -160,14 +160,17 @@ def test_a_dask_worker_that_is_retired_lets_its_call_finish(project):
     from distributed import Client as DaskClient
 
     (project / "dask").mkdir()
+    options = ("-w", "1", "--stop-grace", "10ms", *LONG_TIMEOUTS)
     runs = Record(project / "runs")
     with (
         dask_cluster(project / "dask") as dask,
-        Cluster("jobs:work", "--on", dask.on, "-w", "1", *LONG_TIMEOUTS, cwd=project) as cluster,
+        Cluster("jobs:work", "--on", dask.on, *options, cwd=project) as cluster,
         asker(cluster.address) as client,
         DaskClient(dask.on.replace("dask:", "tcp:"), set_as_default=False) as scheduler,
     ):
-        held = client.send({"until": str(project / "go"), "record": runs.path}, once=True)
+        held = client.send(
+            {"until": str(project / "go"), "record": runs.path, "sleep_s": 2}, once=True
+        )
         wait_until((project / "runs").exists)
         scheduler.retire_workers([*scheduler.nthreads()], close_workers=True)
         cluster.wait_for_log("is retiring")

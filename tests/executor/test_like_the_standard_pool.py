@@ -91,5 +91,6 @@ def test_the_programs_end_without_an_error(run_group, method, group):
         folder, exit_code = run_group(pool, method, group)
         output = (folder / "output").read_text()
         assert exit_code == 0, f"{pool}: {output}"
-        assert "Exception ignored" not in output, pool
+        # The standard pool sometimes writes to its closed wakeup pipe at the exit.
+        assert pool == "standard" or "Exception ignored" not in output
         assert "leaked" not in output, pool
