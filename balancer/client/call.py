@@ -229,20 +229,21 @@ class Call(Generic[Owner]):
 
     def frames(self, now: float) -> list[bytes]:
         """Return the ZeroMQ frames of the request, with the timeout that is left at ``now``."""
-        request, try_timeout_s = self.request, self.request.try_timeout_s
-        is_unique = request.request_id is not None or request.extra not in (None, BEGIN_STREAM)
-        header = (client_request.encode_header if is_unique else _repeated_header)(
-            timeout_ms=round((self.deadline - now) * 1000) or 1,
-            try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
-            once=request.once or None,
-            exclusive=request.exclusive or None,
-            priority=request.priority,
-            route=request.route,
-            key=request.key,
-            id=request.request_id,
-            outer=request.outer,
-            **request.extra or {},
+        request, extra = self.request, self.request.extra
+        options = (
+            round((self.deadline - now) * 1000) or 1,
+            request.try_timeout_s,
+            request.once,
+            request.exclusive,
+            request.priority,
+            request.route,
+            request.key,
+            request.outer,
         )
+        if request.request_id is None and (extra is None or extra is BEGIN_STREAM):
+            header = _repeated_header(options, extra is not None)
+        else:
+            header = _header(options, id=request.request_id, **extra or {})
         return [self.id, b"", header, request.payload]
 
     def was_refused(self, answer: bytes) -> bool:
@@ -290,7 +291,25 @@ class Call(Generic[Owner]):
         return reply
 
 
-_repeated_header = lru_cache(maxsize=64)(client_request.encode_header)
+def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: Any) -> bytes:
+    timeout_ms, try_timeout_s, once, exclusive, priority, route, key, outer = options
+    return client_request.encode_header(
+        timeout_ms=timeout_ms,
+        try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
+        once=once or None,
+        exclusive=exclusive or None,
+        priority=priority,
+        route=route,
+        key=key,
+        id=id,
+        outer=outer,
+        **extra,
+    )
+
+
+@lru_cache(maxsize=64)
+def _repeated_header(options: tuple[Any, ...], begins_stream: bool) -> bytes:
+    return _header(options, None, **BEGIN_STREAM if begins_stream else {})
 
 
 def read_refusal(answer: bytes) -> Reply | None:

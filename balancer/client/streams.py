@@ -48,6 +48,7 @@ class StreamSteps:
         self._request_type = type(first)
         self._timeout_s = first.timeout_s
         self._try_timeout_s = first.try_timeout_s
+        self._may_be_silent: bool | None = None
         self._chunks = 0
         self.is_over = False
         """True if the stream has ended well. After an error it may still be open, because the chunk
@@ -59,9 +60,13 @@ class StreamSteps:
             _NIL,
             self._timeout_s,
             try_timeout_s=self._try_timeout_s,
-            extra={"hello": True, step: self._id},
+            extra={"hello": True, step: self._id, "silent": self._may_be_silent},
             stream=self._stream,
         )
+
+    def allow_silence(self, timeout_s: float) -> None:
+        """Give each further chunk this long, if the event loop of its worker runs."""
+        self._may_be_silent, self._timeout_s = True, timeout_s
 
     def record(self, reply: Reply) -> None:
         """Note the reply to the first request, or to one for the next chunk."""

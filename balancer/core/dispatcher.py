@@ -74,7 +74,7 @@ class Dispatcher:
         timeouts = Timeouts(core, requests, failover, workers)
         lane_faults = LaneFaults(core, workers)
         cancellation = Cancellation(core, requests, workers)
-        streams = Streams(core, requests, scheduler, attempts, replies)
+        streams = Streams(core, requests, attempts, replies)
         self._core = core
         self._requests = requests
         self._scheduler = scheduler
@@ -120,7 +120,6 @@ class Dispatcher:
             ev.HedgeDue: self._hedging.on_due,
             ev.DrainTimedOut: self._on_drain_timed_out,
             # About streams.
-            ev.StreamArrived: streams.on_arrived,
             ev.ChunkAsked: streams.on_chunk_asked,
             ev.ChunkArrived: streams.on_chunk,
             ev.StreamKept: streams.on_kept,
@@ -196,6 +195,11 @@ class Dispatcher:
     @property
     def limits(self) -> Limits:
         return self._core.limits
+
+    def ends_streams(self, worker: ev.WorkerId, now: float) -> bool:
+        """Return True if the streams of a worker with lanes end at their next chunk."""
+        member = self._core.pools.find(worker)
+        return bool(member and member.lanes and now >= member.lanes.streams_end_at)
 
     def pools_for(self, route: str | None) -> tuple[Pool, ...]:
         """Return the pools that serve this route, those that match it most closely first."""

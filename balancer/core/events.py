@@ -168,6 +168,8 @@ class RequestArrived:
     """True if the request may run again, but only after its earlier run has ended."""
     outer: int | None = None
     """For an *inner call*: the request of this balancer whose handler has sent it."""
+    stream: StreamId | None = None
+    """Set if the client takes the result in chunks, should the handler yield them."""
 
 
 @record
@@ -209,20 +211,14 @@ class ClientGone:
 
 
 @record
-class StreamArrived:
-    """A request arrived whose client takes the result in chunks, if the handler yields them."""
-
-    arrival: RequestArrived
-    stream: StreamId
-
-
-@record
 class ChunkAsked:
     """A client asks for the next chunk of its stream. This is a request of its own, which only the
     worker of the stream can answer."""
 
     arrival: RequestArrived
     stream: StreamId
+    may_be_silent: bool = False
+    """True if the chunk may take until the deadline, as long as the worker's event loop runs."""
 
 
 @record
@@ -540,7 +536,6 @@ Event = (
     | OnceIdsRestored
     | RequestCancelled
     | ClientGone
-    | StreamArrived
     | ChunkAsked
     | StreamClosed
     | StreamKept

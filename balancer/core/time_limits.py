@@ -37,6 +37,8 @@ class Terms:
     is_exclusive: bool = False
     """True if no second worker may run the request beside this one."""
     is_next_chunk: bool = False
+    may_be_silent: bool = False
+    """True for the next chunk of a stream that may wait for events, in a lane."""
 
     @property
     def has_overtime(self) -> bool:
@@ -51,7 +53,7 @@ class Terms:
     @property
     def stays(self) -> bool:
         """Return True if the request does not move on before its deadline."""
-        return self.is_exclusive or (self.is_next_chunk and self.is_of_app)
+        return self.is_exclusive or self.may_be_silent or (self.is_next_chunk and self.is_of_app)
 
     def exceeds_task_limit(self, now: float) -> bool:
         return now >= self.started_at + self.task_timeout_s

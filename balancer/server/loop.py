@@ -97,6 +97,7 @@ class Server:
         self._transport.links.try_timeout_s = config.limits.try_timeout_s
         settings = config.pool_settings()
         self._dispatcher = Dispatcher(config.limits, list(settings), settings)
+        self._transport.links.ends_streams = self._dispatcher.ends_streams
         self._monitoring = Monitoring(
             self._transport.request_name,
             has_access_log=config.access_log,

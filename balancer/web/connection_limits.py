@@ -14,11 +14,9 @@ from email.utils import formatdate
 from time import monotonic
 from typing import Any
 
-from starlette.types import ASGIApp
-
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.web.access import UNIX_PEER, Access
-from balancer.web.http_exchange import ServerState
+from balancer.web.http_exchange import Handler, Response, ServerState
 from balancer.web.http_protocol import PROGRESS_BYTES, HttpProtocol
 from balancer.web.tls_acceptor import PAUSE_S, TlsAcceptor, until_readable
 
@@ -29,14 +27,14 @@ IDLE_BEFORE_EVICTION_S = 0.5
 """A connection that has waited for its client for less than this is not closed for a newer one."""
 ACCEPTED_PER_TURN = 64
 STOPPING = "the cluster is about to stop"
-_RETRY = {"retry-after": "1"}
+_RETRY = {b"retry-after": b"1"}
 
 
 class HttpServer:
-    """An HTTP server for one ASGI application."""
+    """An HTTP server for one handler."""
 
-    def __init__(self, app: ASGIApp, protocol: "type[LimitedProtocol]") -> None:
-        self.state = ServerState(app)
+    def __init__(self, handler: Handler, protocol: "type[LimitedProtocol]") -> None:
+        self.state = ServerState(handler)
         self._protocol = protocol
         self._connections = self.state.connections
         self._connecting: set[asyncio.Task[None]] = set()
@@ -78,7 +76,7 @@ class HttpServer:
 
     async def _check_periodically(self) -> None:
         while True:
-            self.state.date_line = b"date: " + formatdate(usegmt=True).encode()
+            self.state.date_line = b"date: %b\r\n" % formatdate(usegmt=True).encode()
             self.check_limits()
             await asyncio.sleep(CHECK_INTERVAL_S)
 
@@ -172,20 +170,18 @@ class LimitedProtocol(HttpProtocol):
 
     on_connected: "Callable[[LimitedProtocol], None] | None" = None
 
-    _delivered_bytes = 0
     _stalled_since: float | None = None
 
     def connection_made(self, transport: Any) -> None:
         super().connection_made(transport)
-        self._scope["delivered_bytes"] = lambda: self._delivered_bytes
         if self.on_connected is not None:
             self.on_connected(self)
 
     def refuse_request(self, error: str) -> None:
         """Answer the first request with a 503."""
-        self._app = self.refusal(503, error, _RETRY | {"connection": "close"})
+        self._answer = self.refusal(503, error, _RETRY | {b"connection": b"close"})
 
-    def refusal_at_stop(self) -> ASGIApp:
+    def refusal_at_stop(self) -> Response:
         """Return the response for a request that is still arriving when the server stops."""
         return self.refusal(503, STOPPING, _RETRY)
 
@@ -195,10 +191,10 @@ class LimitedProtocol(HttpProtocol):
 
     def evict(self, error: str) -> None:
         """Close the connection for a newer one. Unless it was answered, it gets a 503."""
-        self._connections.discard(self)
+        self.state.connections.discard(self)
         if self._closing_since is None and (self._last is None or self._is_in_request()):
             self._refuse(503, error, _RETRY)
-        self.loop.call_soon(self.drop)  # after the task that writes the refusal
+        self.loop.call_soon(self.drop)  # after the refusal is written
 
     def is_downloading(self) -> bool:
         """Return True if the client has not read all that the application has sent."""
@@ -216,10 +212,14 @@ class LimitedProtocol(HttpProtocol):
     def check_limits(self, now: float) -> None:
         """End the connection if it is above one of its time limits."""
         if self._unanswered:
-            self._unanswered[0].flush_head()
+            first = self._unanswered[0]
+            is_quiet = not (first.held_head or self._is_half_closed)
+            if is_quiet and first.is_received and self.delivered_bytes == self._written_bytes:
+                return  # a thousand silent streams must cost little
+            first.flush_head()
         if self._is_half_closed:
             self._end_if_gone()
-        if self._delivered_bytes != self._written_bytes and self._check_reader(now):
+        if self.delivered_bytes != self._written_bytes and self._check_reader(now):
             return
         waited_s = now - self.waiting_since
         if self._needs_reset:
@@ -238,7 +238,7 @@ class LimitedProtocol(HttpProtocol):
             self._close()
 
     def _is_clients_turn(self) -> bool:
-        if self._delivered_bytes != self._written_bytes:
+        if self.delivered_bytes != self._written_bytes:
             return False
         if not self._unanswered:
             return True
@@ -255,19 +255,21 @@ class LimitedProtocol(HttpProtocol):
     def _check_reader(self, now: float) -> bool:
         """Close the connection if its client has stopped reading. Return True if data waits."""
         unsent_bytes = self._transport.get_write_buffer_size()
+        if self._file_sender is not None:
+            unsent_bytes += self._file_sender.unsent_bytes
         # What a Unix socket has taken is delivered. Its count only shows a slow reader's progress.
         if unsent_bytes or self._socket.family != socket.AF_UNIX:
             unsent_bytes += _unsent_bytes(self._socket)
         delivered_bytes = self._written_bytes - unsent_bytes
         if not unsent_bytes:
-            self._delivered_bytes = delivered_bytes
+            self.delivered_bytes = delivered_bytes
             self._stalled_since = None
             return False
         self.waiting_since = now
         if self._closing_since is not None:
             self._closing_since = now
-        if self._stalled_since is None or delivered_bytes - self._delivered_bytes >= PROGRESS_BYTES:
-            self._delivered_bytes = delivered_bytes
+        if self._stalled_since is None or delivered_bytes - self.delivered_bytes >= PROGRESS_BYTES:
+            self.delivered_bytes = delivered_bytes
             self._stalled_since = now
         elif now - self._stalled_since >= self.stalled_reader_timeout_s:
             self.drop()

@@ -1,14 +1,18 @@
-"""One HTTP request and its response, as an ASGI application sees them."""
+"""One HTTP request and its response, as the handler of a web server sees them."""
 
 import asyncio
 import re
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, Protocol
+from urllib.parse import unquote
 
-from starlette.responses import PlainTextResponse
-from starlette.types import ASGIApp, Message, Scope
+from balancer.web.file_sender import FileSender
+from balancer.web.inline_task import InlineTask
+from balancer.web.request_parser import RawHeaders as RawHeaders
+from balancer.wire.http_messages import HttpRequest
 
 PIECE_BYTES = 64 * 1024
 """A request's body is read ahead by this much. A response waits while more than this is unsent."""
@@ -16,26 +20,43 @@ WRITE_BYTES = 256 * 1024
 """A response is written in pieces of this size. What the kernel does not take of one is copied."""
 
 _PHRASES = {status.value: status.phrase.encode() for status in HTTPStatus}
-_STATUS_LINES = {n: b"HTTP/1.1 %d %b" % (n, _PHRASES.get(n, b"")) for n in range(100, 1000)}
+_STATUS_LINES = {n: b"HTTP/1.1 %d %b\r\n" % (n, _PHRASES.get(n, b"")) for n in range(100, 1000)}
 _WITHOUT_BODY = frozenset([*range(100, 200), 204, 304])
 _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _TOKEN = re.compile(rb"[-!#$%&'*+.^_`|~0-9A-Za-z]+")
-_NOTED_HEADERS = frozenset([b"content-length", b"transfer-encoding", b"connection", b"date"])
+_NOTED_HEADERS = frozenset([b"content-length", b"connection", b"date"])
 
 
 class ResponseAborted(Exception):
-    """Raised by an application to end a response that has begun, so that the client sees it as
+    """Raised by a handler to end a response that has begun, so that the client sees it as
     incomplete. Nothing is logged."""
+
+
+@dataclass(slots=True)
+class Response:
+    """A whole response. Its ``headers`` lack the length."""
+
+    status: int
+    body: bytes
+    headers: RawHeaders
+
+
+def text_response(status: int, text: str, headers: Mapping[bytes, bytes] | None = None) -> Response:
+    plain = {b"content-type": b"text/plain; charset=utf-8"}
+    return Response(status, text.encode(), {**plain, **(headers or {})})
+
+
+Handler = Callable[["HttpExchange"], Response | Awaitable[Response | None]]
+"""Returns the response, or what an ``InlineTask`` awaits for it. That gives None if it has written
+the response itself."""
 
 
 @dataclass
 class ServerState:
     """What all connections of a server share."""
 
-    app: ASGIApp
+    handler: Handler
     connections: set[Any] = field(default_factory=set)
-    tasks: set[Any] = field(default_factory=set)
-    """The tasks of open requests. An event loop keeps only weak references to them."""
     date_line: bytes = b""
     """The header Date. The server renews it."""
 
@@ -43,11 +64,13 @@ class ServerState:
 class ExchangeConnection(Protocol):
     """What an exchange needs of its connection."""
 
-    loop: asyncio.AbstractEventLoop
     state: ServerState
     writable: asyncio.Event | None
+    is_tls: bool
+    delivered_bytes: int
 
     def write(self, data: bytes | memoryview) -> None: ...
+    async def send_file(self, sender: FileSender, check: Callable[[], None]) -> None: ...
     def resume_reading(self) -> None: ...
     def set_reset_on_close(self, resets: bool) -> None: ...
     def finish_response(self) -> None: ...
@@ -55,236 +78,240 @@ class ExchangeConnection(Protocol):
 
 
 class HttpExchange:
-    """Runs the application for one request, gives it the body, and frames its response."""
-
-    task: "asyncio.Task[None] | None" = None
-    is_received = False
-    """The whole request has arrived."""
-    is_started = False
-    """The application has given the status."""
-    is_over = False
-    """The response is complete, or nothing more of it can be sent."""
-    has_more_pieces = False
-    """A part of the body that the application has sent is not written yet."""
-    is_chunked = False
-    needs_reset = False
-    """Only a reset can mark the response as incomplete, for example because it has no framing."""
-    held_head = b""
-    """The head of the response, while it waits to be written together with the body."""
-    unread_bytes = 0
-
-    _has_given_end = False
-    _has_body = True
-    _missing_bytes: int | None = None
-    _changed: asyncio.Event | None = None
+    """Runs the handler for one request, gives it the body, and frames its response."""
 
     def __init__(
         self,
         connection: ExchangeConnection,
-        app: ASGIApp,
-        scope: Scope,
+        request: HttpRequest,
+        headers: RawHeaders,
         keeps_alive: bool,
-        expects_continue: bool = False,
     ) -> None:
-        self.scope = scope
+        self.connection = connection
+        self.request = request
+        self.headers = headers
+        self.method = request["method"]
+        path = request["raw_path"].decode()
+        self.path = unquote(path) if "%" in path else path
         self.keeps_alive = keeps_alive
-        self.expects_continue = expects_continue
-        self._connection = connection
-        self._app = app
-        self._unread: list[bytes] = []
+        self.expects_continue = b"expect" in headers and _expects_continue(request, headers)
+        self.task: InlineTask | None = None
+        self.added_lines = b""
+        """Header lines that any response to this request gets."""
+        self.is_revoked: Callable[[], object] | None = None
+        """Tells whether a response that is under way must end."""
+        self.is_received = False
+        """The whole request has arrived."""
+        self.unread = bytearray()
+        """The bytes of the body that have arrived, and that the handler has not taken."""
+        self.is_started = False
+        """The handler has given the status."""
+        self.is_over = False
+        """The response is complete, or nothing more of it can be sent."""
+        self.has_more_pieces = False
+        """A part of the body that the handler has given is not written yet."""
+        self.is_chunked = False
+        self.needs_reset = False
+        """Only a reset can mark the response as incomplete, for example if it has no framing."""
+        self.held_head = b""
+        """The head of the response, while it waits to be written together with the body."""
+        self._has_body = True
+        self._missing_bytes: int | None = None
+        self._changed: asyncio.Event | None = None
 
-    async def run(self) -> None:
-        """Run the application. If it fails, answer 500 or leave the response incomplete."""
+    async def run(self, answer: Handler | Response) -> None:
+        """Send the answer. If the handler fails, send a 500 or leave the response incomplete."""
         try:
-            await self._app(self.scope, self.receive, self.send)
-            if not self.is_over:
-                raise RuntimeError("the application returned before the end of its response")
-        except* ResponseAborted:
+            result = answer if isinstance(answer, Response) else answer(self)
+            response = result if isinstance(result, Response) else await result
+            if response is not None:
+                self.start(response.status, response.headers.items(), len(response.body))
+                await self.write(response.body)
+            if self.is_over:
+                return
+            raise RuntimeError("the handler returned before the end of its response")
+        except ResponseAborted:
             pass
-        except* Exception as errors:
-            error = errors.exceptions[0] if len(errors.exceptions) == 1 else errors
+        except Exception as error:
             report = {"message": "the web application failed", "exception": error}
-            self._connection.loop.call_exception_handler(report)
-        finally:
-            if not self.is_over:
-                await self._fail()
-            self._connection.state.tasks.discard(self.task)
-
-    async def _fail(self) -> None:
-        self.keeps_alive = False
-        if self.is_started:
-            self._connection.abort_response()
-        else:
-            response = PlainTextResponse("Internal Server Error", 500)
-            await response(self.scope, self.receive, self.send)
+            asyncio.get_running_loop().call_exception_handler(report)
+        if not self.is_over:
+            self.keeps_alive = False
+            if self.is_started:
+                self.connection.abort_response()
+            else:
+                await self.run(text_response(500, "Internal Server Error"))
 
     def cancel(self) -> None:
-        """Stop the application, because its response can no longer be sent."""
+        """Stop the handler, because its response can no longer be sent."""
         if not self.is_over:
             self.is_over = True
-            self._unread.clear()
-            self._notify()
-            # A cancelled task keeps its frames, and so the response. In a reference cycle with this
-            # object, they would stay until the next full garbage collection.
-            task = self.task
-            self.task = None
-            if task is not None:
-                task.cancel()
-                task.add_done_callback(self._connection.state.tasks.discard)
+            self.unread.clear()
+            if self.task is not None:
+                self.task.cancel()
 
     # --- the request ----------------------------------------------------------------------------
 
     def add_body(self, data: bytes) -> None:
         self.expects_continue = False
         if not self.is_over:
-            self._unread.append(data)
-            self.unread_bytes += len(data)
-            self._notify()
+            self.unread += data
+            if self._changed is not None:
+                self._changed.set()
 
     def end_body(self) -> None:
         self.is_received = True
         self.expects_continue = False
-        self._notify()
-
-    async def receive(self) -> Message:
-        """Return the next part of the body. After the last one, wait until the exchange is over."""
-        if self.expects_continue and not self.is_started and not self.is_over:
-            self.expects_continue = False
-            self._connection.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        while not self.is_over:
-            if self._unread or (self.is_received and not self._has_given_end):
-                body = b"".join(self._unread)
-                self._unread.clear()
-                self.unread_bytes = 0
-                self._has_given_end = self.is_received
-                self._connection.resume_reading()
-                return {"type": "http.request", "body": body, "more_body": not self.is_received}
-            self._changed = self._changed or asyncio.Event()
-            await self._changed.wait()
-        return {"type": "http.disconnect"}
-
-    def _notify(self) -> None:
         if self._changed is not None:
             self._changed.set()
-            self._changed = None
+
+    async def receive(self) -> bytearray:
+        """Return the next part of the body; the last one if ``is_received`` is True afterwards. If
+        the client hangs up, the handler is cancelled."""
+        if self.expects_continue and not self.is_started and not self.is_over:
+            self.expects_continue = False
+            self.connection.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        while not (self.is_received or self.unread):
+            self._changed = asyncio.Event()
+            await self._changed.wait()
+        part, self.unread = self.unread, bytearray()
+        if len(part) > PIECE_BYTES:
+            self.connection.resume_reading()
+        return part
 
     # --- the response ---------------------------------------------------------------------------
 
-    async def send(self, message: Message) -> None:
-        """Write a part of the response. Wait while the client has too much unread."""
+    def start(
+        self,
+        status: int,
+        headers: Iterable[Sequence[bytes]],
+        length: int | None = None,
+        text: object = None,
+    ) -> None:
+        """Begin the response. ``length`` adds a Content-Length, and ``text`` follows the status."""
         if self.is_over:
             return
-        if message["type"] != ("http.response.body" if self.is_started else "http.response.start"):
-            raise RuntimeError(f"the ASGI message {message['type']} is out of order")
-        if not self.is_started:
-            self.held_head = self._head(message)
-            self.is_started = True
-            if self._has_body and self._missing_bytes is None and not self.is_chunked:
+        lines = [_STATUS_LINES[status] if text is None else _status_line(status, text)]
+        if length is not None:
+            lines.append(b"content-length: %d\r\n" % length)
+        date_line = self.connection.state.date_line
+        for name, value in headers:
+            name, line = _header_line(name, value)
+            if name in _NOTED_HEADERS:
+                if name == b"content-length":
+                    length = int(value)
+                elif name == b"date":
+                    date_line = b""
+                elif b"close" in value.lower() or not self.keeps_alive:
+                    self.keeps_alive = False
+                    continue
+            lines.append(line)
+        lines += (self.added_lines, date_line, self._choose_framing(status, length))
+        self.held_head = b"".join(lines)
+        self.is_started = True
+        if self._missing_bytes is None:
+            if self._has_body and not self.is_chunked:
                 self.reset_unless_completed()
-            if self._missing_bytes is None:  # the first chunk of a stream may take long
-                self.flush_head()
-            return
-        connection = self._connection
-        body = message.get("body", b"") if self._has_body else b""
-        has_more = message.get("more_body", False)
-        if len(body) > WRITE_BYTES:
+            self.flush_head()  # the first chunk of a stream may take long
+
+    async def write(
+        self, body: bytes | memoryview, *, has_more: bool = False, has_more_pieces: bool = False
+    ) -> None:
+        """Write a part of the body. Wait while the client has too much unread. With
+        ``has_more_pieces``, the handler has more at hand, for which a server that stops waits."""
+        connection = self.connection
+        if has_more:
+            self._check_access()
+        if not self._has_body:
+            body = b""
+        while len(body) > WRITE_BYTES and not self.is_over:
             body = memoryview(body)  # its slices are not copied
-        for start in range(0, len(body) or 1, WRITE_BYTES):
-            if connection.writable is not None:
-                await connection.writable.wait()
-            if self.is_over:
-                return
-            end = start + WRITE_BYTES
-            self.has_more_pieces = end < len(body) or message.get("has_more_pieces", False)
-            is_last = not has_more and end >= len(body)
-            self._write_piece(body[start:end], is_last)
-            if not is_last:
-                await asyncio.sleep(0)  # asyncio reports a failed write only in a later turn
-        if not has_more:
+            await self.write(body[:WRITE_BYTES], has_more=True, has_more_pieces=True)
+            body = body[WRITE_BYTES:]
+        if connection.writable is not None:
+            await connection.writable.wait()
+        if self.is_over:
+            return
+        self.has_more_pieces = has_more_pieces
+        if self._missing_bytes is not None:
+            body = body[: self._missing_bytes]  # the rest would be read as the next response
+            self._missing_bytes -= len(body)
+        elif self.is_chunked:
+            end = b"" if has_more else b"0\r\n\r\n"
+            body = b"".join((b"%x\r\n" % len(body), body, b"\r\n", end)) if body else end
+        connection.write(self.held_head + body if self.held_head else body)
+        self.held_head = b""
+        if has_more:
+            await asyncio.sleep(0)  # asyncio reports a failed write only in a later turn
+        else:
             self.is_over = True
-            self._notify()
             if self._has_body and self._missing_bytes:
                 self.keeps_alive = False
             if self.needs_reset:
                 connection.set_reset_on_close(False)
             connection.finish_response()
 
+    async def write_file(self, file: int, start: int, size_bytes: int) -> None:
+        """Let the kernel send a part that fits into the body. Raise OSError for a bad file."""
+        self._check_access()
+        self.flush_head()
+        if self.is_chunked:
+            self.connection.write(b"%x\r\n" % size_bytes)
+        await self.connection.send_file(FileSender(file, start, size_bytes), self._check_access)
+        if self.is_chunked:
+            self.connection.write(b"\r\n")
+        elif self._missing_bytes is not None:
+            self._missing_bytes -= size_bytes
+
+    def _check_access(self) -> None:
+        if self.is_revoked is not None and self.is_revoked():
+            raise ResponseAborted
+
     @property
     def needs_no_more_bytes(self) -> bool:
-        """True if all that the client will get is written, though the application may go on."""
+        """True if all that the client will get is written, though the handler may go on."""
         is_written = not self._has_body or self._missing_bytes == 0
         return self.is_started and not self.held_head and is_written
 
     def reset_unless_completed(self) -> None:
         self.needs_reset = True
-        self._connection.set_reset_on_close(True)
+        self.connection.set_reset_on_close(True)
 
     def flush_head(self) -> None:
         if self.held_head:
-            self._connection.write(self.held_head)
+            self.connection.write(self.held_head)
             self.held_head = b""
 
-    def _write_piece(self, piece: bytes | memoryview, is_last: bool) -> None:
-        if self._missing_bytes is not None:
-            piece = piece[: self._missing_bytes]  # the rest would be read as the next response
-            self._missing_bytes -= len(piece)
-        elif self.is_chunked:
-            end = b"0\r\n\r\n" if is_last else b""
-            piece = b"".join((b"%x\r\n" % len(piece), piece, b"\r\n", end)) if piece else end
-        self._connection.write(self.held_head + piece if self.held_head else piece)
-        self.held_head = b""
-
-    def _head(self, start: Message) -> bytes:
-        """Return the head of the response, and choose the framing of its body."""
-        status = start["status"]
-        length = None
-        has_date = False
-        lines = [_status_line(status, start.get("status_text"))]
-        for name, value in start.get("headers", ()):
-            name, line = _header_line(name, value)
-            if name in _NOTED_HEADERS:
-                if name == b"content-length":
-                    length = int(value)
-                elif name == b"date":
-                    has_date = True
-                elif name == b"transfer-encoding":
-                    continue
-                elif b"close" in value.lower() or not self.keeps_alive:
-                    self.keeps_alive = False
-                    continue
-            lines.append(line)
-        if not has_date:
-            lines.append(self._connection.state.date_line)
-        lines += self._choose_framing(status, length)
-        return b"\r\n".join(lines) + b"\r\n\r\n"
-
-    def _choose_framing(self, status: int, length: int | None) -> list[bytes]:
-        """Decide how the body and the connection end. Return the header lines that say so."""
-        if length is not None and length < 0:
-            raise ValueError("the Content-Length of the response is negative")
+    def _choose_framing(self, status: int, length: int | None) -> bytes:
+        """Decide how the body and the connection end. Return the end of the head, which says so."""
         self._missing_bytes = length
-        self._has_body = status not in _WITHOUT_BODY and self.scope["method"] != "HEAD"
-        is_open_ended = self._has_body and length is None
-        self.is_chunked = is_open_ended and self.scope["http_version"] == "1.1"
+        self._has_body = status not in _WITHOUT_BODY and self.method != "HEAD"
+        if length is None:
+            self.is_chunked = self._has_body and self.request["http_version"] == "1.1"
+        elif length < 0:
+            raise ValueError("the Content-Length of the response is negative")
         if status < 200 or not (self.is_received or self._is_rest_small()):
             self.keeps_alive = False
-        lines = [b"transfer-encoding: chunked"] if self.is_chunked else []
-        return lines if self.keeps_alive else [*lines, b"connection: close"]
+        end = b"\r\n" if self.keeps_alive else b"connection: close\r\n\r\n"
+        return b"transfer-encoding: chunked\r\n" + end if self.is_chunked else end
 
     def _is_rest_small(self) -> bool:
         """Return True if the rest of the request will come, and is worth reading for the sake of
         the connection."""
-        length = dict(self.scope["headers"]).get(b"content-length", b"inf")
+        length = self.headers.get(b"content-length", b"inf")
         return float(length) <= PIECE_BYTES and not self.expects_continue
 
 
+def _expects_continue(request: HttpRequest, headers: RawHeaders) -> bool:
+    return headers[b"expect"].lower() == b"100-continue" and request["http_version"] == "1.1"
+
+
 def _status_line(status: int, text: object) -> bytes:
-    """Return the first line of a response. A text that HTTP does not allow gives way to the usual
-    one."""
+    """Return the first line of a response, with the usual text if HTTP does not allow this one."""
     usual = _STATUS_LINES[status]
     if not isinstance(text, bytes) or _CONTROL.search(text):
         return usual
-    return b"HTTP/1.1 %d %b" % (status, text)
+    return b"HTTP/1.1 %d %b\r\n" % (status, text)
 
 
 @lru_cache(maxsize=256)
@@ -292,4 +319,5 @@ def _header_line(name: bytes, value: bytes) -> tuple[bytes, bytes]:
     """Return a header's name in lower case, and its line. Raise ValueError if it is invalid."""
     if not _TOKEN.fullmatch(name) or _CONTROL.search(value):
         raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
-    return name.lower(), name.lower() + b": " + value
+    name = name.lower()
+    return name, b"" if name == b"transfer-encoding" else b"%b: %b\r\n" % (name, value)

@@ -16,17 +16,27 @@ import os
 import socket
 import struct
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from time import monotonic
 from typing import Any
 
-from starlette.types import ASGIApp, Scope
-
 from balancer.net.listener import set_keepalive
+from balancer.web.file_sender import FileSender
 from balancer.web.guards import refuse_in_plain_text
-from balancer.web.http_exchange import PIECE_BYTES, HttpExchange, ServerState
+from balancer.web.http_exchange import (
+    PIECE_BYTES,
+    Handler,
+    HttpExchange,
+    RawHeaders,
+    Response,
+    ResponseAborted,
+    ServerState,
+)
+from balancer.web.inline_task import InlineTask
 from balancer.web.request_parser import InvalidHttp, RequestParser
+from balancer.web.tls_acceptor import PAUSE_S
+from balancer.wire.http_messages import HttpRequest
 
 SEND_BUFFER_BYTES = 256 * 1024
 PROGRESS_BYTES = 1024
@@ -35,63 +45,62 @@ _RESPONSE_PREFIX = b"HTTP/1.1 "
 
 
 class HttpProtocol(asyncio.Protocol):
-    """An HTTP connection of an ASGI application. It has no timers, and only notes times.
+    """An HTTP connection of a web server. It has no timers, and only notes times.
 
     If the client hangs up, the task of its request is cancelled.
     """
 
-    writable: asyncio.Event | None = None
-    """An event to wait for while the client has too much unread."""
-
-    _last: HttpExchange | None = None
-    """The latest request. It may still arrive although its response is complete."""
-    _closing_since: float | None = None
-    _needs_reset = False
-    """A response is incomplete, and a normal close would make it look complete."""
-    _is_paused = False
-    _is_half_closed = False
-    _written_bytes = 0
-    _written_ahead_bytes = 0
-    _body_bytes = 0
-    _pipelined_bytes = 0
+    refusal = staticmethod(refuse_in_plain_text)
+    """Returns the response for an error of the connection."""
 
     def __init__(self, state: ServerState) -> None:
         self.loop = asyncio.get_running_loop()
         self.state = state
-        self._connections = state.connections
-        self._app = state.app
-        self._unanswered: deque[HttpExchange] = deque()
-        """The requests whose heads have arrived. Only the first of them is being answered."""
+        self.writable: asyncio.Event | None = None
+        """An event to wait for while the client has too much unread."""
         self.waiting_since = monotonic()
         """When the client last made progress with a request, or got its last response."""
-
-    def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> ASGIApp:
-        """Return the response for an error of the connection."""
-        return refuse_in_plain_text(status, error, headers)
+        self._answer: Handler | Response = state.handler
+        self._unanswered: deque[HttpExchange] = deque()
+        """The requests whose heads have arrived. Only the first of them is being answered."""
+        self._last: HttpExchange | None = None
+        """The latest request. It may still arrive although its response is complete."""
+        self._last_refusal: Response | None = None
+        """The response to ``_last``, if the connection itself has refused it."""
+        self._file_sender: FileSender | None = None
+        self._closing_since: float | None = None
+        self._needs_reset = False
+        """A response is incomplete, and a normal close would make it look complete."""
+        self._is_paused = self._is_half_closed = False
+        self.delivered_bytes = 0
+        """How much the client had read at the last check of the limits."""
+        self._written_bytes = self._written_ahead_bytes = 0
+        self._body_bytes = self._pipelined_bytes = 0
 
     def connection_made(self, transport: Any) -> None:
         self._transport: asyncio.Transport = transport
         self._socket: socket.socket = transport.get_extra_info("socket")
-        self._is_tls = transport.get_extra_info("sslcontext") is not None
+        self.is_tls = transport.get_extra_info("sslcontext") is not None
         transport.set_write_buffer_limits(PIECE_BYTES)
         with suppress(OSError):  # macOS refuses options after a reset
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         name = transport.get_extra_info("sockname")
-        self._scope: Scope = {
-            "type": "http",
-            "asgi": {"version": "3.0", "spec_version": "2.3"},
-            "http_version": "1.1",
-            "scheme": "https" if self._is_tls else "http",
-            "server": (name, None) if isinstance(name, str) else _host_and_port(name),
-            "client": _host_and_port(transport.get_extra_info("peername")),
-            "root_path": "",
-        }
-        self._parser = RequestParser(self._scope, self._on_request)
-        self._connections.add(self)
+        self._template = HttpRequest(
+            method="GET",
+            raw_path=b"/",
+            query_string=b"",
+            http_version="1.1",
+            scheme="https" if self.is_tls else "http",
+            client=_host_and_port(transport.get_extra_info("peername")),
+            server=(name, None) if isinstance(name, str) else _host_and_port(name),
+            headers=[],
+        )
+        self._parser = RequestParser(self._template, self._on_request)
+        self.state.connections.add(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._connections.discard(self)
+        self.state.connections.discard(self)
         self._cancel_requests()
         self.resume_writing()
 
@@ -107,6 +116,7 @@ class HttpProtocol(asyncio.Protocol):
             parser.feed(data)
         except InvalidHttp as error:
             self._refuse(error.status, str(error))
+            self._begin_first()
             return
         if parser.is_in_head and not was_in_head and self._last is not None:
             self.waiting_since = monotonic()
@@ -118,19 +128,20 @@ class HttpProtocol(asyncio.Protocol):
                 self._pause_reading()
         else:
             self._pipelined_bytes = 0
+        self._begin_first()
 
     def _note_body(self, exchange: HttpExchange, size_bytes: int) -> None:
         self._body_bytes += size_bytes
         if self._body_bytes >= PROGRESS_BYTES:
             self._body_bytes = 0
             self.waiting_since = monotonic()
-        if exchange.unread_bytes > PIECE_BYTES:
+        if len(exchange.unread) > PIECE_BYTES:
             self._pause_reading()
 
-    def _on_request(self, scope: Scope, keeps_alive: bool, expects_continue: bool) -> HttpExchange:
+    def _on_request(self, request: HttpRequest, headers: RawHeaders, keeps: bool) -> HttpExchange:
         self.waiting_since = monotonic()
-        self._last = HttpExchange(self, self._app, scope, keeps_alive, expects_continue)
-        self._enqueue(self._last)
+        self._last = HttpExchange(self, request, headers, keeps)
+        self._unanswered.append(self._last)
         return self._last
 
     def _pause_reading(self) -> None:
@@ -148,7 +159,7 @@ class HttpProtocol(asyncio.Protocol):
         """Keep the connection if the client may still wait for a response, as ``nc -N`` does.
 
         Only a write shows whether it has closed one direction or both."""
-        if self._is_tls or not self._unanswered:  # asyncio cannot keep half of a TLS connection
+        if self.is_tls or not self._unanswered:  # asyncio cannot keep half of a TLS connection
             return False
         if self._is_in_request() and not self._parser.is_done:
             self._refuse(400, "the connection ended in the middle of the request")
@@ -166,7 +177,7 @@ class HttpProtocol(asyncio.Protocol):
         if not exchange.is_started:
             self.write(_RESPONSE_PREFIX)
             self._written_ahead_bytes = len(_RESPONSE_PREFIX)
-        elif exchange.is_chunked:
+        elif exchange.is_chunked and self._file_sender is None:
             # The size of a chunk may have leading zeros. But some clients take a zero before a
             # normal close for the last chunk.
             exchange.reset_unless_completed()
@@ -180,30 +191,29 @@ class HttpProtocol(asyncio.Protocol):
 
     # --- responding -----------------------------------------------------------------------------
 
-    def _enqueue(self, exchange: HttpExchange) -> None:
-        self._unanswered.append(exchange)
-        if len(self._unanswered) == 1:
-            self._start(exchange)
+    def _begin_first(self) -> None:
+        if self._unanswered and (first := self._unanswered[0]).task is None:
+            answer = (first is self._last and self._last_refusal) or self._answer
+            first.task = InlineTask(first.run(answer))
+            first.task.step()
 
-    def _start(self, exchange: HttpExchange) -> None:
-        exchange.task = self.loop.create_task(exchange.run())
-        self.state.tasks.add(exchange.task)
-
-    def _refuse(self, status: int, error: str, headers: Mapping[str, str] | None = None) -> None:
+    def _refuse(self, status: int, error: str, headers: RawHeaders | None = None) -> None:
         self._refuse_with(self.refusal(status, error, headers))
 
-    def _refuse_with(self, refusal: ASGIApp) -> None:
+    def _refuse_with(self, refusal: Response) -> None:
         """Answer the request that is arriving with an error, after those before it. Then close."""
         self._parser.is_done = True
-        scope: Scope = {**self._scope, "method": "GET", "headers": []}
+        request = self._template
         if (last := self._last) is not None and not last.is_received:
             if last.is_started:
                 self.abort_response()
                 return
-            scope = last.scope
+            request = last.request
             self._unanswered.pop().cancel()
-        self._last = HttpExchange(self, refusal, scope, keeps_alive=False)
-        self._enqueue(self._last)
+        self._last = HttpExchange(self, request, {}, keeps_alive=False)
+        self._last_refusal = refusal
+        self._unanswered.append(self._last)
+        self.loop.call_soon(self._begin_first)
 
     def write(self, data: bytes | memoryview) -> None:
         if self._written_ahead_bytes:
@@ -212,6 +222,19 @@ class HttpProtocol(asyncio.Protocol):
         if not self._transport.is_closing():
             self._written_bytes += len(data)
             self._transport.write(data)
+
+    async def send_file(self, sender: FileSender, check: Callable[[], None]) -> None:
+        self._file_sender = sender
+        self._written_bytes += sender.unsent_bytes
+        try:
+            while self._transport.get_write_buffer_size() or self._transport.is_closing():
+                await asyncio.sleep(PAUSE_S)
+            await sender.send(self._socket.fileno(), check)
+        finally:
+            self._written_bytes -= sender.unsent_bytes
+            self._file_sender = None
+        if sender.unsent_bytes:
+            raise ResponseAborted
 
     def pause_writing(self) -> None:
         self.writable = asyncio.Event()
@@ -227,7 +250,7 @@ class HttpProtocol(asyncio.Protocol):
         if not self._unanswered.popleft().keeps_alive:
             self._close()
         elif self._unanswered:
-            self._start(self._unanswered[0])
+            self.loop.call_soon(self._begin_first)  # other connections get their turn
         elif self._is_half_closed:
             self._close()
         self.resume_reading()
@@ -262,7 +285,7 @@ class HttpProtocol(asyncio.Protocol):
         A socket that is closed with unread data resets its connection, and the client may then
         lose the response (RFC 9112, 9.6).
         """
-        is_silent = not self._is_in_request() and (self._parser.is_done or self._is_tls)
+        is_silent = not self._is_in_request() and (self._parser.is_done or self.is_tls)
         self._parser.is_done = True
         self._closing_since = self.waiting_since = monotonic()
         self._cancel_requests()
@@ -271,7 +294,7 @@ class HttpProtocol(asyncio.Protocol):
             return
         if is_silent or self._is_half_closed:
             self._close_transport()
-        elif not self._is_tls and not self._transport.is_closing():
+        elif not self.is_tls and not self._transport.is_closing():
             with suppress(OSError):
                 self._transport.write_eof()
 
@@ -290,7 +313,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def drop(self) -> None:
         """End the connection at once."""
-        self._connections.discard(self)
+        self.state.connections.discard(self)
         self._cancel_requests()
         if self._transport.get_write_buffer_size():  # the end of a response is lost
             self.set_reset_on_close(True)

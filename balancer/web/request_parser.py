@@ -2,16 +2,21 @@
 
 from collections.abc import Callable
 from typing import Protocol
-from urllib.parse import quote_from_bytes, unquote, urlsplit
+from urllib.parse import quote_from_bytes, urlsplit
 
 import httptools
-from starlette.types import Scope
+
+from balancer.wire.http_messages import HttpRequest
 
 HEAD_BYTES_MAX = 64 * 1024
 _INVALID_URL = "the target must be a path or an HTTP URL, with special characters percent-encoded"
 _FRAMING = (b"content-length", b"transfer-encoding")
 _LENGTH_DIGITS_MAX = 20
 _ASCII = bytes(range(128))
+_LIST_HEADERS = (b"accept", b"tracestate", b"content-encoding", b"transfer-encoding")
+
+RawHeaders = dict[bytes, bytes]
+"""By their names in lower case."""
 
 
 class InvalidHttp(Exception):
@@ -32,34 +37,36 @@ class Body(Protocol):
 class RequestParser:
     """Calls ``on_request`` for each head, and passes the body to what that returns.
 
-    Its arguments are the ASGI scope, whether the client keeps the connection, and whether it waits
-    for 100 Continue. The methods named ``on_...`` are the callbacks of httptools.
+    Its arguments are the request, its headers by name, and whether the client keeps the connection.
+    The methods named ``on_...`` are the callbacks of httptools.
     """
 
-    is_in_head = False
-    is_done = False
-    """The client has sent its last request. Further bytes are dropped."""
-
     _body: Body
-    _keeps_alive = True
-    _is_resuming = False
-    _is_between_requests = True
-    _is_in_first_line = False
-    _bytes_without_result = 0
-    """What has arrived since the last complete head or part of a body."""
-    _target = b""
 
-    def __init__(self, scope: Scope, on_request: Callable[[Scope, bool, bool], Body]) -> None:
-        """``scope`` has the entries that all requests of the connection share."""
-        self._scope = scope
+    def __init__(
+        self, template: HttpRequest, on_request: Callable[[HttpRequest, RawHeaders, bool], Body]
+    ) -> None:
+        """``template`` has the entries that all requests of the connection share."""
+        self.is_in_head = False
+        self.is_done = False
+        """The client has sent its last request. Further bytes are dropped."""
+        self._template = template
         self._on_request = on_request
         self._parser = httptools.HttpRequestParser(self)
+        self._keeps_alive = True
+        self._is_resuming = False
+        self._awaits_first_line = True
+        self._bytes_without_result = 0
+        """What has arrived since the last complete head or part of a body."""
+        self._target = b""
 
     def feed(self, data: bytes) -> None:
         """Parse the next bytes. Raise InvalidHttp if they are invalid or above the limit."""
         self._bytes_without_result += len(data)
-        if self._is_between_requests or self._is_in_first_line:
-            data = self._escape_first_line(data)
+        if self._awaits_first_line:
+            self._awaits_first_line = b"\n" not in data
+            if not data.isascii():
+                data = _escape_first_line(data)
         while data and not self.is_done:
             try:
                 self._parser.feed_data(data)
@@ -76,12 +83,6 @@ class RequestParser:
                     raise InvalidHttp(400, f"the request is not valid HTTP: {error}") from None
         if self._bytes_without_result > HEAD_BYTES_MAX and not self.is_done:
             raise self._too_large()
-
-    def _escape_first_line(self, data: bytes) -> bytes:
-        """Percent-encode bytes outside ASCII. curl sends them in a query, but httptools refuses."""
-        line, end, rest = data.partition(b"\n")
-        self._is_in_first_line = not end
-        return data if line.isascii() else quote_from_bytes(line, _ASCII).encode() + end + rest
 
     def _resume_after_offer(self) -> bytes:
         """Ignore an offer to upgrade to another protocol, such as HTTP/2.
@@ -104,52 +105,44 @@ class RequestParser:
         if self.is_done:
             raise EOFError  # only an exception stops httptools
         self.is_in_head = True
-        self._is_between_requests = False
         self._target = b""
         self._headers: list[tuple[bytes, bytes]] = []
         self._head_bytes = 0
-        self._expects_continue = False
-        self._has_host = False
 
     def on_url(self, part: bytes) -> None:
         self._target += part
 
     def on_header(self, name: bytes, value: bytes) -> None:
         if self.is_in_head:  # else it follows a body in chunks
-            name = name.lower()
-            value = value.rstrip(b" \t")
-            self._headers.append((name, value))
+            self._headers.append((name.lower(), value.rstrip(b" \t")))
             self._head_bytes += len(name) + len(value) + 4
-            if name == b"host":
-                if self._has_host:
-                    raise InvalidHttp(400, "the request has several Host headers: send one")
-                self._has_host = True
-            elif name == b"expect":
-                self._expects_continue = value.lower() == b"100-continue"
-            elif name == b"content-length" and len(value) > _LENGTH_DIGITS_MAX:
-                raise InvalidHttp(400, f"Content-Length may have {_LENGTH_DIGITS_MAX} digits")
 
     def on_headers_complete(self) -> None:
+        self._awaits_first_line = False
         if self._is_resuming:
-            self._is_resuming = False
-            self.is_in_head = False
+            self._is_resuming = self.is_in_head = False
             return
-        if self._head_bytes + len(self._target) > HEAD_BYTES_MAX:
+        parser, target, request = self._parser, self._target, self._template.copy()
+        if self._head_bytes + len(target) > HEAD_BYTES_MAX:
             raise self._too_large()
-        parser = self._parser
-        scope = {**self._scope}
-        scope["method"] = method = parser.get_method().decode()
-        scope["headers"] = self._headers
-        _add_target(scope, self._target)
-        is_modern = parser.get_http_version() == "1.1"
-        if not is_modern:
-            scope["http_version"] = "1.0"
+        request["method"] = method = parser.get_method().decode()
+        request["headers"] = self._headers
+        headers = dict(self._headers)
+        if len(headers) < len(self._headers):
+            headers = _with_repeated(self._headers)
+        if len(headers.get(b"content-length", b"")) > _LENGTH_DIGITS_MAX:
+            raise InvalidHttp(400, f"Content-Length may have {_LENGTH_DIGITS_MAX} digits")
+        if not target.isascii():
+            raise InvalidHttp(400, _INVALID_URL)  # older versions of httptools let it pass
+        if target[:1] != b"/" and method != "CONNECT":
+            target = _as_path(request, headers, target)
+        request["raw_path"], _, request["query_string"] = target.partition(b"#")[0].partition(b"?")
+        self._keeps_alive = parser.should_keep_alive() and method != "CONNECT"
+        if parser.get_http_version() != "1.1":
+            request["http_version"], self._keeps_alive = "1.0", False
         self.is_in_head = False
         self._bytes_without_result = 0
-        self._keeps_alive = is_modern and parser.should_keep_alive() and method != "CONNECT"
-        self._body = self._on_request(
-            scope, self._keeps_alive, self._expects_continue and is_modern
-        )
+        self._body = self._on_request(request, headers, self._keeps_alive)
 
     def on_body(self, data: bytes) -> None:
         self._bytes_without_result = 0
@@ -158,25 +151,30 @@ class RequestParser:
     def on_message_complete(self) -> None:
         if not self._parser.should_upgrade():
             self._bytes_without_result = 0
-            self._is_between_requests = True
+            self._awaits_first_line = True
             self.is_done = not self._keeps_alive
             self._body.end_body()
 
 
-def _add_target(scope: Scope, target: bytes) -> None:
-    """Put the path and the query of a request's target into its scope."""
-    if not target.isascii():
-        raise InvalidHttp(400, _INVALID_URL)  # older versions of httptools let it pass
-    if target[:1] != b"/" and scope["method"] != "CONNECT":
-        target = _as_path(scope, target)
-    path, _, scope["query_string"] = target.partition(b"#")[0].partition(b"?")
-    scope["raw_path"] = path
-    scope["path"] = unquote(path.decode()) if b"%" in path else path.decode()
+def _escape_first_line(data: bytes) -> bytes:
+    """Percent-encode bytes outside ASCII. curl sends them in a query, but httptools refuses."""
+    line, end, rest = data.partition(b"\n")
+    return data if line.isascii() else quote_from_bytes(line, _ASCII).encode() + end + rest
 
 
-def _as_path(scope: Scope, target: bytes) -> bytes:
+def _with_repeated(pairs: list[tuple[bytes, bytes]]) -> RawHeaders:
+    """Return the headers by name. Of repeated ones the first counts, but lists are joined."""
+    if sum(name == b"host" for name, _ in pairs) > 1:
+        raise InvalidHttp(400, "the request has several Host headers: send one")
+    headers = dict(reversed(pairs))
+    for listed in headers.keys() & _LIST_HEADERS:
+        headers[listed] = b",".join(value for name, value in pairs if name == listed)
+    return headers
+
+
+def _as_path(request: HttpRequest, headers: RawHeaders, target: bytes) -> bytes:
     """Return the path and query of a whole URL. Its host replaces the Host header (RFC 9112)."""
-    if target == b"*" and scope["method"] == "OPTIONS":
+    if target == b"*" and request["method"] == "OPTIONS":
         return target
     try:
         url = urlsplit(target)
@@ -184,6 +182,7 @@ def _as_path(scope: Scope, target: bytes) -> bytes:
         raise InvalidHttp(400, _INVALID_URL) from None
     if url.scheme not in (b"http", b"https") or not url.hostname or url.username is not None:
         raise InvalidHttp(400, _INVALID_URL)
-    others = [one for one in scope["headers"] if one[0] != b"host"]
-    scope["headers"] = [(b"host", url.netloc), *others]
+    others = [one for one in request["headers"] if one[0] != b"host"]
+    request["headers"] = [(b"host", url.netloc), *others]
+    headers[b"host"] = url.netloc
     return b"%b?%b" % (url.path or b"/", url.query)

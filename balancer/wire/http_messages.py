@@ -5,11 +5,13 @@ streamed, that list is the first chunk, and each further chunk has more bytes of
 chunk nil says that the body has ended, although the application has not.
 
 For a request of ``version`` 2, the list may have the text of the status as a fourth item. A fifth
-item, true, says that the body ends with this first chunk.
+item, true, says that the body ends with this first chunk. From version 3 on it may be false: the
+stream may then be silent for long, and the gateway asks for its chunks with ``silent``.
 
 A request with ``files`` lets a worker ask the gateway for temporary files, one on each connection
 to FILES_SOCKET. The gateway answers with a descriptor, or closes the connection. A FileRange may
-then stand for a later chunk, or in the list for the complete body.
+then stand for a later chunk, or in the list for the complete body. With ``takes_file``, a
+worker may instead send the descriptor of one file there, which gets the number FILE_OF_APP.
 
 With ``version`` 2, a worker may also reply {"stream": "wait"}, nil before its answer, to ask
 whether the client still waits. The balancer sends the same for yes, and {"stream": "close"} for no.
@@ -22,7 +24,9 @@ import struct
 from collections.abc import Sequence
 from typing import NotRequired, TypedDict
 
-VERSION = 2
+VERSION = 3
+TELLS_VERSION = 3
+"""From this version on, the balancer tells a worker with lanes which clients have left."""
 
 FILES_SOCKET = "bodies.sock"
 TOKEN_BYTES = 16
@@ -30,6 +34,9 @@ FILE_QUESTION = struct.Struct(f"!{TOKEN_BYTES}sQ")
 """The request's token, and the size of a response that needs a file; 0 for the request's body."""
 FILE_ANSWER = struct.Struct("!I")
 """The number of a file for a response."""
+
+FILE_OF_APP = 0xFFFFFFFF
+"""The number of the file that a worker has given to the gateway."""
 
 FileRange = tuple[int, int, int]
 """The number of a file, and the start and the size of bytes in it."""
@@ -54,6 +61,8 @@ class HttpRequest(TypedDict):
     """The size of a body that is in a file."""
     files: NotRequired[tuple[bytes, bytes]]
     """The directory of FILES_SOCKET, and the request's token."""
+    takes_file: NotRequired[bool]
+    """True if the worker may give the gateway a file to send."""
     version: NotRequired[int]
     root_path: NotRequired[str]
     """The prefix that a trusted proxy has named."""

@@ -10,6 +10,9 @@ reply to a ping:
     lane 0, to the worker    {"op": "ping"}, first. The reply is {"lanes": 64}, once a lane is free
                              and, with a key, no cancelled request still runs.
     lane 0, to the worker    {"op": "pulse"}, at least twice a second. The event loop sends it back.
+                             If the reply to the ping had "ended": true, its last frame has the
+                             lanes whose requests may have ended. Each of them is to send a chunk
+                             or a question, so that the balancer can tell it.
     lane 0, from the worker  {"op": "blocked", "lane": 7}: that request blocks the loop.
     lane 0, from the worker  {"op": "sized", "lane": 7}, before that lane's first chunk: its HTTP
                              response has a known length, so a replacement of the worker waits.
@@ -27,7 +30,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from balancer.wire.encoding import Blob, WireError, decode_map
-from balancer.wire.size_limits import LANES_MAX
+from balancer.wire.size_limits import HEADER_BYTES_MAX, LANES_MAX
 
 MESSAGES_MAX = 4 * LANES_MAX
 """The high-water mark of both sockets. No lane has more than three messages under way."""
@@ -61,6 +64,16 @@ def lane_of(frame: Blob) -> int:
     return int.from_bytes(frame, "big") if isinstance(frame, bytes) and len(frame) == 2 else -1
 
 
+def encode_pulse(ended: Sequence[int]) -> list[bytes]:
+    """Encode a pulse with as many lanes as fit. The others get their turn in a later one."""
+    return [PULSE[0], b"".join([lane_frame(lane) for lane in ended[: HEADER_BYTES_MAX // 2]])]
+
+
+def ended_in_pulse(frame: bytes) -> list[bytes]:
+    """Return the frames of the lanes that a pulse names."""
+    return [frame[at : at + 2] for at in range(0, len(frame), 2)]
+
+
 def encode_notice(notice: Notice) -> list[bytes]:
     return [msgpack.packb({"op": notice.op, "lane": notice.lane}), b""]
 
@@ -75,7 +88,7 @@ def decode_notice(frames: Sequence[Blob]) -> Notice:
 
 def encode_pong(lanes: int) -> bytes:
     """Encode the reply to a ping. It offers no batches."""
-    packed: bytes = msgpack.packb({"lanes": lanes})
+    packed: bytes = msgpack.packb({"lanes": lanes, "ended": True})
     return packed
 
 
@@ -83,6 +96,10 @@ def lanes_in_pong(frames: Sequence[Blob]) -> int:
     """Return how many lanes a worker offers; 1 if it names no valid number."""
     lanes = _fields(frames).get("lanes")
     return lanes if type(lanes) is int and 1 <= lanes <= LANES_MAX else 1
+
+
+def wants_ended(pong: Sequence[Blob]) -> bool:
+    return _fields(pong).get("ended") is True
 
 
 def _fields(frames: Sequence[Blob]) -> dict[str, Any]:

@@ -38,6 +38,19 @@ class Reply:
     """In an error from the cluster: the request's id in the log and for ``trace``."""
 
 
+class _UsualReply:
+    """Makes a ``Reply`` in a quarter of the time, because a frozen class assigns slowly."""
+
+    __slots__ = Reply.__slots__
+
+    def __init__(self, status: int, body: Any, worker: str, attempts: int) -> None:
+        self.status, self.body, self.worker, self.attempts = status, body, worker, attempts
+        self.error = self.reason = self.sticky = self.request = ""
+        self.retry_after_ms = self.id = None
+        self.tried, self.may_have_run = (), False
+        self.__class__ = Reply  # type: ignore[assignment]
+
+
 _FIELDS = Reply.__dataclass_fields__.keys()
 _USUAL_FIELDS = {"status", "body", "worker", "attempts"}
 
@@ -59,8 +72,8 @@ def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
             fields = _decode_body_apart(frame, None)
     try:
         if fields.keys() == _USUAL_FIELDS and type(fields["status"]) is int:
-            return Reply(
-                fields["status"], fields["body"], "", "", fields["worker"], fields["attempts"]
+            return _UsualReply(  # type: ignore[return-value]
+                fields["status"], fields["body"], fields["worker"], fields["attempts"]
             )
         tried = tuple(Try(t["worker"], t["why"], t["ms"]) for t in fields.pop("tried", ()))
         known = fields

@@ -10,7 +10,6 @@ from balancer.core.events import (
     ChunkArrived,
     RequestsArrived,
     SlotAdded,
-    StreamArrived,
     StreamClosed,
 )
 from balancer.core.pool_settings import Policy
@@ -226,7 +225,7 @@ def test_a_stream_that_its_client_closes_is_a_success():
     story = Story("a", "b")
     chunk, end = (ChunkArrived(worker_id("a"), answer("a", status).reply) for status in (206, 204))
     fail(story, "a", range(2))
-    story.at(START, StreamArrived(request(2), "s"), chunk, StreamClosed(b"client", "s"), end)
+    story.at(START, request(2, stream="s"), chunk, StreamClosed(b"client", "s"), end)
     assert fail(story, "a", range(3, 5)) == ["4 <- 500 from a"]
 
 

@@ -5,7 +5,6 @@ import pytest
 from balancer.core.events import (
     ChunkArrived,
     ReplyArrived,
-    StreamArrived,
     StreamClosed,
     WorkerBlocked,
     WorkerUnblocked,
@@ -84,7 +83,7 @@ def test_a_late_second_run_takes_failover_from_no_other_request() -> None:
 def test_a_blocked_process_is_killed_although_a_stream_waits_for_its_client() -> None:
     story = Story("a", lanes=4, overtime=True)
     first = ChunkArrived(worker_id("a")._replace(lane=1), answer("a", 206).reply)
-    story.at(1000.0, StreamArrived(request(1), "s"), first)
+    story.at(1000.0, request(1, stream="s"), first)
     story.at(1002.0, blocked("a"))
     assert story.at(1014.0) == ["kill a for 1"]
 
@@ -131,7 +130,7 @@ def test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended() -> N
     story.at(1000.0, request(1), request(2), dies("a"), *successor("a#2"), dies("a#2"))
     lane = worker_id("a#3")._replace(lane=1)
     chunk, end = (ChunkArrived(lane, answer("a", status).reply) for status in (206, 204))
-    story.at(1000.0, StreamArrived(request(3), "s"), *successor("a#3"), chunk)
+    story.at(1000.0, request(3, stream="s"), *successor("a#3"), chunk)
     said = story.at(1001.0, StreamClosed(b"client", "s"), end)
     assert said[-1] == "2 -> a#3 (attempt 3)"
     assert story.at(1011.0) == ["1 -> a#3 (attempt 3)"]

@@ -14,9 +14,9 @@ from balancer.core.events import (
     Event,
     Outcome,
     Reconfigured,
+    RequestArrived,
     RequestsArrived,
     SlotRetired,
-    StreamArrived,
     StreamClosed,
     StreamKept,
     WorkerReply,
@@ -42,8 +42,8 @@ ID = b"s"
 ENDS_STREAM = "end the stream of a"
 
 
-def begins(number: int, client: str = "client", **wishes: object) -> StreamArrived:
-    return StreamArrived(request(number, client, **wishes), ID)
+def begins(number: int, client: str = "client", **wishes: object) -> RequestArrived:
+    return request(number, client, stream=ID, **wishes)
 
 
 def asks(number: int, client: str = "client", **wishes: object) -> ChunkAsked:

@@ -10,7 +10,6 @@ from balancer.core.events import (
     Outcome,
     RequestsArrived,
     SlotAdded,
-    StreamArrived,
     WorkerConnected,
     WorkerReady,
     WorkerReply,
@@ -86,7 +85,7 @@ def test_a_longer_limit_ends_overtime():
 
 def test_each_chunk_of_a_stream_has_the_limit():
     story = story_with(2.0)
-    story.at(START, StreamArrived(request(1, route="slow"), "s"))
+    story.at(START, request(1, route="slow", stream="s"))
     story.at(START + 1, ChunkArrived(worker_id("a"), WorkerReply(Outcome.ANSWER, CHUNK_STATUS)))
     assert story.at(START + 5, ChunkAsked(request(2), "s")) == ["2 -> a for its next chunk"]
     assert story.at(START + 6.999) == []

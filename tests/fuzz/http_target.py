@@ -1,13 +1,15 @@
 """The target for what the HTTP gateway decodes itself. Its web server parses the protocol."""
 
-from starlette.requests import Request
+from types import SimpleNamespace
 
 from balancer.web.gateway.function_requests import _pack
-from balancer.web.gateway.http_request import read_headers, read_options, read_payload
+from balancer.web.gateway.http_request import read_options, read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.gateway.streamed_response import accepted_format
 from balancer.web.guards import Guard, _read_token
+from balancer.web.http_exchange import HttpExchange
+from balancer.web.request_parser import _with_repeated
 from tests.fuzz.damage import cut, damage_bytes
 
 HEADERS = [
@@ -36,31 +38,28 @@ def http(dice):
         headers.append((name, damage_bytes(dice, value, WORDS)))
     else:
         body = damage_bytes(dice, body, WORDS)
-    chunks, sent = [*cut(dice, body), b""], []
-
-    async def receive():
-        return {"type": "http.request", "body": chunks.pop(0), "more_body": bool(chunks)}
-
-    async def send(message):
-        sent.append(message)
-
-    scope = {"type": "http", "method": "POST", "headers": headers}
-    scope |= {"path": "/", "raw_path": b"/", "query_string": b""}
-    list(Guard(_read_request, frozenset({"localhost"}))(scope, receive, send).__await__())
-    assert not sent or 400 <= sent[0]["status"] < 500, sent
-    return not sent
+    request = {"method": "POST", "raw_path": b"/", "headers": headers}
+    exchange = HttpExchange(None, request, _with_repeated(headers), keeps_alive=True)
+    for chunk in cut(dice, body):
+        exchange.add_body(chunk)
+    exchange.end_body()
+    sent = [Guard(SimpleNamespace(hosts={"localhost"}, tokens=None)).refusal(exchange)]
+    if sent == [None]:
+        list(_read_request(exchange, sent).__await__())
+    assert sent[-1] is None or 400 <= sent[-1].status < 500, sent
+    return sent[-1] is None
 
 
-async def _read_request(scope, receive, send):
-    request, memory = Request(scope, receive), BodyMemory()
-    _read_token(request.headers.get("authorization", ""))
-    headers = read_headers(scope)
-    accepted_format(headers.get(b"accept", b""))
+async def _read_request(exchange, sent):
+    memory = BodyMemory(SimpleNamespace(max_body_bytes=8000, queue_limit_bytes=8000))
+    _read_token(exchange.headers.get(b"authorization", b""))
+    accepted_format(exchange.headers.get(b"accept", b""))
     try:
-        options = read_options(headers, default_timeout_s=30.0, max_s=300.0)
-        with memory.share(body_max=8000, total_max=8000) as share:
-            packed = _pack(await read_payload(receive, headers, share), None, options)
+        options = read_options(exchange.headers, max_s=300.0)
+        timeout_s = options.pop("timeout_s", None) or 30.0
+        packed = _pack(await read_payload(exchange, memory), "", timeout_s, options)
         assert 0 < packed.timeout_s <= 300, options
     except Refusal as refusal:
-        await refusal.response()(scope, receive, send)
+        sent.append(refusal.response())
+    memory.release(exchange)
     assert memory.used_bytes == 0

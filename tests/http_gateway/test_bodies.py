@@ -5,17 +5,16 @@ import gzip
 import socket
 import zlib
 from collections.abc import Sequence
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
 
 from balancer.web.connection_limits import LimitedProtocol
-from balancer.web.gateway.http_request import BINARY, read_headers, read_payload
+from balancer.web.gateway.http_request import BINARY, read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
-from balancer.web.http_exchange import ServerState
+from balancer.web.http_exchange import HttpExchange, Response, ServerState
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.system
@@ -40,20 +39,21 @@ def chunked(body: bytes, *headers: str, codings: str = "chunked", trailer: bytes
 async def payloads_of(reads: Sequence[bytes]) -> list[Any]:
     """Give a connection exactly these reads. Return the payload or the Refusal of each request."""
     found: list[Any] = []
-    memory = BodyMemory()
+    memory = BodyMemory(SimpleNamespace(max_body_bytes=BODY_MAX, queue_limit_bytes=BODY_MAX))
 
-    async def application(scope: Scope, receive: Receive, send: Send) -> None:
+    async def application(exchange: HttpExchange) -> Response:
         try:
-            with memory.share(body_max=BODY_MAX, total_max=BODY_MAX) as share:
-                found.append(await read_payload(receive, read_headers(scope), share))
+            found.append(await read_payload(exchange, memory))
         except Refusal as refusal:
             found.append(refusal)
-        await Response()(scope, receive, send)
+        finally:
+            memory.release(exchange)
+        return Response(200, b"", {})
 
     class Patient(LimitedProtocol):
         request_timeout_s = PATIENCE_S
 
-    state = ServerState(application, date_line=b"date: now")
+    state = ServerState(application, date_line=b"date: now\r\n")
     ours, theirs = socket.socketpair()
     _, protocol = await asyncio.get_running_loop().connect_accepted_socket(
         lambda: Patient(state), theirs
@@ -151,5 +151,5 @@ def test_damaged_gzip_is_refused(body: bytes) -> None:
 )
 def test_another_encoding_is_refused(sent: bytes) -> None:
     refusal = payload_of(sent)
-    assert (refusal.status, refusal.headers) == (415, {"Accept-Encoding": "gzip"})
+    assert (refusal.status, refusal.headers) == (415, {b"accept-encoding": b"gzip"})
     assert len(str(refusal)) < 200

@@ -9,6 +9,7 @@ import pytest
 
 from balancer.core.default_limits import Limits
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
+from balancer.web.inline_task import InlineTask
 from tests.client.fake_balancer import balancing
 from tests.support.cluster import Cluster
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until_async
@@ -17,7 +18,17 @@ pytestmark = pytest.mark.system
 
 
 async def ask(pool, value, once=False):
-    return (await pool.send(GatewayRequest.pack(value, timeout_s=PATIENCE_S, once=once))).body
+    async def send():
+        reply.set_result(
+            await pool.send(GatewayRequest.pack(value, timeout_s=PATIENCE_S, once=once))
+        )
+
+    reply, task = asyncio.get_running_loop().create_future(), InlineTask(send())
+    task.step()
+    try:
+        return (await asyncio.shield(reply)).body
+    finally:
+        task.cancel()
 
 
 @pytest.mark.parametrize("kind", ["path", "abstract"])

@@ -1,12 +1,14 @@
 """The type of a body decides whether the handler gets JSON or the bytes of a file."""
 
 import asyncio
+from types import SimpleNamespace
 
 import pytest
 
-from balancer.web.gateway.http_request import read_headers, read_payload
+from balancer.web.gateway.http_request import read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
+from balancer.web.http_exchange import HttpExchange
 
 FORM = "multipart/form-data; boundary=cut"
 FILE = b'Content-Disposition: form-data; name="file"; filename="a.jpg"\r\n'
@@ -15,12 +17,15 @@ PICTURE = b"\xff\xd8" + bytes(range(256))
 
 
 def payload_of(body, content_type):
-    async def receive():
-        return {"type": "http.request", "body": body, "more_body": False}
-
-    scope = {"type": "http", "headers": [(b"content-type", content_type.encode())]}
-    with BodyMemory().share(body_max=1 << 20, total_max=1 << 20) as share:
-        return asyncio.run(read_payload(receive, read_headers(scope), share))
+    request, headers = (
+        {"method": "POST", "raw_path": b"/"},
+        {b"content-type": content_type.encode()},
+    )
+    exchange = HttpExchange(None, request, headers, keeps_alive=True)
+    exchange.add_body(body)
+    exchange.end_body()
+    limits = SimpleNamespace(max_body_bytes=1 << 20, queue_limit_bytes=1 << 20)
+    return asyncio.run(read_payload(exchange, BodyMemory(limits)))
 
 
 def form(*parts):

@@ -6,7 +6,7 @@ function init(args)
       local number = 0
       request = function()
          number = number + 1
-         return wrk.format(nil, wrk.path .. "?" .. number)
+         return wrk.format(nil, wrk.path .. "?" .. number, nil, wrk.method == "POST" and tostring(number) or nil)
       end
    else
       wrk.body = args[2]

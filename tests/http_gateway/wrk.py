@@ -1,11 +1,12 @@
-"""Measure HTTP with wrk in turns with gunicorn and uvicorn, then kill workers of each under load.
+"""Measure HTTP with wrk in turns with other servers, then kill workers of each under load.
 
 Both sides run the same code in the same number of processes. ``apt-get install wrk`` and the extra
 ``bench`` install the programs.
 
-gunicorn has its default kind of workers (sync). uvicorn uses uvloop if that is installed. wrk
-shares the cores with the servers. The rates are medians of the rounds, with the range of the
-rounds' ratios. For them, the code returns at once. During the kills, each request takes 20 ms.
+gunicorn has its default kind of workers (sync). uvicorn uses uvloop if that is installed. mosec
+waits 1 ms for a batch, its shortest time. wrk shares the cores with the servers. The rates are
+medians of the rounds, and the ratio is that of these medians, with the range of the rounds' ratios.
+For them, the code returns at once. During the kills, each request takes 20 ms.
 """
 
 import argparse
@@ -17,6 +18,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import uuid
 from collections import Counter
 from contextlib import contextmanager, suppress
 from importlib.util import find_spec
@@ -24,9 +26,14 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
+from tests.benchmarks.compare_commits import checkout
+from tests.http_gateway.model_server import BATCH_MAX
 from tests.http_gateway.running import API, gateway
-from tests.support.processes import process_tree
-from tests.web_apps.servers import cluster, other_server
+from tests.support.http import HttpClient
+from tests.support.ports import free_port
+from tests.support.processes import PROJECT, process_tree, running
+from tests.support.waiting import wait_until
+from tests.web_apps.servers import other_server
 
 SCRIPT = Path(__file__).with_suffix(".lua")
 KILL_EVERY_S = 1.0
@@ -37,15 +44,48 @@ class Row(NamedTuple):
     app: str
     request: tuple[str, ...]
     """The path, the method and the body."""
+    ours: tuple[str, ...] = ()
+    """The arguments of a cluster that does not serve ``app`` as a web application."""
+    kills: str = ""
+    """The code for the kills."""
 
 
+MODEL, WEB = "tests.http_gateway.model_server", "tests.web_apps.measured"
+BODY = "POST", "[640, 480]"
+BATCHES = f"{MODEL}:Batches", "--batch-max", str(BATCH_MAX)
 ROWS = {
-    "function": Row(
-        "gunicorn", "tests.http_gateway.wsgi:application", ("/echo", "POST", "[640, 480]")
-    ),
-    "flask": Row("gunicorn", "tests.web_apps.measured:wsgi", ("/items/1", "GET")),
-    "fastapi": Row("uvicorn", "tests.web_apps.measured:asgi", ("/items/1", "GET")),
+    "function": Row("gunicorn", "tests.http_gateway.wsgi:application", ("/echo", *BODY), (API,)),
+    "flask": Row("gunicorn", f"{WEB}:wsgi", ("/items/1", "GET"), kills=f"{WEB}:wsgi"),
+    "fastapi": Row("uvicorn", f"{WEB}:asgi", ("/items/1", "GET"), kills=f"{WEB}:asgi"),
+    "model": Row("mosec", f"{MODEL}:Echo", ("/", *BODY), (f"{MODEL}:Echo",), f"{MODEL}:Work"),
+    "batches": Row("mosec", f"{MODEL}:Batches", ("/", *BODY), BATCHES),
 }
+
+
+def our_server(row, workers, **options):
+    options["bind"] = f"ipc://{tempfile.gettempdir()}/{uuid.uuid4().hex}"  # as by default
+    return gateway(*row.ours or ("--app", row.app), "-w", str(workers), workers=workers, **options)
+
+
+def request_for(server_name, request):
+    return ("/inference", *request[1:]) if server_name == "mosec" else request
+
+
+@contextmanager
+def earlier_server(commit, row, workers):
+    """Yield a client for a cluster of an earlier commit, with the handlers of this one."""
+    with checkout(commit) as tree:
+        shutil.copytree(PROJECT / "tests", tree / "tests", dirs_exist_ok=True)
+        client = HttpClient(free_port())
+        options = f"-w {workers} --http 127.0.0.1:{client.port} --name wrk-{client.port}".split()
+        code = row.ours or ("--app", row.app)
+        command = [sys.executable, "run_cluster.py", *code, *options, "--bind", f"ipc://{tree}/s"]
+        with (
+            tempfile.NamedTemporaryFile() as log,
+            running(command, cwd=tree, stdout=log, stderr=log),
+        ):
+            wait_until(lambda: "ready on" in Path(log.name).read_text())
+            yield client
 
 
 def load(server, request, seconds, connections):
@@ -58,28 +98,33 @@ def load(server, request, seconds, connections):
 
 
 def compare_rates(name, arguments):
-    """Load both servers in turns. Print their medians, and the ratios of the rounds."""
+    """Load both servers in turns. Print their medians, and the ratio."""
     row, workers = ROWS[name], arguments.workers
-    if name == "function":
-        ours = gateway(API, "-w", str(workers), workers=workers)
-    else:
-        ours = cluster(row.app, workers=workers)
-    with ours as first, other_server(row.peer, row.app, workers) as second:
-        rounds = [
-            [load(one, row.request, arguments.seconds, arguments.connections) for one in pair]
-            for pair in [(first, second)] * (1 + arguments.rounds)
-        ][1:]  # the first round warms up
+    peer = arguments.commit or row.peer
+    other = other_server(row.peer, row.app, workers)
+    if arguments.commit:
+        other = earlier_server(arguments.commit, row, workers)
+    with our_server(row, workers) as first, other as second:
+        turns = [(first, row.request), (second, request_for(peer, row.request))]
+        for connections in arguments.connections:
+            rounds = [
+                [load(*turn, arguments.seconds, connections) for turn in turns]
+                for _ in range(2 + arguments.rounds)
+            ][2:]  # the first rounds warm up
+            print_rates(f"{name} on {connections}", peer, rounds)
+
+
+def print_rates(name, peer, rounds):
     if any(one["errors"] or one["unanswered"] for pair in rounds for one in pair):
         sys.exit(f"{name}: requests have failed: {rounds}")
     rates = [[one["answers"] / one["seconds"] for one in pair] for pair in rounds]
-    for place, server in enumerate(("cluster", row.peer)):
-        rate = median(pair[place] for pair in rates)
+    medians = [median(side) for side in zip(*rates, strict=True)]
+    for place, server in enumerate(("cluster", peer)):
         p99_ms = median(pair[place]["p99_ms"] for pair in rounds)
-        print(f"{name}, {server}: {rate:,.0f} answers a second, p99 {p99_ms:.1f} ms")
+        print(f"{name}, {server}: {medians[place]:,.0f} answers a second, p99 {p99_ms:.1f} ms")
     ratios = [ours / theirs for ours, theirs in rates]
-    print(
-        f"{name}: ratio {median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})", flush=True
-    )
+    spread = f"{min(ratios):.2f} to {max(ratios):.2f}"
+    print(f"{name}: ratio {medians[0] / medians[1]:.2f} ({spread})", flush=True)
 
 
 # --- killing ------------------------------------------------------------------------------------
@@ -121,13 +166,13 @@ def count_losses(name, server_name, method, arguments):
     with tempfile.NamedTemporaryFile() as runs:
         env = os.environ | {"RUNS_FILE": runs.name}
         is_ours = server_name == "cluster"
-        start = cluster(row.app, workers=workers, env=env)
-        with start if is_ours else other_server(row.peer, row.app, workers, env=env) as server:
-            server.get("/items/1")
+        start = our_server(row._replace(ours=row.ours and (row.kills,)), workers, env=env)
+        with start if is_ours else other_server(row.peer, row.kills, workers, env=env) as server:
             root = server.cluster.launcher.pid if is_ours else server.pid
-            request = "/work", method, "numbered"
+            wait_until(lambda: len(workers_of(root, runs.name)) >= workers, what="workers")
+            request = request_for(server_name, ("/" if row.ours else "/work", method, "numbered"))
             with killing(root, runs.name) as killed:
-                figures = load(server, request, arguments.kill_seconds, arguments.connections)
+                figures = load(server, request, arguments.kill_seconds, max(arguments.connections))
         repeated = sum(count > 1 for count in Counter(runs.read().split()).values())
     print(
         f"{name}, {server_name}, {method}: {len(killed)} workers killed, {figures['answers']:,} "
@@ -145,16 +190,17 @@ def main():
     parser.add_argument("--rounds", type=int, default=10, help="turns of each server; may be 0")
     parser.add_argument("--seconds", type=int, default=3, help="length of a turn")
     parser.add_argument("--kill-seconds", type=int, default=30, help="for each load; may be 0")
-    parser.add_argument("--connections", type=int, default=32)
+    parser.add_argument("--connections", type=int, nargs="+", default=[32])
+    parser.add_argument("--commit", help="compare the rates with this commit instead")
     parser.add_argument("--workers", type=int, default=4, help="processes of each server")
     arguments = parser.parse_args()
-    if shutil.which("wrk") is None or not all(map(find_spec, ("gunicorn", "flask", "fastapi"))):
+    if shutil.which("wrk") is None or not all(map(find_spec, ("gunicorn", "flask", "mosec"))):
         sys.exit(__doc__)
     for name in arguments.rows if arguments.rounds else ():
         compare_rates(name, arguments)
-    for name in [*filter("function".__ne__, arguments.rows)] if arguments.kill_seconds else ():
+    for name in [one for one in arguments.rows if ROWS[one].kills and arguments.kill_seconds]:
         for server_name in ("cluster", ROWS[name].peer):
-            for method in ("GET", "POST"):
+            for method in ("POST",) if ROWS[name].ours else ("GET", "POST"):
                 count_losses(name, server_name, method, arguments)
 
 

@@ -1,5 +1,6 @@
 """The log, the status and the traces of workers with lanes, on the real core."""
 
+from dataclasses import replace
 from itertools import count
 from typing import Any
 
@@ -59,7 +60,7 @@ class Watched:
     def open_stream(self) -> int:
         """Open a stream whose id is that of its request. It then waits for its client."""
         arrival = self.arrival()
-        self.tell(ev.StreamArrived(arrival, str(arrival.request)))
+        self.tell(replace(arrival, stream=str(arrival.request)))
         chunk = WorkerReply(Outcome.ANSWER, ev.CHUNK_STATUS)
         self.tell(ev.ChunkArrived(self.holders[arrival.request], chunk))
         return arrival.request

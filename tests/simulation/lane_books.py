@@ -217,11 +217,10 @@ class LaneBooks:
         self.event = event
         self.replied = None
         self.lost = {}
-        is_of_stream = isinstance(event, ev.StreamArrived | ev.ChunkAsked)
-        self.has_streams |= is_of_stream
-        for arrived in (event.arrival,) if is_of_stream else arrivals_of(event):
+        is_next_chunk = isinstance(event, ev.ChunkAsked)
+        for arrived in (event.arrival,) if is_next_chunk else arrivals_of(event):
+            self.has_streams |= is_next_chunk or arrived.stream is not None
             deadline = self.limits.deadline(now, arrived.timeout_s)
-            is_next_chunk = isinstance(event, ev.ChunkAsked)
             quarter_at = now + (deadline - now) / 4
             self.cases[arrived.request] = Case(arrived, deadline, quarter_at, is_next_chunk)
         match event:

@@ -30,7 +30,6 @@ from balancer.core.events import (
     RequestArrived,
     RequestId,
     RequestUnreadable,
-    StreamArrived,
     StreamClosed,
     WorkerId,
     WorkerReply,
@@ -94,10 +93,9 @@ class StreamChecks(Checkers):
         is_drained: bool,
     ) -> None:
         """Violation if a request gets a second reply, or if the core has lost one."""
-        if isinstance(event, StreamArrived | ChunkAsked):
+        if isinstance(event, ChunkAsked):
             self.open.add(event.arrival.request)
-            if isinstance(event, ChunkAsked):
-                self.further_chunks.add(event.arrival.request)
+            self.further_chunks.add(event.arrival.request)
         elif isinstance(event, RequestUnreadable):
             self.open.add(event.request)
         self.open.update(arrival.request for arrival in arrivals_of(event))
@@ -145,17 +143,19 @@ class StreamingSimulation(Simulation):
             client = ClientId(b"client-%d" % lane.below(self._scenario.clients))
             stream = Stream(b"%d" % number, client, lane.below(_CHUNKS_MAX + 1))
             delay_s = lane.duration_s(0.0, self._scenario.period_s)
-            self._world.later(delay_s, partial(self._ask, stream, StreamArrived))
+            self._world.later(delay_s, partial(self._ask, stream, RequestArrived))
 
     # --- clients ----------------------------------------------------------------------------------
 
-    def _ask(self, stream: Stream, kind: type[StreamArrived | ChunkAsked]) -> None:
+    def _ask(self, stream: Stream, kind: type[RequestArrived | ChunkAsked]) -> None:
         self._sent += 1
         request = RequestId(self._sent)
         self._waiting[request] = stream
-        if kind is StreamArrived:
+        if kind is RequestArrived:
             self._streams_begun[request] = stream
-        self._world.mail.append(kind(RequestArrived(request, stream.client), stream.id))
+            self._world.mail.append(RequestArrived(request, stream.client, stream=stream.id))
+        else:
+            self._world.mail.append(ChunkAsked(RequestArrived(request, stream.client), stream.id))
 
     def _take(self, answer: Answer) -> None:
         """A client gets a reply: the chunks come in their order, from one worker, and all do."""

@@ -12,6 +12,7 @@ from balancer.net.keys.certificate import Certificate
 from balancer.net.listener import listen_tcp, listen_unix
 from balancer.web import connection_limits, http_protocol, tls_acceptor
 from balancer.web.connection_limits import HttpServer
+from balancer.web.dashboard.asgi_handler import answer_with
 from balancer.web.gateway.http_connection import GatewayProtocol
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
@@ -22,11 +23,11 @@ class Served(ExitStack):
     def __init__(self, monkeypatch, files=None, protocol=GatewayProtocol, path=None):
         super().__init__()
         self.app, self.files, self.now, self.errors = None, files, 0.0, []
-        self._clients = []
+        self._clients, self.guard = [], None
         for module in (connection_limits, http_protocol):
             monkeypatch.setattr(module, "monotonic", lambda: self.now)
         monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
-        self._server = HttpServer(self._call_app, protocol)
+        self._server = HttpServer(self._answer, protocol)
         self.connections = self._server.state.connections
         self.path = path
         listener = listen_unix(path, 0o600) if path else listen_tcp("127.0.0.1", 0)
@@ -38,8 +39,8 @@ class Served(ExitStack):
         self._thread.start()
         self.callback(self.stop)
 
-    async def _call_app(self, scope, receive, send):
-        await self.app(scope, receive, send)
+    def _answer(self, exchange):
+        return (self.guard and self.guard.refusal(exchange)) or answer_with(self.app, exchange)
 
     def _run(self, runner):
         certificate = self.files and Certificate(self.files["tls_cert"], self.files["tls_key"])

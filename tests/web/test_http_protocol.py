@@ -17,7 +17,7 @@ from starlette.responses import Response
 from balancer.net import listener
 from balancer.web import connection_limits
 from balancer.web.gateway.http_connection import GatewayProtocol
-from balancer.web.guards import require_known_host, require_token
+from balancer.web.guards import Guard
 from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, ResponseAborted
 from balancer.web.request_parser import HEAD_BYTES_MAX
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until, wait_until_async
@@ -413,7 +413,7 @@ def test_a_small_response_takes_one_write_and_no_timer(server, monkeypatch):
     client.sendall(head())
     answer(client)
     assert connection.write.call_count == 1
-    assert [name for name, *_ in connection.loop.method_calls] == ["create_task"]
+    assert [name for name, *_ in connection.loop.method_calls] == []
 
 
 # --- clients that close -------------------------------------------------------------------------
@@ -614,7 +614,8 @@ def test_a_burst_far_above_the_limit_waits_in_the_backlog(server):
 def test_the_checks_of_host_and_token_work_alone(server):
     access = Mock(tokens=Mock(refusal=lambda token: "" if token == b"right" else "wrong"))
     foreign = head("Origin: http://other", "Authorization: Bearer right", first="PUT / HTTP/1.1")
-    server.app = require_known_host(require_token(server.counter, access), frozenset(["here"]))
+    access.hosts = frozenset(["here"])
+    server.guard = Guard(access, is_for_app=True)
     assert answer(server.connect(foreign))[0] == 200
     assert answer(server.connect(foreign.replace(b"right", b"other")))[0] == 401
     assert answer(server.connect(foreign.replace(b"here", b"there")))[0] == 421

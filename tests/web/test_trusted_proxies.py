@@ -16,13 +16,9 @@ HEADERS = [
 
 
 def seen(networks, client, headers):
-    async def app(scope, receive, send):
-        scopes.append(scope)
-
-    scopes = []
-    scope = {"type": "http", "scheme": "http", "root_path": "", "client": client}
-    asyncio.run(TrustedProxies(app, networks)({**scope, "headers": headers}, None, None))
-    return scopes[0]["client"], scopes[0]["scheme"], scopes[0]["root_path"]
+    request = {"scheme": "http", "client": client, "headers": headers}
+    asyncio.run(TrustedProxies(networks).apply(request))
+    return request["client"], request["scheme"], request.get("root_path", "")
 
 
 @pytest.mark.parametrize(

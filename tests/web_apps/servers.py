@@ -13,9 +13,11 @@ from tests.support.ports import free_port
 from tests.support.processes import PROJECT
 from tests.support.waiting import wait_until
 
-OPTIONS = {
-    "gunicorn": "--bind 127.0.0.1:{port} --workers {workers} --no-control-socket",
-    "uvicorn": "--port {port} --workers {workers} --no-access-log",
+_QUIET = "--workers {workers} --log-level critical"
+COMMANDS = {
+    "gunicorn": "gunicorn --bind 127.0.0.1:{port} --no-control-socket " + _QUIET + " {app}",
+    "uvicorn": "uvicorn --port {port} --no-access-log " + _QUIET + " {app}",
+    "mosec": "{module} {port} {workers} {attribute}",
 }
 
 
@@ -26,10 +28,13 @@ def cluster(app, *arguments, workers=2, **options):
 
 @contextmanager
 def other_server(name, app, workers=1, cwd=PROJECT, env=None):
-    """Yield a client for gunicorn or uvicorn. Its ``pid`` is that of the server's first process."""
+    """Yield a client for gunicorn, uvicorn or mosec. Its ``pid`` is that of the first process."""
     client = HttpClient(free_port())
-    options = OPTIONS[name].format(port=client.port, workers=workers).split()
-    command = [sys.executable, "-m", name, *options, "--log-level", "critical", app]
+    module, _, attribute = app.partition(":")
+    options = COMMANDS[name].format(
+        app=app, module=module, attribute=attribute, port=client.port, workers=workers
+    )
+    command = [sys.executable, "-m", *options.split()]
 
     def listens():
         with suppress(OSError), socket.create_connection(("127.0.0.1", client.port)):

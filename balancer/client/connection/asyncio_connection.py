@@ -83,6 +83,7 @@ class LoopConnection:
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
         self._is_advancing = False
+        self._will_advance = False
         self._advanced_at = -math.inf
         self._places = _Places(IN_FLIGHT_MAX)
         self._tasks: set[CallTask] = set()
@@ -113,10 +114,13 @@ class LoopConnection:
         Raises RuntimeError if the connection is closed or belongs to another loop or process.
         """
         self._loop = loop = self.check_open()
-        now = monotonic()
-        call = self._connection.submit(request, on_end or loop.create_future(), now)
-        if is_burst and now < self._advanced_at + BURST_S:
-            self._set_timer(-math.inf)
+        connection, now = self._connection, monotonic()
+        call = connection.submit(request, on_end or loop.create_future(), now)
+        if self._is_advancing or (is_burst and now < self._advanced_at + BURST_S):
+            self._advance_soon()
+        elif isinstance(connection, Connection) and connection.send_without_reading(now):
+            self._advanced_at = now
+            self._set_timer(connection.next_deadline())
         else:
             self._advance()
         return call
@@ -197,15 +201,21 @@ class LoopConnection:
 
     def _advance(self) -> None:
         self._is_advancing = True
+        self._will_advance = False
         self._connection.advance(monotonic())
         self._advanced_at = monotonic()
         self._tell_owners()
         self._update_watched()
         self._is_advancing = False
         if self._connection.has_news():
-            self._set_timer(-math.inf)
+            self._advance_soon()
         else:
             self._set_timer(self._connection.next_deadline())
+
+    def _advance_soon(self) -> None:
+        if self._loop is not None and not self._will_advance:
+            self._will_advance = True
+            self._loop.call_soon(self._advance)
 
     def _tell_owners(self) -> None:
         """Complete the future, or run the callback, of each call that has ended."""

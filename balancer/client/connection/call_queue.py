@@ -50,8 +50,7 @@ class CallQueue(Generic[Owner]):
 
     def wants_to_send(self) -> bool:
         """Return True if there is a message to send as soon as the socket has room."""
-        is_hello_due = bool(self.held) and not self._is_hello_sent
-        return bool(self.unsent or self.cancelled) or is_hello_due
+        return bool(self.unsent or self.cancelled or (self.held and not self._is_hello_sent))
 
     def add(self, call: Call[Owner]) -> None:
         """Queue a call."""

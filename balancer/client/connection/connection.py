@@ -151,14 +151,16 @@ class Connection(Generic[Owner]):
 
     def next_deadline(self) -> float:
         """Return the time of the next timeout, reconnect or heartbeat, or infinity if none."""
+        if not self._calls:
+            return math.inf
         end_at = self._deadlines.next_at()
         if end_at < self._caught_up_at:
             end_at = self._caught_up_at
-        if self._calls and self._check_silence_at < end_at:
+        if self._check_silence_at < end_at:
             end_at = self._check_silence_at
         if self._dealer is None and self._queue:
             return min(end_at, self._reconnect.next_at)
-        if self._dealer is not None and not self._dealer.is_ready and self._calls:
+        if self._dealer is not None and not self._dealer.is_ready:
             return min(end_at, self._reconnect.times_out_at)
         return end_at
 
@@ -255,20 +257,34 @@ class Connection(Generic[Owner]):
             self._read_current(self._dealer, now)
         if self._dealer is None and self._queue and not self._is_one_of_several:
             self.reconnect(now)
-        if self._dealer is not None and self._dealer.is_ready and not self._dealer.is_half_sent:
-            if self._queue.held:
-                for call, reply in self._queue.release(self._dealer, now):
-                    self._end(call, reply)
-            if self._queue.unsent:
-                self._queue.send_unsent(self._dealer, now)
-            if self._queue.cancelled:
-                self._queue.send_cancelled(self._dealer)
-        if self._dealer is not None:
-            self._dealer.flush()
-        if self.blocked or self._retired or (self._dealer is not None and self._dealer.is_blocked):
-            self._update_blocked()
-        if self._deadlines.next_at() <= now:
+        self._write(now)
+        if self._calls and self._deadlines.next_at() <= now:
             self._expire(now)
+
+    def _write(self, now: float) -> None:
+        dealer, queue = self._dealer, self._queue
+        if dealer is not None:
+            if dealer.is_ready and not dealer.is_half_sent:
+                if queue.held:
+                    for call, reply in queue.release(dealer, now):
+                        self._end(call, reply)
+                if queue.unsent:
+                    queue.send_unsent(dealer, now)
+                if queue.cancelled:
+                    queue.send_cancelled(dealer)
+            dealer.flush()
+        if self.blocked or self._retired or (dealer is not None and dealer.is_blocked):
+            self._update_blocked()
+
+    def send_without_reading(self, now: float) -> bool:
+        """Write the queued calls, for a caller that has just polled the sockets. Return False if
+        ``advance`` must follow."""
+        dealer, queue = self._dealer, self._queue
+        if type(dealer) is not PlainDealer or dealer.is_broken or now >= self._check_silence_at:
+            return False
+        self._write(now)
+        is_left = queue.unsent or queue.held or self.ended or self.blocked or self._retired
+        return not (is_left or dealer.is_broken)
 
     def _expire(self, now: float) -> None:
         """End the calls whose time is over, unless their replies may be waiting unread."""

@@ -8,6 +8,7 @@ calls are open, and notices a frozen balancer after 4 to 5 s.
 """
 
 import errno
+import re
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
@@ -28,6 +29,9 @@ _BALANCER_OPENING = GREETING + encode_ready(b"ROUTER")
 _PING = encode_command(b"PING", bytes(2))
 _LONG = 2
 """The flag of a frame whose size has 8 bytes."""
+_match_usual_start = re.compile(rb"(?s)\x01\x08(.{8})\x01\x00\x00.").match
+"""A reply below 256 bytes begins with the id, the empty frame and the head of its last frame."""
+_USUAL_START_BYTES = 14
 _READ_SIZES = (64 * 1024, *[1024 * 1024] * 32)
 """The bytes of each read in one turn. Most turns need one small read. After that, few large ones
 are quicker beside a busy thread, because each read gives up the GIL."""
@@ -46,20 +50,21 @@ class Dealer(ABC):
     """A DEALER socket for one connection. Once ``is_broken`` is True, read the remaining messages,
     close the socket and open another one."""
 
-    address: str
-    secret: bytes | None = None
-    refusal = ""
-    """Why the handshake has failed, if a key was the cause; otherwise empty."""
-    needs_libzmq = False
-    """True if the peer has begun a handshake that this socket could not finish."""
-    is_ready = False
-    """True after the handshake."""
-    is_broken = False
-    """True if the connection has ended or can no longer be trusted."""
-    is_half_sent = False
-    """True if a signal handler interrupted ``send``. Answers still arrive; nothing can be sent."""
-    is_blocked = False
-    """True if output is waiting: call ``flush`` when the first of the ``filenos`` is writable."""
+    def __init__(self, address: str, secret: bytes | None = None) -> None:
+        self.address = address
+        self.secret = secret
+        self.refusal = ""
+        """Why the handshake has failed, if a key was the cause; otherwise empty."""
+        self.needs_libzmq = False
+        """True if the peer has begun a handshake that this socket could not finish."""
+        self.is_ready = False
+        """True after the handshake."""
+        self.is_broken = False
+        """True if the connection has ended or can no longer be trusted."""
+        self.is_half_sent = False
+        """True if a signal handler interrupted ``send``. Answers still arrive; nothing is sent."""
+        self.is_blocked = False
+        """True if output waits: call ``flush`` when the first of the ``filenos`` is writable."""
 
     def may_have_backlog(self) -> bool:
         """Return True if replies may wait in the balancer because this process did not read."""
@@ -107,7 +112,7 @@ class PlainDealer(Dealer):
 
     def __init__(self, address: str, socket_address: SocketAddress) -> None:
         """Start to connect. Raise OSError if no descriptor or port is left."""
-        self.address = address
+        super().__init__(address)
         self._input, self._output = bytearray(), bytearray(OPENING)
         self._has_new_input = False
         self._silent_checks = 0
@@ -141,6 +146,12 @@ class PlainDealer(Dealer):
         if not self.is_ready:
             self._read_handshake()
         while self.is_ready and at + 2 <= len(data):
+            if not at and (usual := _match_usual_start(data)):
+                end = _USUAL_START_BYTES + data[_USUAL_START_BYTES - 1]
+                if end <= len(data):
+                    yield bytes(usual[1]), b"", bytes(data[_USUAL_START_BYTES:end])
+                    del data[:end]
+                    continue
             flags, start, size_bytes = data[at], at + 2, data[at + 1]
             if flags & _LONG:
                 start = at + 9

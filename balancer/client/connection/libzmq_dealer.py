@@ -58,7 +58,7 @@ class LibzmqDealer(Dealer):
     def __init__(self, context: zmq.SyncContext, address: str, secret: bytes | None) -> None:
         """Start to connect, encrypted if there is a secret key. Raise ZMQError if the address is
         invalid, and OSError if no port is left."""
-        self.address, self.secret = address, secret
+        super().__init__(address, secret)
         self._is_silent: Callable[[], bool] | None = None
         # The following attributes are for signal handlers that raise an exception, as for Ctrl-C.
         # Each is set before a step and cleared after it, so that an interrupted step is noticed

@@ -19,7 +19,6 @@ from balancer.core.events import (
     Reason,
     Refuse,
     ReplyArrived,
-    StreamArrived,
     StreamClosed,
     StreamId,
     StreamIdle,
@@ -34,7 +33,6 @@ from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
-from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.time_limits import instants, terms_of_closing
 from balancer.core.timers import Alarm
 
@@ -66,13 +64,11 @@ class Streams:
         self,
         core: CoreState,
         requests: Requests,
-        scheduler: Scheduler,
         attempts: Attempts,
         replies: Replies,
     ) -> None:
         self._core = core
         self._requests = requests
-        self._scheduler = scheduler
         self._attempts = attempts
         self._replies = replies
         self._streams: dict[tuple[ClientId, StreamId], HeldStream] = {}
@@ -87,14 +83,6 @@ class Streams:
 
     # --- clients ----------------------------------------------------------------------------------
 
-    def on_arrived(self, event: StreamArrived, now: float) -> None:
-        """Accept and schedule the first request of a stream, or refuse it."""
-        request = self._requests.admit(event.arrival, now)
-        if request is not None:
-            request.stream = event.stream
-            request.placement.must_run_alone = True
-            self._scheduler.schedule(request, now)
-
     def on_chunk_asked(self, event: ChunkAsked, now: float) -> None:
         """Pass a client's request for the next chunk to the stream's worker, or refuse it."""
         arrival = event.arrival
@@ -106,7 +94,8 @@ class Streams:
         self._stop_waiting(stream)
         request = self._requests.admit_next(arrival, now)
         request.stream = event.stream
-        self._attempts.ask_next(request, stream.member, now)
+        may_be_silent = event.may_be_silent and stream.member.is_lane
+        self._attempts.ask_next(request, stream.member, now, may_be_silent)
         assert stream.member.held is not None
         stream.held = stream.member.held
 

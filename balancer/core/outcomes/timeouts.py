@@ -108,10 +108,12 @@ class Timeouts:
 
     def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
         """Kill a process that does not answer: it is new, or its event loop is blocked. While it
-        runs an attempt, the instants of that decide instead."""
+        runs an attempt, the instants of that decide instead. A silent stream does not count,
+        because its limit is no sign of work."""
         member = self._core.pools.find(event.worker)
         assert member is not None
-        if any(lane.try_alarm is not None for lane in member.at_work()):
+        timed = [lane.held for lane in member.at_work() if lane.try_alarm is not None]
+        if any(held is None or not held.terms.may_be_silent for held in timed):
             member.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
         else:
             self._workers.kill(member, Why.DIED, now)

@@ -111,6 +111,9 @@ class Requests:
         routes = self.routes
         pools = routes.pools if routes.are_all_equal else routes.assign(event.route, affinity)
         request = self._add(event, now, pools, affinity)
+        if event.stream is not None:
+            request.stream = event.stream
+            request.placement.must_run_alone = True
         if event.once:
             self.once_ids.add(request)
         return request

@@ -74,11 +74,11 @@ class Attempts:
         self._core.actions.append(Hedge(forward, slow.worker, slow_s, request.arrived_at))
         self._occupy(member, held)
 
-    def ask_next(self, request: Request, member: Member, now: float) -> None:
+    def ask_next(self, request: Request, member: Member, now: float, may_be_silent: bool) -> None:
         """Ask the worker for the next chunk of its stream."""
         before = member.held
         assert before is not None
-        held = self._assignment((request,), member, now, before.counts_as_sample)
+        held = self._assignment((request,), member, now, before.counts_as_sample, may_be_silent)
         held.is_replaced = before.is_replaced
         [forward] = self._begin((request,), member, held)
         self._core.actions.append(Continue(forward))
@@ -100,7 +100,12 @@ class Attempts:
         return self._core.pools.free_lane(member)
 
     def _assignment(
-        self, requests: Sequence[Request], member: Member, now: float, counts_as_sample: bool
+        self,
+        requests: Sequence[Request],
+        member: Member,
+        now: float,
+        counts_as_sample: bool,
+        may_be_silent: bool = False,
     ) -> Assignment:
         """Return what the worker is about to hold. A batch has the time of the request with the
         last deadline. Each other one is refused by its own deadline."""
@@ -122,6 +127,7 @@ class Attempts:
             inf if member.task_timeouts_s is None else member.task_timeout_s(member.route),
             request.arrival.exclusive,
             is_next_chunk,
+            may_be_silent,
         )
         longest_s = member.pool.longest_job.took_s(now)
         return Assignment(ids, terms, instants(terms, longest_s), counts_as_sample, longest_s)

@@ -14,7 +14,8 @@ from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.net.keys.key_file import create_key_file
 
-STOP_MARGIN_S = 2.0
+STOP_MARGIN_S = 7.0
+"""The Dask process gives a silent machine up after 5 s. A busy one may need that to clean up."""
 
 
 class DaskProcess(SupervisedProcess[DaskCommand, Message]):

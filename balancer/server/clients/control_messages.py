@@ -17,7 +17,6 @@ from balancer.core.events import (
     RequestArrived,
     RequestCancelled,
     RequestId,
-    StreamArrived,
     StreamClosed,
     StreamId,
     StreamKept,
@@ -67,7 +66,8 @@ class ControlMessages:
             return self._begin_stream(request, hello, frames[0], begun), None
         if continued is not None:
             self._open_requests[request] = hello
-            return ChunkAsked(_to_arrival(request, hello, frames[0], self._boot), continued), None
+            arrival = _to_arrival(request, hello, frames[0], self._boot)
+            return ChunkAsked(arrival, continued, fields.get("silent") is True), None
         closed = _stream_id(fields, "close")
         if closed is not None:
             self.events.append(StreamClosed(hello.connection.id, closed))
@@ -83,13 +83,15 @@ class ControlMessages:
 
     def _begin_stream(
         self, request: RequestId, hello: ClientRequest, sender: Any, stream: Any
-    ) -> StreamArrived:
+    ) -> RequestArrived:
         if not stream:
             raise WireError("stream may be true only after a frame with the id")
         connection, envelope, header, payload = hello
         data = StreamedPayload(payload if isinstance(payload, bytes) else payload.buffer)
-        self._open_requests[request] = ClientRequest(connection, envelope, header, data)
-        return StreamArrived(_to_arrival(request, hello, sender, self._boot), stream)
+        self._open_requests[request] = tuple.__new__(
+            ClientRequest, (connection, envelope, header, data)
+        )
+        return _to_arrival(request, hello, sender, self._boot, stream)
 
 
 def _stream_id(fields: Mapping[str, Any], name: str) -> StreamId | None:
@@ -101,7 +103,9 @@ def _stream_id(fields: Mapping[str, Any], name: str) -> StreamId | None:
     raise WireError(f"{name} must be bytes or str, of 1 to {ID_LENGTH_MAX}")
 
 
-def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any, boot: str) -> RequestArrived:
+def _to_arrival(
+    request: RequestId, kept: ClientRequest, sender: Any, boot: str, stream: StreamId | None = None
+) -> RequestArrived:
     header = kept.header
     return RequestArrived(
         request,
@@ -117,6 +121,7 @@ def _to_arrival(request: RequestId, kept: ClientRequest, sender: Any, boot: str)
         header.key,
         header.exclusive,
         None if header.outer is None else number_in(header.outer, boot),
+        stream,
     )
 
 

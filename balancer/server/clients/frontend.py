@@ -195,7 +195,9 @@ class Frontend:
         event, reply = self._control.handle(request, message, frames, self.limits)
         if reply is not None:
             self._queue_reply(message.connection, message.envelope, reply)
-        if event is not None:
+        if type(event) is RequestArrived:
+            self._arrivals.append(event)
+        elif event is not None:
             self._events.append(event)
         elif self._control.events:
             # A cancellation may end earlier arrivals, and later ones may need the room.

@@ -57,6 +57,7 @@ class Links:
     ) -> None:
         """``is_open`` tells whether the client of a request still waits."""
         self._is_request_open = is_open
+        self.ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False
         self.try_timeout_s = math.inf
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         self.open: dict[WorkerId, Link] = {}
@@ -224,6 +225,7 @@ class Links:
             self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self.dial(target))
             return
         link.is_open = self._is_request_open
+        link.ends_streams = self.ends_streams
         link.trace_for_ping = self.trace_for_ping
         self.open[link.worker] = link
         monitor, *replies = link.filenos()

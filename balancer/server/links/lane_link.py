@@ -5,6 +5,7 @@ another request. The link also asks twice a second whether the worker's event lo
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from time import monotonic
 from typing import Any
 
 import zmq
@@ -60,8 +61,9 @@ class LaneLink(Link):
         super().__init__(context, target, max_body_bytes)
         self._key = key
         self._is_ready = False
+        self._wants_ended = False
         self._attempts: dict[int, Forward] = {}
-        """The request that each taken lane began with."""
+        """The latest request of each taken lane."""
         self._awaited: dict[int, WorkerId] = {}
         """The lanes in which it is the worker's turn."""
         self._cancelled: set[int] = set()
@@ -98,6 +100,7 @@ class LaneLink(Link):
         return True
 
     def ask_next(self, name: str, attempt: Forward) -> bool:
+        self._attempts[attempt.worker.lane] = attempt
         self._send_in(attempt.worker, self._encode_next(name, attempt))
         return True
 
@@ -196,6 +199,7 @@ class LaneLink(Link):
             self._lose(LossCause.HANDSHAKE_FAILED)
             return None
         self._is_ready = True
+        self._wants_ended = lane_messages.wants_ended(frames)
         ready = decode_pong(self.worker, frames)
         return WorkerReady(self.worker, task_timeouts_s=ready.task_timeouts_s, lanes=lanes)
 
@@ -249,9 +253,15 @@ class LaneLink(Link):
                 self._events.append(WorkerBlocked(self.worker, self._blocker, blocked_s))
         elif self._is_ready:
             self._pulses_missed = 0
-            self.send(lane_messages.PULSE)
+            self.send(lane_messages.encode_pulse(self._ended_lanes() if self._wants_ended else []))
         on_change(self)
         after(interval_s, lambda: self.watch_loop(after, on_change, try_timeout_s))
+
+    def _ended_lanes(self) -> list[int]:
+        """Return the lanes whose clients have left, or all if their streams are to end."""
+        if self.ends_streams(self.worker, monotonic()):
+            return [*self._attempts]
+        return [lane for lane, one in self._attempts.items() if not self.is_open(one.request)]
 
 
 def _pulse_interval_s(try_timeout_s: float) -> float:

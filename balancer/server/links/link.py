@@ -65,6 +65,7 @@ class Link:
         """The latest single request that the worker got."""
         self.is_open: Callable[[RequestId], bool] = lambda request: True
         """Tells whether the client of a request still waits."""
+        self.ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         self._has_asked = False
         """The worker has asked about its request, so it has read it."""

@@ -38,7 +38,6 @@ from balancer.core.events import (
     RequestUnreadable,
     SlotAdded,
     SlotSpare,
-    StreamArrived,
     TryFailed,
     WorkerId,
     WorkerReady,
@@ -113,7 +112,7 @@ class Monitoring:
     ) -> list[LogMessage]:
         """Update counters and traces with an event and the balancer's reactions to it, and return
         the log messages. ``event`` is None if a timer caused the reactions."""
-        if type(event) is RequestArrived or type(event) is StreamArrived:  # quicker than a pattern
+        if type(event) is RequestArrived:  # quicker than a pattern
             self._counters.requests += 1
         elif type(event) is RequestsArrived:
             self._counters.requests += len(event.arrivals)

@@ -16,10 +16,11 @@ from balancer.control.readiness import IN_ROTATION, why_not_ready
 from balancer.web.access import Access
 from balancer.web.address import is_local
 from balancer.web.connection_limits import HttpServer, LimitedProtocol
+from balancer.web.dashboard.asgi_handler import answer_with
 from balancer.web.dashboard.event_stream import LiveState, TooManyViewers
 from balancer.web.dashboard.metrics import StatusCollector
 from balancer.web.dashboard.worker_actions import admin_routes
-from balancer.web.guards import guarded
+from balancer.web.guards import Guard
 from balancer.web.server_process import Commands
 
 _PAGE = Path(__file__).parent / "page"
@@ -137,7 +138,8 @@ async def serve(
         warnings.warn(_ONLY_METRICS, _PAGE_NEEDS)
         if not configuration["hosts"]:
             access.hosts = None  # a container is reached under any name
-    server = HttpServer(guarded(app, access, probes=("/healthz", "/readyz")), LimitedProtocol)
+    guard = Guard(access, probes=("/healthz", "/readyz"))
+    server = HttpServer(lambda one: guard.refusal(one) or answer_with(app, one), LimitedProtocol)
     async with asyncio.TaskGroup() as group:
         group.create_task(state.watcher.run())
         group.create_task(server.serve_at(listener, access))

@@ -1,7 +1,6 @@
 """Derive the HTTP paths of a cluster from its pools and their routes."""
 
 import asyncio
-import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -9,7 +8,8 @@ from balancer.control.channel import Message
 from balancer.core.pool_settings import NO_ROUTE
 from balancer.core.pools.routes import closeness
 from balancer.text.printable_text import excerpt
-from balancer.web.gateway.http_response import Refusal, draining
+from balancer.web.gateway.http_response import RETRY_SOON, Refusal, draining
+from balancer.web.inline_task import is_set_before
 
 TIMEOUT_MIN_S = 0.001
 """The header of a request has whole milliseconds."""
@@ -81,10 +81,9 @@ class ClusterPaths:
         Raise Refusal if none does."""
         clock = asyncio.get_running_loop().time
         ends_at = clock() + timeout_s
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout_at(ends_at):
-                while not self.has(path) and self._starting() and not self.is_draining:
-                    await self._has_changed.wait()
+        while not self.has(path) and self._starting() and not self.is_draining:
+            if not await is_set_before(self._has_changed, ends_at):
+                break
         if not self.has(path):
             raise self.refusal(path)
         return max(ends_at - clock(), TIMEOUT_MIN_S)
@@ -100,7 +99,7 @@ class ClusterPaths:
         if starting := self._starting():
             names = ", ".join(starting)
             error = f"still starting: {names}; not all paths are known yet, so try again later"
-            return Refusal(503, error, "no_workers", headers={"Retry-After": "1"})
+            return Refusal(503, error, "no_workers", headers=RETRY_SOON)
         return self.not_found(path)
 
     def _starting(self) -> list[str]:

@@ -1,17 +1,20 @@
 """The HTTP gateway's connections to the balancer.
 
 Requests share a connection, so that one write or read carries several of them. A further
-connection opens only if the others have ``client_limit`` open requests each.
+connection opens only if the others have ``client_limit`` open requests each. Only an
+``InlineTask`` can wait for a reply.
 """
 
 import asyncio
 from collections.abc import Callable
-from typing import Protocol
+from typing import Any, Protocol
 
 from balancer.client.call import BEGIN_STREAM, PackedRequest
 from balancer.client.connection.asyncio_connection import AsyncCall, LoopConnection
 from balancer.client.streams import CHUNK, StreamStep, StreamSteps
 from balancer.web.gateway.http_response import DRAINING, draining
+from balancer.web.http_exchange import ExchangeConnection
+from balancer.web.inline_task import Wakeup
 from balancer.wire.reply import Reply
 
 KEEPS_PER_IDLE_TIME = 10
@@ -32,6 +35,7 @@ class ConnectionPoolLimits(Protocol):
 
     client_limit: int
     stream_idle_s: float
+    deadline_max_s: float
 
 
 class ConnectionPool:
@@ -47,8 +51,9 @@ class ConnectionPool:
         """Return the reply to a request. If the task is cancelled, the request is withdrawn."""
         connection = self._take_place()
         try:
-            call = connection.submit(request, is_burst=True)
-            await call.owner
+            call = self.submit(connection, request)
+            if call.answer is None:
+                await call.owner
         except asyncio.CancelledError:
             connection.cancel(call)
             raise
@@ -56,10 +61,13 @@ class ConnectionPool:
             self.give_back(connection)
         return self.draining_if_stopped(call.reply())
 
-    def stream(self, request: PackedRequest, delivered_bytes: Callable[[], int]) -> "GatewayStream":
-        """Send a request whose result may come in chunks. The caller must close the stream.
-        ``delivered_bytes`` tells how much the HTTP client has read."""
-        return GatewayStream(self, self._take_place(), request, delivered_bytes)
+    def stream(self, request: PackedRequest, client: ExchangeConnection) -> "GatewayStream":
+        """Send a request whose result may come in chunks. The caller must close the stream."""
+        return GatewayStream(self, self._take_place(), request, client)
+
+    def submit(self, connection: LoopConnection, request: PackedRequest) -> AsyncCall:
+        """Send a message. If other requests are open, it may share its write with theirs."""
+        return connection.submit(request, Wakeup(), is_burst=self._open_requests[connection] > 1)
 
     def close(self) -> None:
         """Close all connections. Requests that are still open end with a reply that says so."""
@@ -100,31 +108,38 @@ class GatewayStream:
         pool: ConnectionPool,
         connection: LoopConnection,
         request: PackedRequest,
-        delivered_bytes: Callable[[], int],
+        client: ExchangeConnection,
     ) -> None:
         request.extra = {**request.extra, **BEGIN_STREAM} if request.extra else BEGIN_STREAM
         self._pool = pool
         self._connection = connection
-        first = connection.submit(request, is_burst=True)
+        first = pool.submit(connection, request)
         self._steps = StreamSteps(request, first.id)
         self._call: AsyncCall | None = first
         """The call for the next reply; None after the last one, or if the pool is closed."""
-        self._delivered_bytes = delivered_bytes
+        self._client = client
+        self._is_waiting = False
         self._timer: asyncio.TimerHandle | None = None
 
-    async def next_reply(self) -> Reply:
-        """Return the next chunk, the whole result, the end or an error."""
+    async def next_reply(self, allows_silence: Callable[[Any], bool] | None = None) -> Reply:
+        """Return the next chunk, the whole result, the end or an error. ``allows_silence`` gets the
+        chunk, and tells whether the later ones may take as long as the cluster allows."""
         if self._call is None:
             return self._steps.explained(DRAINING)
-        await self._call.owner
+        if self._call.answer is None:
+            self._is_waiting = True
+            await self._call.owner
+            self._is_waiting = False
         reply = self._call.reply()
         self._steps.record(reply)
         if self._steps.is_over:
             self._call = None  # it keeps the request and the reply, which may be large
         if reply.status == CHUNK:
+            if allows_silence is not None and allows_silence(reply.body):
+                self._steps.allow_silence(self._pool.limits.deadline_max_s)
             self._call = self._send("next")
             if self._timer is None:
-                self._keep_open(self._delivered_bytes())
+                self._keep_open(self._client.delivered_bytes)
         if reply.status < 300:
             return reply
         return self._steps.explained(self._pool.draining_if_stopped(reply))
@@ -140,11 +155,16 @@ class GatewayStream:
 
     def _keep_open(self, before_bytes: int) -> None:
         """Keep the stream from ending as idle while a slow HTTP client reads one chunk."""
-        if (now_bytes := self._delivered_bytes()) != before_bytes:
+        if self._is_waiting:
+            self._timer = None
+            return
+        if (now_bytes := self._client.delivered_bytes) != before_bytes:
             self._send("keep")
         pause_s = self._pool.limits.stream_idle_s / KEEPS_PER_IDLE_TIME
         self._timer = asyncio.get_running_loop().call_later(pause_s, self._keep_open, now_bytes)
 
     def _send(self, step: StreamStep) -> AsyncCall | None:
         """Send a message about this stream, unless the pool is closed."""
-        return None if self._pool.is_closed else self._connection.submit(self._steps.request(step))
+        if self._pool.is_closed:
+            return None
+        return self._pool.submit(self._connection, self._steps.request(step))

@@ -7,14 +7,11 @@ from html import escape
 from pathlib import Path
 from urllib.parse import quote
 
-from starlette.requests import Request
-from starlette.responses import HTMLResponse, PlainTextResponse, Response
-from starlette.types import ASGIApp
-
 from balancer.web.gateway.cluster_paths import ClusterPaths
-from balancer.web.gateway.http_request import BINARY, HEADERS, RawHeaders, read_qualities
+from balancer.web.gateway.http_request import BINARY, HEADERS, read_qualities
 from balancer.web.gateway.http_response import USE_AN_APP, Refusal, json_response
 from balancer.web.gateway.openapi import Operation, Schema, content_of, openapi, operations
+from balancer.web.http_exchange import HttpExchange, Response, text_response
 
 STYLE = (Path(__file__).parent / "overview.css").read_bytes()
 _TOKEN_HEADER = {"Authorization": "Required: 'Bearer' and a token of the cluster's token file."}
@@ -37,25 +34,27 @@ class Documentation:
     paths: ClusterPaths
     needs_token: bool
 
-    def respond(self, request: Request, headers: RawHeaders) -> ASGIApp:
+    def respond(self, exchange: HttpExchange) -> Response:
         """Return the page at the path of a GET request. Raise Refusal if there is none."""
-        path = request.scope["path"]
+        path = exchange.path
         if path in ("/", "/docs"):
-            return self._overview(request, headers)
+            return self._overview(exchange)
         if path == "/openapi.json":
             return json_response(openapi(self.name, operations(self.paths), self.needs_token))
         if path == "/docs.css":
-            return Response(STYLE, media_type="text/css")
+            return Response(200, STYLE, {b"content-type": b"text/css; charset=utf-8"})
         if self.paths.has(path):
             error = f"send a POST with a JSON value or a file; {USE_AN_APP}"
-            raise Refusal(405, error, headers={"Allow": "POST"})
+            raise Refusal(405, error, headers={b"allow": b"POST"})
         raise self.paths.refusal(path)
 
-    def _overview(self, request: Request, headers: RawHeaders) -> ASGIApp:
-        url = f"{request.scope['scheme']}://{request.headers.get('host', 'localhost')}"
-        if read_qualities(headers.get(b"accept", b"")).get("text/html"):
-            return HTMLResponse(as_html(self.name, url, operations(self.paths), self.needs_token))
-        return PlainTextResponse(as_text(url, operations(self.paths), self.needs_token))
+    def _overview(self, exchange: HttpExchange) -> Response:
+        host = exchange.headers.get(b"host", b"localhost").decode("latin-1")
+        url = f"{exchange.request['scheme']}://{host}"
+        if read_qualities(exchange.headers.get(b"accept", b"")).get("text/html"):
+            page = as_html(self.name, url, operations(self.paths), self.needs_token)
+            return Response(200, page.encode(), {b"content-type": b"text/html; charset=utf-8"})
+        return text_response(200, as_text(url, operations(self.paths), self.needs_token))
 
 
 def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str:

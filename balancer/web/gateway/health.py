@@ -1,15 +1,12 @@
 """Answer health probes on the gateway's own port, without a worker."""
 
 import asyncio
-from collections.abc import Awaitable
 from time import monotonic
-
-from starlette.responses import PlainTextResponse, Response
-from starlette.types import ASGIApp, Receive, Scope, Send
 
 from balancer.control.queries import NotRunning, ask
 from balancer.control.readiness import why_not_ready
 from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.http_exchange import HttpExchange, Response, text_response
 
 SHORT_PATHS = ("/healthz", "/readyz")
 RESERVED_PATHS = tuple(f"/.well-known/failover-cluster{path}" for path in SHORT_PATHS)
@@ -18,8 +15,8 @@ STATUS_AGE_MAX_S = 0.25
 """Probes need no token, so many of them must not keep the launcher busy."""
 
 
-def is_probe(scope: Scope, probe_paths: tuple[str, ...]) -> bool:
-    return scope["path"] in probe_paths and scope["method"] in ("GET", "HEAD")
+def is_probe(exchange: HttpExchange, probe_paths: tuple[str, ...]) -> bool:
+    return exchange.path in probe_paths and exchange.method in ("GET", "HEAD")
 
 
 class Health:
@@ -31,22 +28,11 @@ class Health:
         self._trouble: asyncio.Future[str] | None = None
         self._asked_at = 0.0
 
-    def before(self, app: ASGIApp, probe_paths: tuple[str, ...]) -> ASGIApp:
-        """Return an ASGI application that answers probes at these paths, and passes on the rest."""
-
-        def answer_probes(scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
-            return (self._answer if is_probe(scope, probe_paths) else app)(scope, receive, send)
-
-        return answer_probes
-
-    async def _answer(self, scope: Scope, receive: Receive, send: Send) -> None:
-        await (await self.response(scope["path"]))(scope, receive, send)
-
     async def response(self, path: str) -> Response:
         """Return the response to a probe."""
         trouble = await self._why_not_ready() if path.endswith("/readyz") else ""
-        headers = {"Cache-Control": "no-store", "Connection": "close"}
-        return PlainTextResponse(f"{trouble or 'ok'}\n", 503 if trouble else 200, headers)
+        headers = {b"cache-control": b"no-store", b"connection": b"close"}
+        return text_response(503 if trouble else 200, f"{trouble or 'ok'}\n", headers)
 
     async def _why_not_ready(self) -> str:
         if self._paths.is_draining:

@@ -1,12 +1,11 @@
 """One HTTP connection of the gateway, with its limits."""
 
-from collections.abc import Mapping
-
 from balancer.web.connection_limits import LimitedProtocol
-from balancer.web.gateway.http_response import Refusal, WholeResponse, draining
+from balancer.web.gateway.http_response import Refusal, draining
+from balancer.web.http_exchange import RawHeaders, Response
 
 
-def refuse(status: int, error: str, headers: Mapping[str, str] | None) -> WholeResponse:
+def refuse(status: int, error: str, headers: RawHeaders | None) -> Response:
     return Refusal(status, error, "refused", headers=headers).response()
 
 
@@ -21,8 +20,7 @@ class GatewayProtocol(LimitedProtocol):
     """A client that reuses a connection just as it is closed loses its request, so this is longer
     than what most clients keep one for."""
 
-    def refusal(self, status: int, error: str, headers: Mapping[str, str] | None) -> WholeResponse:
-        return refuse(status, error, headers)
+    refusal = staticmethod(refuse)
 
-    def refusal_at_stop(self) -> WholeResponse:
+    def refusal_at_stop(self) -> Response:
         return draining().response()

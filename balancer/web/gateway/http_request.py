@@ -6,15 +6,16 @@ import io
 import json
 import re
 import zlib
+from collections.abc import Callable
+from functools import lru_cache, partial
 from typing import Any, NoReturn
-
-from starlette.types import Receive, Scope
 
 from balancer.text.printable_text import quoted
 from balancer.text.units import parse_duration_s
 from balancer.web.gateway.http_response import USE_AN_APP, Refusal
-from balancer.web.gateway.request_body import BodyShare, read_body
+from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.gateway.upload import only_file
+from balancer.web.http_exchange import HttpExchange, RawHeaders
 from balancer.wire.request_names import CALLER_ID_CHARACTERS_MAX
 from balancer.wire.trace_context import parent_in
 
@@ -26,15 +27,12 @@ _JSON_TYPES = re.compile(r"|.*json.*|text/plain|application/x-www-form-urlencode
 _QUALITY = re.compile(rb";\s*q\s*=\s*([01](?:\.\d*)?|\.\d+)")
 UNPACK_STEP_BYTES = 1 << 20
 _CODING_HEADERS = (b"content-encoding", b"transfer-encoding")
-_LIST_HEADERS = (b"accept", b"tracestate", *_CODING_HEADERS)
 _NO_COMPRESSION = ("", "identity", "chunked", "utf-8", "utf8")
 """The parser has already joined the chunks. Some clients name their character set as a coding."""
 
 
 PRIORITIES = {"0": 0, "1": 1, "2": 2}
 SWITCH = {"true": True, "1": True, "false": False, "0": False}
-RawHeaders = dict[bytes, bytes]
-"""By their names in lower case."""
 HEADERS = {
     "X-Timeout": "Time for the whole request, like 5s or 500ms.",
     "X-Try-Timeout": "Time for each worker, after which the request moves to the next one.",
@@ -46,18 +44,6 @@ HEADERS = {
 }
 """The headers that a request may have, each with its meaning."""
 _OPTION_HEADERS = frozenset(name.lower().encode() for name in HEADERS)
-
-
-def read_headers(scope: Scope) -> RawHeaders:
-    """Return the headers of a request. Of repeated ones the first counts, but lists are joined."""
-    # Looking up each header in Starlette's list would take several times as long.
-    pairs = scope["headers"]
-    headers: RawHeaders = dict(pairs)
-    if len(headers) < len(pairs):
-        headers = dict(reversed(pairs))
-        for listed in headers.keys() & _LIST_HEADERS:
-            headers[listed] = b",".join(value for name, value in pairs if name == listed)
-    return headers
 
 
 def read_qualities(accept: bytes) -> dict[str, float]:
@@ -72,18 +58,18 @@ def _media_type(value: bytes) -> str:
     return value.partition(b";")[0].strip().lower().decode("latin-1")
 
 
-def read_options(headers: RawHeaders, *, default_timeout_s: float, max_s: float) -> dict[str, Any]:
+def read_options(headers: RawHeaders, *, max_s: float) -> dict[str, Any]:
     """Read the options in the headers, as arguments for ``PackedRequest.pack``. Raise Refusal
     if a header is invalid.
 
     Times above ``max_s`` are lowered to that, as the balancer would do.
     """
     if _OPTION_HEADERS.isdisjoint(headers):
-        return {"timeout_s": default_timeout_s, "once": False}
+        return {}
     idempotency_key = _text(headers, "Idempotency-Key")
     is_once = _choice(headers, "X-Once", SWITCH)
     return {
-        "timeout_s": _seconds(headers, "X-Timeout", max_s) or default_timeout_s,
+        "timeout_s": _seconds(headers, "X-Timeout", max_s),
         "try_timeout": _seconds(headers, "X-Try-Timeout", max_s),
         "priority": _choice(headers, "X-Priority", PRIORITIES),
         "key": _text(headers, "X-Key"),
@@ -135,41 +121,43 @@ def _choice(headers: RawHeaders, name: str, choices: dict[str, Any]) -> Any:
     return choices[text.lower()]
 
 
-async def read_payload(receive: Receive, headers: RawHeaders, share: BodyShare) -> Any:
+async def read_payload(exchange: HttpExchange, memory: BodyMemory) -> Any:
     """Read and decode the request's body. Raise Refusal if it is too large or invalid."""
+    headers = exchange.headers
     is_gzip = not headers.keys().isdisjoint(_CODING_HEADERS) and _is_gzip(headers)
-    body = await read_body(receive, headers, share)
+    body = await memory.read(exchange)
     if is_gzip:
-        body = await _unpacked(body, share)
+        body = await _unpacked(body, partial(memory.reserve, exchange))
     content_type = headers.get(b"content-type", b"")
-    if content_type == b"application/json":
-        return _decode_json(body)
-    return _decode_by_type(body, content_type)
-
-
-def _decode_by_type(body: bytearray, content_type: bytes) -> Any:
-    """Return the bytes of a file, or the value of JSON. Raise Refusal for anything else."""
-    media_type = _media_type(content_type)
-    if _BYTES_TYPES.fullmatch(media_type):
-        return bytes(body)
-    try:
-        return _decode_json(body)  # clients send JSON under all kinds of types
+    try:  # clients send JSON under all kinds of types
+        return bytes(body) if _is_for_bytes(content_type) else _decode_json(body)
     except Refusal as refusal:
-        if media_type == FORM:
-            return only_file(body, content_type)
-        if not _JSON_TYPES.fullmatch(media_type):
-            return bytes(body)
-        if not body or "json" in media_type:
-            raise
-        fix = f"send a file with its own Content-Type or {BINARY}; {USE_AN_APP}"
-        raise Refusal(400, f"{refusal}; {fix}") from None
+        return _as_file(body, content_type, refusal)
+
+
+@lru_cache(maxsize=32)
+def _is_for_bytes(content_type: bytes) -> bool:
+    return bool(_BYTES_TYPES.fullmatch(_media_type(content_type)))
+
+
+def _as_file(body: bytearray, content_type: bytes, not_json: Refusal) -> bytes:
+    """Return the file in a body that is no JSON. Raise Refusal if its type is that of JSON."""
+    media_type = _media_type(content_type)
+    if media_type == FORM:
+        return only_file(body, content_type)
+    if not _JSON_TYPES.fullmatch(media_type):
+        return bytes(body)
+    if not body or "json" in media_type:
+        raise not_json
+    fix = f"send a file with its own Content-Type or {BINARY}; {USE_AN_APP}"
+    raise Refusal(400, f"{not_json}; {fix}") from None
 
 
 def _decode_json(body: bytearray) -> Any:
     if not body:
         raise Refusal(400, f"the body is empty: send a JSON value, for example null; {USE_AN_APP}")
     try:
-        return _DECODER.decode(body.decode(json.detect_encoding(body), "surrogatepass"))
+        return _DECODER.decode(body.decode(_encoding_of(bytes(body[:4])), "surrogatepass"))
     except RecursionError:
         raise Refusal(400, "the body is nested too deeply") from None
     except ValueError as error:
@@ -186,17 +174,17 @@ def _is_gzip(headers: RawHeaders) -> bool:
     ]
     if codings and codings not in (["gzip"], ["x-gzip"]):
         error = f"the body is encoded as {quoted(', '.join(codings))}: send it plain, or as gzip"
-        raise Refusal(415, error, headers={"Accept-Encoding": "gzip"})
+        raise Refusal(415, error, headers={b"accept-encoding": b"gzip"})
     return bool(codings)
 
 
-async def _unpacked(packed: bytearray, share: BodyShare) -> bytearray:
+async def _unpacked(packed: bytearray, reserve: Callable[[int], None]) -> bytearray:
     """Unpack gzip in steps, so that the limits hold, and in a thread, so that others are served."""
     body = bytearray()
     file = gzip.GzipFile(fileobj=io.BytesIO(packed))
     try:
         while chunk := await asyncio.to_thread(file.read, UNPACK_STEP_BYTES):
-            share.grow_to(len(body) + len(chunk))
+            reserve(len(body) + len(chunk))
             body += chunk
     except (OSError, EOFError, zlib.error) as error:
         fix = "compress it with gzip, or send no Content-Encoding"
@@ -210,3 +198,4 @@ def _refuse_constant(name: str) -> NoReturn:
 
 _DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
 """``json.loads`` with an option would make a new one for each request."""
+_encoding_of = lru_cache(maxsize=32)(json.detect_encoding)

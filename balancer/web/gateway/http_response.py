@@ -4,14 +4,12 @@ import base64
 import json
 import math
 import reprlib
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
-
-from starlette.types import Message, Receive, Scope, Send
 
 from balancer.web.connection_limits import STOPPING
 from balancer.web.gateway import own_errors
+from balancer.web.http_exchange import RawHeaders, Response
 from balancer.wire.reply import Reply
 from balancer.wire.value_paths import find_problem
 
@@ -19,23 +17,8 @@ NOT_JSON = (TypeError, ValueError, RecursionError)
 """What ``encode_json`` raises if the value has something that JSON lacks."""
 USE_AN_APP = "for forms, queries or several files, serve a web application with --app"
 DRAINING = Reply(503, error=STOPPING, reason="draining", retry_after_ms=1000)
-
-
-@dataclass(slots=True)
-class WholeResponse:
-    """A whole response, as an ASGI application. It takes less time than Starlette's."""
-
-    body: bytes
-    status: int
-    headers: Mapping[str, str] | None
-    media_type: bytes
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        lines = [(b"content-length", b"%d" % len(self.body)), (b"content-type", self.media_type)]
-        for name, value in self.headers.items() if self.headers else ():
-            lines.append((name.encode(), value.encode("latin-1")))
-        await send({"type": "http.response.start", "status": self.status, "headers": lines})
-        await send({"type": "http.response.body", "body": self.body})
+_JSON = {b"content-type": b"application/json"}
+RETRY_SOON = {b"retry-after": b"1"}
 
 
 class Refusal(Exception):
@@ -47,7 +30,7 @@ class Refusal(Exception):
         error: str,
         reason: str = "malformed",
         *,
-        headers: Mapping[str, str] | None = None,
+        headers: RawHeaders | None = None,
         **fields: Any,
     ) -> None:
         """Create the error. ``fields`` are added to the JSON object of the response."""
@@ -56,25 +39,23 @@ class Refusal(Exception):
         self.headers = headers
         self.body = {"error": error, "reason": reason, "may_have_run": False, **fields}
 
-    def response(self) -> WholeResponse:
+    def response(self) -> Response:
         own_errors.count(self.status)
         return json_response(self.body, self.status, self.headers)
 
 
 def draining() -> Refusal:
     """Return the error for a request that comes while the cluster stops."""
-    return Refusal(DRAINING.status, DRAINING.error, DRAINING.reason, headers={"Retry-After": "1"})
+    return Refusal(DRAINING.status, DRAINING.error, DRAINING.reason, headers=RETRY_SOON)
 
 
-def json_response(
-    value: Any, status: int = 200, headers: Mapping[str, str] | None = None
-) -> WholeResponse:
+def json_response(value: Any, status: int = 200, headers: RawHeaders | None = None) -> Response:
     """Return a response with the value as one line of JSON. Raise one of NOT_JSON if JSON cannot
     hold the value."""
-    return WholeResponse(encode_json(value) + b"\n", status, headers, b"application/json")
+    return Response(status, encode_json(value) + b"\n", _JSON | (headers or {}))
 
 
-def to_response(reply: Reply) -> WholeResponse:
+def to_response(reply: Reply) -> Response:
     """Convert a reply of the cluster, a result or an error, into an HTTP response."""
     headers = reply_headers(reply)
     if reply.status != 200:
@@ -82,7 +63,7 @@ def to_response(reply: Reply) -> WholeResponse:
             own_errors.count(reply.status)
         return json_response(error_fields(reply), reply.status, headers)
     if isinstance(reply.body, bytes):
-        return WholeResponse(reply.body, 200, headers, b"application/octet-stream")
+        return Response(200, reply.body, {b"content-type": b"application/octet-stream", **headers})
     try:
         return json_response(reply.body, 200, headers)
     except NOT_JSON as error:
@@ -108,33 +89,27 @@ def _json_problem(part: object, is_key: bool) -> str:
     return "" if isinstance(part, bytes) else f"JSON has no {type(part).__name__}; return a str"
 
 
-def reply_headers(reply: Reply) -> dict[str, str]:
+def reply_headers(reply: Reply) -> RawHeaders:
     """Return the HTTP response headers that carry the metadata of the cluster's reply."""
-    headers = {"X-Attempts": str(reply.attempts)}
+    headers = {b"x-attempts": b"%d" % reply.attempts}
     if reply.request:
-        headers["x-request-id"] = reply.request
+        headers[b"x-request-id"] = reply.request.encode()
     if reply.worker:
-        headers["X-Worker"] = reply.worker
+        headers[b"x-worker"] = reply.worker.encode()
     if reply.sticky:
-        headers["X-Sticky"] = reply.sticky
+        headers[b"x-sticky"] = reply.sticky.encode()
     if reply.tried:
-        headers["X-Tried"] = ", ".join(f"{one.worker} {one.why}" for one in reply.tried)
+        headers[b"x-tried"] = ", ".join(f"{one.worker} {one.why}" for one in reply.tried).encode()
     if reply.retry_after_ms is not None:
         # The header has whole seconds. 0 would invite a client to try again at once.
-        headers["Retry-After"] = str(max(1, math.ceil(reply.retry_after_ms / 1000)))
+        headers[b"retry-after"] = b"%d" % max(1, math.ceil(reply.retry_after_ms / 1000))
     return headers
 
 
-def with_request_id(send: Send, request_id: bytes) -> Send:
-    """Wrap ``send`` so that the response repeats the caller's id in X-Request-Id."""
-
-    async def send_with_id(message: Message) -> None:
-        if message["type"] == "http.response.start":
-            others = [one for one in message["headers"] if one[0] != b"x-request-id"]
-            message["headers"] = [*others, (b"x-request-id", request_id)]
-        await send(message)
-
-    return send_with_id
+def repeat_request_id(request: RawHeaders, response: RawHeaders) -> None:
+    """Put the caller's id, if it has sent one, into the headers of the response."""
+    if request_id := request.get(b"x-request-id") or request.get(b"idempotency-key"):
+        response[b"x-request-id"] = request_id
 
 
 def error_fields(reply: Reply) -> dict[str, object]:
@@ -156,7 +131,7 @@ def error_fields(reply: Reply) -> dict[str, object]:
 def encode_json(value: Any) -> bytes:
     """Return the value as JSON without line ends, and with bytes as base64. Raise one of NOT_JSON
     if it has something else that JSON lacks."""
-    text = _ENCODER.encode(value)
+    text = "".join(_encode_in_parts(value, 0))
     if not text.isascii():
         for line_end in "\x85\u2028\u2029":  # clients that use str.splitlines end a chunk there
             text = text.replace(line_end, f"\\u{ord(line_end):04x}")
@@ -172,5 +147,8 @@ def _base64(value: Any) -> str:
     raise TypeError(f"JSON has no {type(value).__name__}")
 
 
-_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, default=_base64)
+_encode_in_parts = json.encoder.c_make_encoder(  # type: ignore[attr-defined]
+    None, _base64, json.encoder.encode_basestring, None, ": ", ", ", False, False, False
+)
+"""``JSONEncoder(ensure_ascii=False, allow_nan=False)`` would make this anew for each value."""
 _ASCII_ENCODER = json.JSONEncoder(allow_nan=False, default=_base64)

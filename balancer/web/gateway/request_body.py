@@ -1,18 +1,21 @@
 """Receive the body of an HTTP request within its limits: into memory for a function, and into a
 temporary file for an application."""
 
-from collections.abc import Mapping
-from typing import Self
-
-from starlette.types import Receive
+from typing import Protocol
 
 from balancer.text.units import format_size_bytes
 from balancer.web.access import WarningLog
-from balancer.web.gateway.http_response import Refusal
+from balancer.web.gateway.http_response import RETRY_SOON, Refusal
 from balancer.web.gateway.large_bodies.temporary_files import BodyFile, TemporaryFiles
+from balancer.web.http_exchange import HttpExchange
 
 SMALL_BYTES_MAX = 64 * 1024
 """A body up to this size stays in memory, and other bodies never cause its refusal."""
+
+
+class BodyLimits(Protocol):
+    max_body_bytes: int
+    queue_limit_bytes: int
 
 
 def check_size(size_bytes: int, max_bytes: int) -> None:
@@ -33,89 +36,64 @@ def _too_large_text(max_bytes: int) -> str:
 
 
 class BodyMemory:
-    """Counts the bytes that the large bodies of all open requests occupy."""
+    """Receives the bodies of open requests, and counts the bytes that the large ones occupy."""
 
-    def __init__(self) -> None:
+    def __init__(self, limits: BodyLimits) -> None:
         self.used_bytes = 0
+        self._limits = limits
+        self._reserved_bytes: dict[HttpExchange, int] = {}
 
-    def share(self, *, body_max: int, total_max: int) -> "BodyShare":
-        """Return a context manager that reserves memory for one request's body."""
-        return BodyShare(self, body_max, total_max)
+    async def read(self, exchange: HttpExchange) -> bytearray:
+        """Receive the whole body. Its bytes count when they arrive, and until ``release``. Raise
+        Refusal above a limit."""
+        check_size(int(exchange.headers.get(b"content-length", 0)), self._limits.max_body_bytes)
+        body = await exchange.receive()
+        self.reserve(exchange, len(body))
+        while not exchange.is_received:
+            body += await exchange.receive()
+            self.reserve(exchange, len(body))
+        return body
 
-
-class BodyShare:
-    """The memory that is reserved for one request's body."""
-
-    def __init__(self, memory: BodyMemory, body_max: int, total_max: int) -> None:
-        self.size_bytes = 0
-        self._memory = memory
-        self.body_max = body_max
-        self._total_max = total_max
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.release()
-
-    def release(self) -> None:
-        """Give the memory back."""
-        self._memory.used_bytes -= self.size_bytes
-        self.size_bytes = 0
-
-    def grow_to(self, size_bytes: int) -> None:
+    def reserve(self, exchange: HttpExchange, size_bytes: int) -> None:
         """Reserve at least so many bytes for the request's body. Raise Refusal above a limit."""
-        check_size(size_bytes, self.body_max)
+        check_size(size_bytes, self._limits.max_body_bytes)
         if size_bytes <= SMALL_BYTES_MAX:
             return
-        more_bytes = max(0, size_bytes - self.size_bytes)
-        others_bytes = self._memory.used_bytes - self.size_bytes
-        if others_bytes and self._memory.used_bytes + more_bytes > self._total_max:
-            limit = format_size_bytes(self._total_max)
+        own_bytes, limit_bytes = (
+            self._reserved_bytes.get(exchange, 0),
+            self._limits.queue_limit_bytes,
+        )
+        more_bytes = max(0, size_bytes - own_bytes)
+        if self.used_bytes > own_bytes and self.used_bytes + more_bytes > limit_bytes:
+            limit = format_size_bytes(limit_bytes)
             error = f"open requests fill {limit}: try again, or raise --queue-limit-bytes"
-            raise Refusal(503, error, "queue_full", headers={"Retry-After": "1"})
-        self._memory.used_bytes += more_bytes
-        self.size_bytes += more_bytes
+            raise Refusal(503, error, "queue_full", headers=RETRY_SOON)
+        self.used_bytes += more_bytes
+        self._reserved_bytes[exchange] = own_bytes + more_bytes
 
-
-async def read_body(
-    receive: Receive, headers: Mapping[bytes, bytes], share: BodyShare
-) -> bytearray:
-    """Receive the whole body. Its bytes count when they arrive. Raise Refusal above a limit."""
-    check_size(int(headers.get(b"content-length", 0)), share.body_max)
-    body = bytearray()
-    has_more = True
-    while has_more:
-        message = await receive()  # if the client hangs up, this task is cancelled
-        share.grow_to(len(body) + len(message["body"]))
-        body += message["body"]
-        has_more = message["more_body"]
-    return body
+    def release(self, exchange: HttpExchange) -> None:
+        self.used_bytes -= self._reserved_bytes.pop(exchange, 0)
 
 
 async def read_upload(
-    receive: Receive, headers: Mapping[bytes, bytes], max_bytes: int, files: TemporaryFiles
+    exchange: HttpExchange, max_bytes: int, files: TemporaryFiles
 ) -> bytearray | BodyFile:
     """Receive the whole body, a large one into a file that the caller closes. Raise Refusal if it
     is too large, and NoRoom if no file can hold it."""
-    check_size(int(headers.get(b"content-length", 0)), max_bytes)
+    check_size(int(exchange.headers.get(b"content-length", 0)), max_bytes)
     body = bytearray()
-    while True:
-        message = await receive()
-        body += message["body"]
-        check_size(len(body), max_bytes)
-        if len(body) > SMALL_BYTES_MAX:
-            break
-        if not message["more_body"]:
+    while len(body) <= SMALL_BYTES_MAX:
+        if exchange.is_received and not exchange.unread:
             return body
+        body += await exchange.receive()
+        check_size(len(body), max_bytes)
     file = BodyFile(files)
     try:
-        await file.append(memoryview(body))
-        del body
-        while message["more_body"]:
-            message = await receive()
-            check_size(file.size_bytes + len(message["body"]), max_bytes)
-            await file.append(message.pop("body"))
+        while body:
+            check_size(file.size_bytes + len(body), max_bytes)
+            await file.append(memoryview(body))
+            del body  # the next part may take long
+            body = await exchange.receive()
     except BaseException:
         file.close()
         raise

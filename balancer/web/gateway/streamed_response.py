@@ -1,10 +1,9 @@
 """Stream a result to an HTTP client, as server-sent events or as lines of JSON."""
 
+import itertools
+from collections.abc import Callable
 from functools import lru_cache
 from typing import NamedTuple
-
-from starlette.datastructures import Headers
-from starlette.types import Send
 
 from balancer.client.streams import CHUNK, END, ONE
 from balancer.web.gateway import own_errors
@@ -15,8 +14,10 @@ from balancer.web.gateway.http_response import (
     encode_json,
     error_fields,
     not_json_reply,
+    repeat_request_id,
     reply_headers,
 )
+from balancer.web.http_exchange import HttpExchange, RawHeaders
 from balancer.wire.reply import Reply
 
 
@@ -48,65 +49,50 @@ def accepted_format(accept: bytes) -> ChunkFormat | None:
     return best if qualities.get(best.media_type) else None
 
 
-class StreamedResponse:
-    """The response for one stream. It has the status 200, because the status is sent before it is
-    known how the stream ends. An error after that is the last chunk."""
+async def send_stream(
+    stream: GatewayStream, format: ChunkFormat, exchange: HttpExchange, on_begun: Callable[[], None]
+) -> Reply | None:
+    """Send the chunks as fast as the client reads them, or return the error of the first one.
 
-    def __init__(self, stream: GatewayStream, format: ChunkFormat) -> None:
-        """Prepare an HTTP response that sends each chunk of the stream."""
-        self._stream = stream
-        self._format = format
-        self._headers: dict[str, str] = {}
-        self._chunks = 0
-        self._has_more = False
-        self._unsent = b""
+    The response has the status 200, because the status is sent before it is known how the stream
+    ends. A later error is the last chunk.
+    """
+    for count in itertools.count():
+        reply, chunk = _encoded(await stream.next_reply(), format)
+        has_failed = reply.status not in (ONE, CHUNK, END)
+        if not count:
+            on_begun()
+            if has_failed:
+                return reply
+            exchange.start(200, _headers(reply, format, exchange).items())
+        elif has_failed:
+            if reply.reason == "not_json":  # the balancer counts a stream's other errors
+                own_errors.count(reply.status)
+            # The error may be only that of the next chunk, but others have come before.
+            fields = {**error_fields(reply), "may_have_run": True, "pieces": count}
+            chunk = format.error % encode_json(fields)
+        has_more = reply.status == CHUNK
+        del reply  # it may be large, and the client slow
+        await exchange.write(chunk, has_more=has_more)
+        if not has_more:
+            break
+        del chunk
+    return None
 
-    def begin(self, first: Reply) -> Reply | None:
-        """Take the worker's first reply. Return None if streaming can start, else the error."""
-        self._headers = reply_headers(first)
-        self._has_more = first.status == CHUNK
-        return self._encode(first)
 
-    async def send_all(self, send: Send) -> None:
-        """Send the head and the chunks, as fast as the client reads them."""
-        await send(self._start())
-        await self._send_unsent(send)
-        while self._has_more:
-            reply = await self._stream.next_reply()
-            error = self._encode(reply)
-            self._has_more = reply.status == CHUNK and error is None
-            if error is not None:
-                if error.reason == "not_json":  # the balancer counts a stream's other errors
-                    own_errors.count(error.status)
-                # The error may be only that of the next chunk, but others have come before.
-                fields = {**error_fields(error), "may_have_run": True, "pieces": self._chunks}
-                self._unsent = self._format.error % encode_json(fields)
-            await self._send_unsent(send)
-        await send({"type": "http.response.body"})
+def _encoded(reply: Reply, format: ChunkFormat) -> tuple[Reply, bytes]:
+    """Return the reply and its chunk, or an error in its place if JSON cannot hold its value."""
+    if reply.status not in (ONE, CHUNK):
+        return reply, b""
+    try:
+        return reply, format.chunk % encode_json(reply.body)
+    except NOT_JSON as error:
+        return not_json_reply(reply, error), b""
 
-    def _start(self) -> dict[str, object]:
-        headers = {
-            **self._headers,
-            "Content-Type": self._format.media_type + self._format.parameters,
-            "X-Accel-Buffering": "no",  # NGINX would collect the chunks
-        }
-        return {"type": "http.response.start", "status": 200, "headers": Headers(headers).raw}
 
-    async def _send_unsent(self, send: Send) -> None:
-        """Send the pending chunk to the HTTP client. Wait while the client has too much unread."""
-        chunk = self._unsent
-        self._unsent = b""
-        await send({"type": "http.response.body", "body": chunk, "more_body": True})
-
-    def _encode(self, reply: Reply) -> Reply | None:
-        """Encode the reply's chunk for sending. Return an error reply if the stream has failed."""
-        if reply.status == END:
-            return None
-        if reply.status not in (ONE, CHUNK):
-            return reply
-        try:
-            self._unsent = self._format.chunk % encode_json(reply.body)
-        except NOT_JSON as error:
-            return not_json_reply(reply, error)
-        self._chunks += 1
-        return None
+def _headers(first: Reply, format: ChunkFormat, exchange: HttpExchange) -> RawHeaders:
+    headers = reply_headers(first)
+    headers[b"content-type"] = (format.media_type + format.parameters).encode()
+    headers[b"x-accel-buffering"] = b"no"  # NGINX would collect the chunks
+    repeat_request_id(exchange.headers, headers)
+    return headers

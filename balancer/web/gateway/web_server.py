@@ -2,8 +2,7 @@
 
 import asyncio
 import socket
-
-from starlette.types import ASGIApp
+from collections.abc import Awaitable
 
 from balancer.control.channel import Message
 from balancer.web.access import Access
@@ -14,11 +13,11 @@ from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.function_requests import FunctionRequests
-from balancer.web.gateway.health import RESERVED_PATHS, SHORT_PATHS, Health
+from balancer.web.gateway.health import RESERVED_PATHS, SHORT_PATHS, Health, is_probe
 from balancer.web.gateway.http_connection import GatewayProtocol, refuse
-from balancer.web.guards import guarded, require_known_host, require_token
+from balancer.web.guards import Guard
+from balancer.web.http_exchange import Handler, HttpExchange, Response
 from balancer.web.server_process import Commands
-from balancer.web.trusted_proxies import TrustedProxies
 
 
 async def serve(
@@ -29,9 +28,8 @@ async def serve(
     clients = ConnectionPool(configuration["bind"], paths)
     if not configuration["checks_host"]:
         access.hosts = None
-    compose = _for_app if configuration["serves_app"] else _for_functions
     paths.is_draining = configuration["is_draining"]
-    server = HttpServer(compose(configuration, access, clients, paths), GatewayProtocol)
+    server = HttpServer(_handler(configuration, access, clients, paths), GatewayProtocol)
 
     def leave_connections_to_next_cluster() -> None:
         if configuration["has_passed_socket"] and paths.is_draining:
@@ -59,23 +57,24 @@ async def serve(
         following.cancel()
 
 
-def _for_functions(
+def _handler(
     configuration: Message, access: Access, clients: ConnectionPool, paths: ClusterPaths
-) -> ASGIApp:
-    documentation = Documentation(configuration["name"], paths, needs_token=bool(access.tokens))
-    app = guarded(FunctionRequests(clients, paths, documentation, access.log), access, refuse)
-    return Health(configuration["name"], paths).before(app, SHORT_PATHS + RESERVED_PATHS)
+) -> Handler:
+    """Return what answers each request: a probe, a refusal, or the workers."""
+    name, serves_app = configuration["name"], configuration["serves_app"]
+    health = Health(name, paths)
+    guard = Guard(access, refuse, is_for_app=serves_app)
+    probe_paths = RESERVED_PATHS if serves_app else SHORT_PATHS + RESERVED_PATHS
+    requests: AppRequests | FunctionRequests
+    if serves_app:
+        requests = AppRequests(clients, paths, health, access.log, configuration)
+    else:
+        documentation = Documentation(name, paths, needs_token=bool(access.tokens))
+        requests = FunctionRequests(clients, paths, documentation, access.log)
 
+    def answer(exchange: HttpExchange) -> Response | Awaitable[Response | None]:
+        if is_probe(exchange, probe_paths):
+            return health.response(exchange.path)
+        return guard.refusal(exchange) or requests.answer(exchange)
 
-def _for_app(
-    configuration: Message, access: Access, clients: ConnectionPool, paths: ClusterPaths
-) -> ASGIApp:
-    """Leave origins, methods and headers to the application. Check only what options ask for."""
-    health = Health(configuration["name"], paths)
-    directory = configuration["runtime_directory"]
-    retry_post = configuration["retry_post"]
-    app: ASGIApp = AppRequests(clients, paths, health, access.log, retry_post, directory)
-    if proxies := configuration["trusted_proxies"]:
-        app = TrustedProxies(app, proxies)
-    app = require_known_host(require_token(app, access, refuse), access.hosts, refuse)
-    return health.before(app, RESERVED_PATHS)
+    return answer

@@ -11,6 +11,7 @@ from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
 _REPLY_BYTES_MAX = 1024 * 1024 * 1024
 _REPLY_FRAMES = 3
 _MESSAGES_MAX = 1 << 30
+_CALL = b"\x01%c%b\x01\x00\x01%c%b%b%b"
 _HEADS = [FRAMING.write(MORE, size_bytes) for size_bytes in range(SMALL_BYTES)]
 
 
@@ -23,6 +24,11 @@ OPENING = encode_opening(b"")
 
 
 def encode_message(frames: Sequence[bytes]) -> bytes:
+    if len(frames) == 4 and not frames[1]:  # a call, in a third of the time
+        id, _, header, payload = frames
+        if len(id) | len(header) < SMALL_BYTES:
+            last = FRAMING.write(0, len(payload))
+            return _CALL % (len(id), id, len(header), header, last, payload)
     parts: list[bytes] = []
     for frame in frames:
         size_bytes = len(frame)

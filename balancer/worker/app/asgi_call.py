@@ -66,12 +66,16 @@ class AsgiCall:
             exchange.end()
         self._wake()
 
-    def break_silence(self) -> None:
-        """Keep a silent response open, and find out whether its client has left."""
-        headers = self._exchange.response.headers
-        is_events = any(value.startswith(b"text/event-stream") for _, value in headers)
-        with self._exchange.lock:
-            self._exchange.break_silence(may_begin=is_events, may_ask=self._awaits_disconnect)
+    def break_silence(self, *, may_ask: bool = True) -> bool:
+        """Keep a silent response open, and find out whether its client has left. Return True if a
+        message was sent."""
+        exchange = self._exchange
+        is_events = any(
+            one.startswith(b"text/event-stream") for _, one in exchange.response.headers
+        )
+        with exchange.lock:
+            may_ask = may_ask and self._awaits_disconnect
+            return exchange.break_silence(may_begin=is_events, may_ask=may_ask)
 
     async def _receive(self) -> Message:
         while not (self._has_ended_response or self._exchange.client_has_left):

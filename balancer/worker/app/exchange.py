@@ -51,7 +51,7 @@ from balancer.errors.handler import Decline, Retry
 from balancer.text.units import format_size_bytes
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
-from balancer.wire.http_messages import VERSION, FileRange, HttpRequest
+from balancer.wire.http_messages import FILE_OF_APP, FileRange, HttpRequest
 from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_value
 from balancer.worker.app.flush_thread import TICK_S
 from balancer.worker.app.response import AppResponse
@@ -60,6 +60,7 @@ from balancer.worker.calls.replies import current_for, reply_to_error, reply_to_
 from balancer.worker.handler import Current
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import describe
+from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
 
 CHUNK_BYTES_MAX = 2 * 1024 * 1024
 """An application waits while it is this far ahead of its client."""
@@ -185,13 +186,15 @@ class Exchange:
         self.error_reply: list[bytes] | None = None
         self.tells_end_of_body = False
         """True if the client is to be released before the application has ended."""
+        self.may_be_silent = False
+        """True if a stream without a known length is to get long time limits."""
         self._lane = lane
         self.task = task
         self._may_stream = task.stream is not None
         self._turn = _WORKER
         self._body = _EMPTY
         self._chunk_file: ResponseFile | None = None
-        self._turn_changed_at = self._began_at = now
+        self.turn_changed_at = self._began_at = now
 
     @property
     def is_over(self) -> bool:
@@ -241,6 +244,20 @@ class Exchange:
                 log_error(text, request=self.task.id, level="warning")
             self._has_logged_no_reader = True
             raise NoReader(problem)
+
+    def write_file(self, start: int, size_bytes: int) -> None:
+        """Begin the body with bytes of the file that the gateway was given. Wait until they are
+        sent, because the application may change the file afterwards."""
+        self._send_and_wait(self._chunk())
+        self.response.skip(size_bytes)
+        self._send_and_wait([CHUNK_HEADER, *encode_value((FILE_OF_APP, start, size_bytes))])
+        self._send_and_wait(self._chunk())  # the gateway asks for one chunk ahead
+
+    def _send_and_wait(self, chunk: list[bytes]) -> None:
+        if not self.client_has_left:
+            self._send(chunk)
+        while self._turn is _BALANCER:
+            self._receive(POLL_TIMEOUT_MS)
 
     def hold(self) -> None:
         """Send the complete body after HOLD_S, unless the application has ended by then."""
@@ -299,23 +316,27 @@ class Exchange:
             self._send(chunk)
             timeout_ms = 0
 
-    def break_silence(self, *, may_begin: bool = False, may_ask: bool = False) -> None:
+    def break_silence(self, *, may_begin: bool = False, may_ask: bool = False) -> bool:
         """After SILENCE_S, give the balancer its turn, so that it can tell if the client has left.
+        Return True if that was done.
 
         A stream sends an empty chunk, which also starts its time limit again. With ``may_begin``
         the head does so. Otherwise the worker can only ask, and the time limit stays.
         """
-        is_silent = self._turn is _WORKER and monotonic() >= self._turn_changed_at + SILENCE_S
+        is_silent = self._turn is _WORKER and monotonic() >= self.turn_changed_at + SILENCE_S
         if not is_silent or self.client_has_left or not self._may_stream:
-            return
+            return False
         if self.is_stream or may_begin:
             self._send(self._chunk())
-        elif may_ask and self._is_of_current_version():
+        elif may_ask and self._has_version_2():
             self._send(worker_messages.WAIT_MESSAGE)
+        else:
+            return False
         self.advance()
+        return True
 
     def _send(self, reply: list[bytes]) -> None:
-        self._turn, self._turn_changed_at = TURN_TRANSITIONS[self._turn][_SENT], monotonic()
+        self._turn, self.turn_changed_at = TURN_TRANSITIONS[self._turn][_SENT], monotonic()
         self._lane.send(reply)
 
     def _finish(self, signal: TurnSignal, reply: list[bytes] | None) -> None:
@@ -329,12 +350,12 @@ class Exchange:
         task = self._lane.receive_continuation(timeout_ms)
         now = monotonic()
         if task is None:
-            has_waited = self._body in _IN_STREAM or now > self._turn_changed_at + STOP_WAIT_S
+            has_waited = self._body in _IN_STREAM or now > self.turn_changed_at + STOP_WAIT_S
             if self._lane.has_other_message or (self._lane.is_stopped and has_waited):
                 self._leave()
                 self._finish(TurnSignal.ABANDONED, None)
             return False
-        self._turn, self._turn_changed_at = TURN_TRANSITIONS[self._turn][_ANSWERED], now
+        self._turn, self.turn_changed_at = TURN_TRANSITIONS[self._turn][_ANSWERED], now
         if task.stream == worker_messages.CLOSE:
             self._leave()
         elif task.stream == worker_messages.NEXT:
@@ -389,7 +410,7 @@ class Exchange:
             self._body = BODY_TRANSITIONS[self._body][BodySignal.FIRST_CHUNK]
             is_whole = self.response.is_complete and self._fits()
             body = self._whole_body() if is_whole else b"".join(self._take_chunk())
-            if is_whole and self.tells_end_of_body and self._is_of_current_version():
+            if is_whole and self.tells_end_of_body and self._has_version_2():
                 self._body = BODY_TRANSITIONS[self._body][BodySignal.LAST_CHUNK]
             return [CHUNK_HEADER, *encode_value(self._with_head(body))]
         parts = self._take_chunk()
@@ -409,10 +430,12 @@ class Exchange:
         value = [response.status, response.headers, body]
         if self._body is _END_TOLD:
             return [*value, response.status_text, True]
-        if response.status_text and self._is_of_current_version():
+        if self.may_be_silent and self.is_stream and not response.has_known_length:
+            return [*value, response.status_text, False]
+        if response.status_text and self._has_version_2():
             value.append(response.status_text)
         return value
 
-    def _is_of_current_version(self) -> bool:
-        """Return False if the request comes from an older release, which knows fewer replies."""
-        return self.request.get("version", 1) >= VERSION
+    def _has_version_2(self) -> bool:
+        """Return False if the request comes from the first release, which knows fewer replies."""
+        return self.request.get("version", 1) >= 2

@@ -4,12 +4,12 @@ import asyncio
 from _thread import RLock
 from collections.abc import Callable
 from functools import partial
-from time import monotonic
 from wsgiref.types import WSGIApplication
 
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import WireError
+from balancer.wire.http_messages import TELLS_VERSION
 from balancer.worker.app.asgi import TASKS_SHARE_OF_GRACE, running
 from balancer.worker.app.asgi_call import AsgiCall
 from balancer.worker.app.exchange import SILENCE_S, Exchange, StartsTicks
@@ -24,7 +24,7 @@ from balancer.worker.lanes.router import ListenWithLanes, Router
 from balancer.worker.lanes.threads import Threads
 
 SILENT_MESSAGES_PER_S = 200
-"""How often all silent responses of a worker together may ask whether their clients have left."""
+"""How many chunks and questions the silent responses of a worker may send, if they must."""
 
 
 async def serve_asgi(app: AsgiApp, listen: ListenWithLanes, stop_grace_s: float) -> None:
@@ -69,7 +69,6 @@ class AppSockets:
     def __init__(self, lane: Lane, max_body_bytes: int) -> None:
         self.max_body_bytes = max_body_bytes
         self.lock = RLock()
-        self.sent_at = 0.0
         self.on_advanced: Callable[[], object] | None = None
         self._lane = lane
         self._loop = asyncio.get_running_loop()
@@ -98,7 +97,6 @@ class AppSockets:
         return self._lane.receive(timeout_ms / 1000)
 
     def send(self, reply: list[bytes]) -> None:
-        self.sent_at = monotonic()
         if not self._has_sent_chunk and self._exchange is not None and self._exchange.is_stream:
             self._has_sent_chunk = True
             self._lane.begin_response(has_known_length=self._exchange.response.has_known_length)
@@ -135,26 +133,37 @@ class AppSockets:
 
 
 class LaneCall:
-    """Passes the events of a lane to one call of an ASGI application."""
+    """Passes the events of a lane to one call of an ASGI application.
+
+    The balancer says when the client has left. So a silent stream only renews its time limit,
+    which the gateway makes long. A response with a known length sends empty chunks at short
+    intervals, which show that it stalls. So does any response for an earlier release.
+    """
 
     def __init__(
         self, lane: Lane, sockets: AppSockets, exchange: Exchange, silence_s: Callable[[], float]
     ) -> None:
         self._lane = lane
-        self._sockets = sockets
+        self._exchange = exchange
         self._silence_s = silence_s
+        self._is_told = exchange.request.get("version", 1) >= TELLS_VERSION
+        exchange.may_be_silent = self._is_told
         self.asgi = AsgiCall(exchange, self._look)
         lane.on_message = self._look
-        lane.on_tick = self._break_silence
+        lane.on_silence = self._break_silence
+        lane.silent_at = lane.began_at + SILENCE_S
         sockets.on_advanced = self._look
 
     def _look(self) -> None:
         self.asgi.is_cancelled = self._lane.is_cancelled
         self.asgi.advance()
+        lane, exchange = self._lane, self._exchange
+        if exchange.is_stream or not self._is_told:
+            pause_s = (lane.ends_at - lane.began_at) / 3
+            if not self._is_told or exchange.response.has_known_length:
+                pause_s = min(pause_s, self._silence_s())
+            lane.silent_at = exchange.turn_changed_at + max(SILENCE_S, pause_s)
 
-    def _break_silence(self) -> None:
-        """Keep a silent response open, the more rarely the more there are, but well in its time."""
-        limit_s = (self._lane.ends_at - self._lane.began_at) / 3
-        if monotonic() >= self._sockets.sent_at + max(SILENCE_S, min(self._silence_s(), limit_s)):
-            self.asgi.break_silence()
+    def _break_silence(self, may_have_ended: bool) -> None:
+        if self.asgi.break_silence(may_ask=may_have_ended or not self._is_told):
             self._look()

@@ -47,20 +47,31 @@ def body_bytes_of(request: HttpRequest) -> int:
 def ask_for_file(request: HttpRequest, response_bytes: int) -> tuple[int, int]:
     """Return the descriptor and the number of a new file for a response of this size; for 0, of the
     request's body. Raise ConnectionError if there is none."""
-    directory, token = request["files"]
-    with closing(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)) as gateway:
-        gateway.setblocking(True)  # user code may have changed the default timeout
-        gateway.connect(os.path.join(directory, os.fsencode(FILES_SOCKET)))
-        question = FILE_QUESTION.pack(token, response_bytes)
-        gateway.sendall(question, getattr(_socket, "MSG_NOSIGNAL", 0))
-        answer, rights, *_ = gateway.recvmsg(FILE_ANSWER.size, _socket.CMSG_LEN(_DESCRIPTOR_BYTES))
-    if not answer:
-        raise ConnectionError
+    answer, rights = _ask(request, response_bytes, [])
     if not rights or not rights[0][2]:
         raise OSError("the worker cannot open a body: raise its limit of open files")
     descriptor = int.from_bytes(rights[0][2], sys.byteorder)
     os.set_inheritable(descriptor, False)
     return descriptor, FILE_ANSWER.unpack(answer)[0]
+
+
+def give_file(request: HttpRequest, descriptor: int) -> None:
+    """Give the gateway a file to send. Raise OSError if it does not take it."""
+    packed = descriptor.to_bytes(_DESCRIPTOR_BYTES, sys.byteorder)
+    _ask(request, 0, [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, packed)])
+
+
+def _ask(request: HttpRequest, response_bytes: int, given: list[Any]) -> tuple[bytes, list[Any]]:
+    directory, token = request["files"]
+    with closing(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)) as gateway:
+        gateway.setblocking(True)  # user code may have changed the default timeout
+        gateway.connect(os.path.join(directory, os.fsencode(FILES_SOCKET)))
+        question = FILE_QUESTION.pack(token, response_bytes)
+        gateway.sendmsg([question], given, getattr(_socket, "MSG_NOSIGNAL", 0))
+        answer, rights, *_ = gateway.recvmsg(FILE_ANSWER.size, _socket.CMSG_LEN(_DESCRIPTOR_BYTES))
+    if not answer:
+        raise ConnectionError
+    return answer, rights
 
 
 class _BodyFile(io.RawIOBase):

@@ -15,19 +15,16 @@ _has_control_character = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
 class AppResponse:
     """Checks what an application writes, and keeps it until it is taken."""
 
-    status = 0
-    """0 until the application has given one."""
-    status_text = b""
-    headers: Headers = ()
-    head_bytes = 0
-    unsent_bytes = 0
-    is_complete = False
-    """True if the client needs no more bytes: the body has ended, or has its Content-Length."""
-
-    _missing_bytes: int | None = None
-
     def __init__(self, method: str) -> None:
+        self.status = 0
+        """0 until the application has given one."""
+        self.status_text = b""
+        self.headers: Headers = ()
+        self.head_bytes = self.unsent_bytes = 0
+        self.is_complete = False
+        """True if the client needs no more bytes: the body has ended, or has its Content-Length."""
         self._method = method
+        self._missing_bytes: int | None = None
         self._unsent: deque[bytes | memoryview] = deque()
 
     @property
@@ -66,6 +63,16 @@ class AppResponse:
         if part:
             self._unsent.append(part)
             self.unsent_bytes += len(part)
+
+    def allowed_of(self, size_bytes: int) -> int:
+        """Return how many of these bytes the head allows."""
+        return size_bytes if self._missing_bytes is None else min(size_bytes, self._missing_bytes)
+
+    def skip(self, size_bytes: int) -> None:
+        """Count bytes of the body that are sent in another way."""
+        if self._missing_bytes is not None:
+            self._missing_bytes -= size_bytes
+            self.is_complete = not self._missing_bytes
 
     def end(self) -> None:
         """Note the end of the body. Raise RuntimeError if it is shorter than announced."""

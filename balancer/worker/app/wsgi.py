@@ -4,12 +4,9 @@ The application runs in the worker's main thread, as in gunicorn's sync workers.
 ``--concurrency`` it runs in threads (``in_lanes.py``).
 """
 
-import io
 import os
-import stat
 import sys
 from collections.abc import Callable, Iterable
-from contextlib import suppress
 from functools import lru_cache
 from itertools import starmap
 from typing import Any, BinaryIO
@@ -18,7 +15,8 @@ from wsgiref.types import WSGIApplication, WSGIEnvironment
 from wsgiref.util import FileWrapper, is_hop_by_hop
 
 from balancer.wire.http_messages import HttpRequest
-from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange, NoReader
+from balancer.worker.app.exchange import Exchange, NoReader
+from balancer.worker.app.file_wrapper import send_by_kernel, wrap_file
 from balancer.worker.app.one_at_a_time import Lane
 from balancer.worker.app.request_body import body_bytes_of, open_body
 from balancer.worker.app.request_span import span_of
@@ -84,6 +82,8 @@ class WsgiCall:
             for part in filter(None, result):
                 self._response.add(part)
             return
+        if type(result) is FileWrapper and not self._has_written:
+            self._has_written = send_by_kernel(self._exchange, result)
         for part in result:
             if part or self._has_written:
                 self._write(part or b"")
@@ -193,14 +193,6 @@ def _variable_of(header: bytes) -> str:
     return name if name in ("CONTENT_TYPE", "CONTENT_LENGTH") else f"HTTP_{name}"
 
 
-def _file_wrapper(file: Any, block_size: int = 8192) -> FileWrapper:
-    """Read a stored file in large blocks. Any other source may make a large read wait."""
-    is_stored = isinstance(file, io.BytesIO)
-    with suppress(AttributeError, OSError, ValueError):
-        is_stored = is_stored or stat.S_ISREG(os.fstat(file.fileno()).st_mode)
-    return FileWrapper(file, CHUNK_BYTES_MAX if is_stored else block_size)
-
-
 _SCRIPT_NAME = os.environ.get("SCRIPT_NAME", "")
 _CONSTANT = {
     "SERVER_SOFTWARE": "failover-cluster",
@@ -209,5 +201,5 @@ _CONSTANT = {
     "wsgi.multiprocess": True,
     "wsgi.run_once": False,
     "wsgi.input_terminated": True,
-    "wsgi.file_wrapper": _file_wrapper,
+    "wsgi.file_wrapper": wrap_file,
 }

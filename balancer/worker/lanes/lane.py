@@ -54,7 +54,9 @@ class Lane:
         self.may_be_endless = True
         """False for an HTTP request, unless its response has begun without a known length."""
         self.on_message: Callable[[], object] = _nothing
-        self.on_tick: Callable[[], object] = _nothing
+        self.on_silence: Callable[[bool], object] = _nothing
+        """Called from ``silent_at`` on, and with True if the request may have ended."""
+        self.silent_at = math.inf
         self.on_cancel: Callable[[bool], object] = _nothing
         """Stops the work, if that is possible. Its argument is True after a timeout."""
         self._loop = asyncio.get_running_loop()
@@ -103,7 +105,7 @@ class Lane:
         """Drop the callbacks, which would keep the request in memory until a garbage collection."""
         self.is_finished = True
         self.on_message = _nothing
-        self.on_tick = _nothing
+        self.on_silence = _nothing
         self.on_cancel = _nothing
         self.has_work_left = _nothing
 

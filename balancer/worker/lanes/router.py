@@ -107,7 +107,8 @@ class Router:
         self._watchdog.note_turn()
         now = monotonic()
         for lane in list(self.lanes.values()):
-            lane.on_tick()
+            if now >= lane.silent_at:
+                lane.on_silence(False)
             if lane.is_abandoned and now > lane.ends_at:
                 self._give_up(lane, now)
         with self._lock:
@@ -150,8 +151,9 @@ class Router:
 
     def _on_message(self, address: Address, frames: Sequence[Blob]) -> None:
         lane = self.lanes.get(address)
-        if frames == lane_messages.PULSE:
+        if len(frames) == 2 and frames[0] == lane_messages.PULSE[0]:
             self.send(address, lane_messages.PULSE)
+            self._tell_ended(address, frames[1])
         elif frames in _ORDERS:
             if lane in self._waiting:
                 del self._waiting[lane]
@@ -163,6 +165,12 @@ class Router:
                 self._on_task(address, lane, worker_messages.decode_task(frames))
             except WireError as error:
                 self.send(address, worker_messages.encode_error(400, str(error)))
+
+    def _tell_ended(self, process: Address, ended: Blob) -> None:
+        peer, _, *rest = process.envelope
+        for number in lane_messages.ended_in_pulse(ended) if isinstance(ended, bytes) else ():
+            if lane := self.lanes.get(Address(process.socket, (peer, number, *rest))):
+                lane.on_silence(True)
 
     def _on_task(self, address: Address, lane: Lane | None, task: Task) -> None:
         if task.asks_idle:

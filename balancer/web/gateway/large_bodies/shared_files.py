@@ -11,6 +11,7 @@ from balancer.web.gateway.large_bodies.unsent_bodies import UnsentBody
 from balancer.web.tls_acceptor import PAUSE_S, until_readable
 from balancer.wire.http_messages import (
     FILE_ANSWER,
+    FILE_OF_APP,
     FILE_QUESTION,
     FILES_SOCKET,
     TOKEN_BYTES,
@@ -23,13 +24,15 @@ CHECK_INTERVAL_S = 0.5
 class RequestFiles:
     """The files of one request. Its workers can ask for them until ``close``."""
 
-    __slots__ = ("_open_requests", "responses", "token", "upload")
+    __slots__ = ("_open_requests", "of_app", "responses", "token", "upload")
 
     def __init__(self, open_requests: dict[bytes, "RequestFiles"]) -> None:
         self.token = os.urandom(TOKEN_BYTES)
         self.upload: BodyFile | None = None
         self.responses: list[BodyFile] = []
         """One for each worker that has asked for a file to write its response to."""
+        self.of_app: int | None = None
+        """The descriptor of a file that the application has returned."""
         self._open_requests = open_requests
         open_requests[self.token] = self
 
@@ -46,6 +49,8 @@ class RequestFiles:
             self.upload.close()
         for file in self.responses:
             file.close()
+        if self.of_app is not None:
+            os.close(self.of_app)
 
 
 class SharedFiles:
@@ -92,12 +97,17 @@ class SharedFiles:
 
     async def _answer(self, worker: socket.socket) -> None:
         with worker, suppress(OSError, NoRoom):
-            question = await asyncio.get_running_loop().sock_recv(worker, FILE_QUESTION.size)
-            if len(question) != FILE_QUESTION.size:
+            await until_readable(worker)
+            question, given, flags, _ = socket.recv_fds(worker, FILE_QUESTION.size, 1)
+            is_whole = len(question) == FILE_QUESTION.size and not flags & socket.MSG_CTRUNC
+            token, response_bytes = FILE_QUESTION.unpack(question) if is_whole else (b"", 0)
+            request = self._open_requests.get(token)
+            if given and request is not None and request.of_app is None:
+                request.of_app = given[0]
+                worker.send(FILE_ANSWER.pack(FILE_OF_APP))
                 return
-            token, response_bytes = FILE_QUESTION.unpack(question)
-            if (request := self._open_requests.get(token)) is None:
-                return
+            if given or request is None:
+                return os.close(given[0]) if given else None
             file, number = request.upload, len(request.responses)
             if response_bytes:
                 request.responses.append(file := BodyFile(self._files))

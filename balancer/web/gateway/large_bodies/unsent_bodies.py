@@ -10,12 +10,10 @@ downloads are ended, and the log says so.
 import asyncio
 from dataclasses import dataclass
 
-from starlette.types import Send
-
 from balancer.process.memory_allocator import return_freed_memory
 from balancer.web.access import WarningLog
 from balancer.web.gateway.large_bodies.temporary_files import BodyFile, NoRoom, TemporaryFiles
-from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, ResponseAborted
+from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, HttpExchange, ResponseAborted
 
 MEMORY_BYTES_MAX = 32 << 20
 FULL_DISK_MEMORY_BYTES_MAX = 256 << 20
@@ -55,7 +53,7 @@ class UnsentBodies:
         self._moves: dict[UnsentBody, asyncio.Task[None]] = {}
         self._without_room: set[UnsentBody] = set()
 
-    async def send(self, body: UnsentBody, send: Send, *, is_last: bool) -> None:
+    async def send(self, body: UnsentBody, exchange: HttpExchange, *, is_last: bool) -> None:
         """Send a part of a response. The caller must keep no other reference to its bytes."""
         self._add(body)
         try:
@@ -64,13 +62,11 @@ class UnsentBodies:
                 piece_bytes = WRITE_BYTES if self._clients <= FEW_CLIENTS else PIECE_BYTES
                 start, end = end, min(end + piece_bytes, body.size_bytes)
                 has_more_pieces = end < body.size_bytes
-                message = {
-                    "type": "http.response.body",
-                    "body": await body.read_piece(start, end),
-                    "more_body": has_more_pieces or not is_last,
-                    "has_more_pieces": has_more_pieces,
-                }
-                await send(message)
+                await exchange.write(
+                    await body.read_piece(start, end),
+                    has_more=has_more_pieces or not is_last,
+                    has_more_pieces=has_more_pieces,
+                )
         finally:
             self._remove(body)
 

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.inline_task import is_set_before
 
 SHARE_OF_QUEUE = 0.75
 """The rest of ``queue_limit_bytes`` is left to small requests."""
@@ -21,22 +22,28 @@ class UploadQueue:
     def __init__(self, paths: ClusterPaths) -> None:
         self._paths = paths
         self._used_bytes = 0
-        self._first_in_line = asyncio.Lock()
-        self._has_shrunk = asyncio.Event()
+        self._waiting: dict[asyncio.Event, int] = {}
+        """The size of each upload that waits, in order. Its event is set when it is admitted."""
 
     @asynccontextmanager
     async def turn(self, size_bytes: int, deadline: float) -> AsyncIterator[None]:
         """Wait until the upload may be sent. Raise TimeoutError at the deadline."""
-        async with asyncio.timeout_at(deadline), self._first_in_line:
-            while not self._has_room_for(size_bytes):
-                self._has_shrunk.clear()
-                await self._has_shrunk.wait()
-        self._used_bytes += size_bytes
+        self._waiting[admitted := asyncio.Event()] = size_bytes
+        self._admit()
         try:
+            if not await is_set_before(admitted, deadline):
+                raise TimeoutError
             yield
         finally:
-            self._used_bytes -= size_bytes
-            self._has_shrunk.set()
+            if self._waiting.pop(admitted, None) is None:
+                self._used_bytes -= size_bytes
+            self._admit()
+
+    def _admit(self) -> None:
+        while self._waiting and self._has_room_for(next(iter(self._waiting.values()))):
+            first = next(iter(self._waiting))
+            self._used_bytes += self._waiting.pop(first)
+            first.set()
 
     def _has_room_for(self, size_bytes: int) -> bool:
         room_bytes = self._paths.queue_limit_bytes * SHARE_OF_QUEUE - self._used_bytes

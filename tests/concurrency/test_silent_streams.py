@@ -1,0 +1,85 @@
+"""A silent event stream sends no messages, and still ends when it must."""
+
+import asyncio
+import http.client
+import os
+import signal
+
+import pytest
+
+from balancer.worker.app.exchange import SILENCE_S, Exchange
+from tests.support.cluster import command_here
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
+from tests.web_apps.event_streams import event_streams, next_event
+from tests.web_apps.servers import cluster
+
+pytestmark = pytest.mark.system
+
+APP = f"{__name__}:app"
+LANES = "--concurrency", "4"
+NO_RENEWAL = "--deadline-max", "2h"
+
+
+async def app(scope, receive, send):
+    """Send the pid. After the seconds in the query, send how many messages have left meanwhile."""
+
+    async def event(value):
+        body = f"data: {value}\n\n".encode()
+        await send({"type": "http.response.body", "body": body, "more_body": True})
+
+    assert scope["type"] == "http"
+    await receive()
+    await send({"type": "http.response.start", "status": 200})
+    await event(os.getpid())
+    sent, original = [], Exchange._send
+    Exchange._send = lambda *arguments: (sent.append(1), original(*arguments))
+    await asyncio.sleep(float(scope["query_string"]))
+    await event(len(sent))
+    await receive()
+
+
+def test_a_silent_stream_sends_nothing():
+    with (
+        cluster(APP, *LANES, *NO_RENEWAL, workers=1) as server,
+        event_streams(server, f"/?{8 * SILENCE_S}", 1) as [response],
+    ):
+        next_event(response)
+        assert next_event(response) == "0"
+
+
+@pytest.mark.parametrize("options", [(), ("--try-timeout", "1.5s")])
+def test_it_outlasts_every_time_limit(options):
+    limits = "--deadline", "2s", "--deadline-max", "4.5s", *options
+    with (
+        cluster(APP, *LANES, *limits, workers=1) as server,
+        event_streams(server, "/?6", 1) as [response],
+    ):
+        next_event(response)
+        assert int(next_event(response)) > 0
+        assert "timed out" not in server.cluster.log()
+
+
+def test_it_does_not_keep_a_frozen_worker_alive():
+    with (
+        cluster(APP, *LANES, *NO_RENEWAL, "--deadline", "2s", workers=1) as server,
+        event_streams(server, "/?0", 1) as [response],
+    ):
+        pid = int(next_event(response))
+        next_event(response)
+        os.kill(pid, signal.SIGSTOP)
+        with pytest.raises(http.client.IncompleteRead):
+            response.read()
+        wait_until(lambda: not is_alive(pid))
+
+
+def test_it_ends_one_deadline_after_a_restart():
+    with (
+        cluster(APP, *LANES, *NO_RENEWAL, "--deadline", "2s", workers=1) as server,
+        event_streams(server, "/?0", 1) as [response],
+    ):
+        pid = int(next_event(response))
+        command_here("restart", "--name", server.cluster.name)
+        with pytest.raises(http.client.IncompleteRead):
+            response.read()
+        wait_until(lambda: not is_alive(pid))
