@@ -53,7 +53,7 @@ class Terms:
     @property
     def stays(self) -> bool:
         """Return True if the request does not move on before its deadline."""
-        return self.is_exclusive or self.may_be_silent or (self.is_next_chunk and self.is_of_app)
+        return self.is_exclusive or (self.is_next_chunk and self.is_of_app) or self.may_be_silent
 
     def exceeds_task_limit(self, now: float) -> bool:
         return now >= self.started_at + self.task_timeout_s

@@ -40,7 +40,7 @@ class HttpServer:
         self._connecting: set[asyncio.Task[None]] = set()
         self._must_stop = asyncio.Event()
         self._must_not_accept = asyncio.Event()
-        # A third is for connections, one for handshakes, and one for refusals and the cluster.
+        # A third is for connections, one for handshakes, and one for files and the cluster.
         self._fd_share = raise_descriptor_limit() // 3
         self._connections_max = min(protocol.connections_max, self._fd_share)
 
@@ -213,6 +213,8 @@ class LimitedProtocol(HttpProtocol):
         """End the connection if it is above one of its time limits."""
         if self._unanswered:
             first = self._unanswered[0]
+            if first.is_started and first.is_revoked is not None and first.is_revoked():
+                return self.abort_response()
             is_quiet = not (first.held_head or self._is_half_closed)
             if is_quiet and first.is_received and self.delivered_bytes == self._written_bytes:
                 return  # a thousand silent streams must cost little

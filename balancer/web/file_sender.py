@@ -3,13 +3,13 @@
 import asyncio
 import os
 import select
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from io import FileIO
 
-CHECK_INTERVAL_S = 0.1
-_CALL_BYTES_MAX = 1 << 30
+CHECK_INTERVAL_MS = 100
+_CALL_BYTES_MAX = 4 << 20
+"""Progress is seen, and a stop is noticed, only between two calls."""
 _threads = ThreadPoolExecutor(4096)
 """Each download needs its own. It also holds a thread of a worker, which bounds their number."""
 
@@ -23,18 +23,13 @@ class FileSender:
         self._end = start + size_bytes
         self._is_stopped = False
 
-    async def send(self, connection: int, check: Callable[[], None]) -> None:
-        """Return when all is sent, or the client has left. Raise OSError if the file cannot be
-        read. ``check`` is called at intervals, and may raise."""
+    async def send(self, connection: int) -> None:
+        """Return when all is sent, or the client has left. Raise OSError for a bad file."""
         copies = [FileIO(os.dup(one)) for one in (connection, self._file)]  # they may outlive these
-        sent = asyncio.wrap_future(_threads.submit(self._send, *copies))
         try:
-            while not (await asyncio.wait([sent], timeout=CHECK_INTERVAL_S))[0]:
-                check()
-            sent.result()
+            await asyncio.shield(asyncio.wrap_future(_threads.submit(self._send, *copies)))
         finally:
             self._is_stopped = True
-            sent.cancel()
 
     def _send(self, connection: FileIO, file: FileIO) -> None:
         poll = select.poll()
@@ -47,4 +42,4 @@ class FileSender:
                         raise OSError("it has become shorter")
                     self.unsent_bytes -= sent_bytes
                 except BlockingIOError:
-                    poll.poll(CHECK_INTERVAL_S * 1000)
+                    poll.poll(CHECK_INTERVAL_MS)

@@ -70,7 +70,7 @@ class ExchangeConnection(Protocol):
     delivered_bytes: int
 
     def write(self, data: bytes | memoryview) -> None: ...
-    async def send_file(self, sender: FileSender, check: Callable[[], None]) -> None: ...
+    async def send_file(self, sender: FileSender) -> None: ...
     def resume_reading(self) -> None: ...
     def set_reset_on_close(self, resets: bool) -> None: ...
     def finish_response(self) -> None: ...
@@ -94,7 +94,8 @@ class HttpExchange:
         path = request["raw_path"].decode()
         self.path = unquote(path) if "%" in path else path
         self.keeps_alive = keeps_alive
-        self.expects_continue = b"expect" in headers and _expects_continue(request, headers)
+        expects = b"expect" in headers and headers[b"expect"].lower() == b"100-continue"
+        self.expects_continue = expects and request["http_version"] == "1.1"
         self.task: InlineTask | None = None
         self.added_lines = b""
         """Header lines that any response to this request gets."""
@@ -191,7 +192,9 @@ class HttpExchange:
         """Begin the response. ``length`` adds a Content-Length, and ``text`` follows the status."""
         if self.is_over:
             return
-        lines = [_STATUS_LINES[status] if text is None else _status_line(status, text)]
+        lines = [_STATUS_LINES[status]]
+        if isinstance(text, bytes) and not _CONTROL.search(text):
+            lines = [b"HTTP/1.1 %d %b\r\n" % (status, text)]
         if length is not None:
             lines.append(b"content-length: %d\r\n" % length)
         date_line = self.connection.state.date_line
@@ -220,8 +223,6 @@ class HttpExchange:
         """Write a part of the body. Wait while the client has too much unread. With
         ``has_more_pieces``, the handler has more at hand, for which a server that stops waits."""
         connection = self.connection
-        if has_more:
-            self._check_access()
         if not self._has_body:
             body = b""
         while len(body) > WRITE_BYTES and not self.is_over:
@@ -253,19 +254,14 @@ class HttpExchange:
 
     async def write_file(self, file: int, start: int, size_bytes: int) -> None:
         """Let the kernel send a part that fits into the body. Raise OSError for a bad file."""
-        self._check_access()
         self.flush_head()
         if self.is_chunked:
             self.connection.write(b"%x\r\n" % size_bytes)
-        await self.connection.send_file(FileSender(file, start, size_bytes), self._check_access)
+        await self.connection.send_file(FileSender(file, start, size_bytes))
         if self.is_chunked:
             self.connection.write(b"\r\n")
         elif self._missing_bytes is not None:
             self._missing_bytes -= size_bytes
-
-    def _check_access(self) -> None:
-        if self.is_revoked is not None and self.is_revoked():
-            raise ResponseAborted
 
     @property
     def needs_no_more_bytes(self) -> bool:
@@ -300,18 +296,6 @@ class HttpExchange:
         the connection."""
         length = self.headers.get(b"content-length", b"inf")
         return float(length) <= PIECE_BYTES and not self.expects_continue
-
-
-def _expects_continue(request: HttpRequest, headers: RawHeaders) -> bool:
-    return headers[b"expect"].lower() == b"100-continue" and request["http_version"] == "1.1"
-
-
-def _status_line(status: int, text: object) -> bytes:
-    """Return the first line of a response, with the usual text if HTTP does not allow this one."""
-    usual = _STATUS_LINES[status]
-    if not isinstance(text, bytes) or _CONTROL.search(text):
-        return usual
-    return b"HTTP/1.1 %d %b\r\n" % (status, text)
 
 
 @lru_cache(maxsize=256)

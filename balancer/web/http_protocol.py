@@ -16,7 +16,6 @@ import os
 import socket
 import struct
 from collections import deque
-from collections.abc import Callable
 from contextlib import suppress
 from time import monotonic
 from typing import Any
@@ -223,13 +222,13 @@ class HttpProtocol(asyncio.Protocol):
             self._written_bytes += len(data)
             self._transport.write(data)
 
-    async def send_file(self, sender: FileSender, check: Callable[[], None]) -> None:
+    async def send_file(self, sender: FileSender) -> None:
         self._file_sender = sender
         self._written_bytes += sender.unsent_bytes
         try:
             while self._transport.get_write_buffer_size() or self._transport.is_closing():
                 await asyncio.sleep(PAUSE_S)
-            await sender.send(self._socket.fileno(), check)
+            await sender.send(self._socket.fileno())
         finally:
             self._written_bytes -= sender.unsent_bytes
             self._file_sender = None

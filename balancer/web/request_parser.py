@@ -55,7 +55,7 @@ class RequestParser:
         self._parser = httptools.HttpRequestParser(self)
         self._keeps_alive = True
         self._is_resuming = False
-        self._awaits_first_line = True
+        self._is_between_requests, self._is_in_first_line = True, False
         self._bytes_without_result = 0
         """What has arrived since the last complete head or part of a body."""
         self._target = b""
@@ -63,8 +63,8 @@ class RequestParser:
     def feed(self, data: bytes) -> None:
         """Parse the next bytes. Raise InvalidHttp if they are invalid or above the limit."""
         self._bytes_without_result += len(data)
-        if self._awaits_first_line:
-            self._awaits_first_line = b"\n" not in data
+        if self._is_between_requests or self._is_in_first_line:
+            self._is_in_first_line = b"\n" not in data
             if not data.isascii():
                 data = _escape_first_line(data)
         while data and not self.is_done:
@@ -104,7 +104,7 @@ class RequestParser:
     def on_message_begin(self) -> None:
         if self.is_done:
             raise EOFError  # only an exception stops httptools
-        self.is_in_head = True
+        self.is_in_head, self._is_between_requests = True, False
         self._target = b""
         self._headers: list[tuple[bytes, bytes]] = []
         self._head_bytes = 0
@@ -118,7 +118,6 @@ class RequestParser:
             self._head_bytes += len(name) + len(value) + 4
 
     def on_headers_complete(self) -> None:
-        self._awaits_first_line = False
         if self._is_resuming:
             self._is_resuming = self.is_in_head = False
             return
@@ -151,7 +150,7 @@ class RequestParser:
     def on_message_complete(self) -> None:
         if not self._parser.should_upgrade():
             self._bytes_without_result = 0
-            self._awaits_first_line = True
+            self._is_between_requests = True
             self.is_done = not self._keeps_alive
             self._body.end_body()
 

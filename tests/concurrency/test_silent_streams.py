@@ -4,13 +4,14 @@ import asyncio
 import http.client
 import os
 import signal
+from pathlib import Path
 
 import pytest
 
 from balancer.worker.app.exchange import SILENCE_S, Exchange
-from tests.support.cluster import command_here
+from tests.support.cluster import LONG_TIMEOUTS, command_here
 from tests.support.processes import is_alive
-from tests.support.waiting import wait_until
+from tests.support.waiting import wait_until, wait_until_async
 from tests.web_apps.event_streams import event_streams, next_event
 from tests.web_apps.servers import cluster
 
@@ -30,6 +31,8 @@ async def app(scope, receive, send):
 
     assert scope["type"] == "http"
     await receive()
+    if scope["path"] == "/busy":
+        return await wait_without_listening(receive, Path(scope["query_string"].decode()))
     await send({"type": "http.response.start", "status": 200})
     await event(os.getpid())
     sent, original = [], Exchange._send
@@ -37,6 +40,20 @@ async def app(scope, receive, send):
     await asyncio.sleep(float(scope["query_string"]))
     await event(len(sent))
     await receive()
+
+
+async def wait_without_listening(receive, file):
+    file.touch()
+    await wait_until_async(lambda: receive.__self__._exchange.client_has_left)
+    file.write_text((await receive())["type"])
+
+
+def test_a_request_knows_that_its_client_has_left_before_it_asks(tmp_path):
+    with cluster(APP, *LANES, *LONG_TIMEOUTS, workers=1) as server:
+        with server.connect() as link:
+            link.sendall(f"GET /busy?{tmp_path}/heard HTTP/1.1\r\n\r\n".encode())
+            wait_until((tmp_path / "heard").exists)
+        wait_until(lambda: (tmp_path / "heard").read_text() == "http.disconnect")
 
 
 def test_a_silent_stream_sends_nothing():

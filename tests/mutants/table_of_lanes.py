@@ -178,7 +178,7 @@ LANES: dict[str, Slips] = {
     },
     "outcomes/timeouts.py": {
         "lanes: a blocked process is killed at once": (
-            "if any(lane.try_alarm is not None for lane in member.at_work()):",
+            "if any(held is None or not held.terms.may_be_silent for held in timed):",
             "if False:",
         ),
     },

@@ -18,12 +18,12 @@ from tests.support.waiting import NEVER_S, PATIENCE_S
 
 
 class Served(ExitStack):
-    """Serves ``self.app``. ``errors`` has what the event loop would have logged."""
+    """Serves ``self.handler``, or else ``self.app``. ``errors`` has what would be logged."""
 
     def __init__(self, monkeypatch, files=None, protocol=GatewayProtocol, path=None):
         super().__init__()
         self.app, self.files, self.now, self.errors = None, files, 0.0, []
-        self._clients, self.guard = [], None
+        self._clients, self.handler = [], None
         for module in (connection_limits, http_protocol):
             monkeypatch.setattr(module, "monotonic", lambda: self.now)
         monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
@@ -40,7 +40,7 @@ class Served(ExitStack):
         self.callback(self.stop)
 
     def _answer(self, exchange):
-        return (self.guard and self.guard.refusal(exchange)) or answer_with(self.app, exchange)
+        return (self.handler and self.handler(exchange)) or answer_with(self.app, exchange)
 
     def _run(self, runner):
         certificate = self.files and Certificate(self.files["tls_cert"], self.files["tls_key"])

@@ -615,7 +615,68 @@ def test_the_checks_of_host_and_token_work_alone(server):
     access = Mock(tokens=Mock(refusal=lambda token: "" if token == b"right" else "wrong"))
     foreign = head("Origin: http://other", "Authorization: Bearer right", first="PUT / HTTP/1.1")
     access.hosts = frozenset(["here"])
-    server.guard = Guard(access, is_for_app=True)
+    server.handler = Guard(access, is_for_app=True).refusal
     assert answer(server.connect(foreign))[0] == 200
     assert answer(server.connect(foreign.replace(b"right", b"other")))[0] == 401
     assert answer(server.connect(foreign.replace(b"here", b"there")))[0] == 421
+
+
+# --- files and revoked tokens -------------------------------------------------------------------
+
+
+@pytest.fixture
+def download(server, tmp_path):
+    """Begin a response whose body the kernel sends."""
+
+    async def handler(exchange):
+        exchange.is_revoked = lambda: server.is_revoked
+        exchange.start(200, (), len(LARGE))
+        await exchange.write_file(file.fileno(), 0, len(LARGE))
+        await exchange.write(b"")
+
+    (tmp_path / "file").write_bytes(LARGE)
+    server.handler, server.is_revoked = handler, False
+    with open(tmp_path / "file", "rb") as file, begin(server.connect(head())) as response:
+        yield response
+
+
+@without_tls
+def test_a_steady_download_of_a_file_completes(server, download):
+    size_bytes = 0
+    while piece := download.read(50_000):
+        size_bytes += len(piece)
+        server.pass_time(LIMIT_S / 100)
+    assert size_bytes == len(LARGE)
+
+
+@without_tls
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_a_stalled_or_revoked_download_of_a_file_is_ended(server, download, is_revoked):
+    server.is_revoked = is_revoked
+    if is_revoked:
+        server.pass_time(0)
+    else:
+        wait_until(lambda: not server.connections, step=lambda: server.pass_time(LIMIT_S))
+    with pytest.raises((http.client.IncompleteRead, ConnectionResetError)):
+        download.read()
+
+
+@without_tls
+def test_a_silent_stream_ends_when_its_token_is_removed(server):
+    tokens = Mock(refusal=Mock(return_value=""))
+    server.handler = Guard(Mock(tokens=tokens, hosts=None)).refusal
+    server.app = responding(b"first", then=lambda: asyncio.sleep(NEVER_S))
+    with begin(server.connect(head(first="GET / HTTP/1.1"))) as response:
+        assert response.read(5) == b"first"
+        tokens.refusal.return_value = "old"
+        with pytest.raises(http.client.IncompleteRead):
+            response.read()
+
+
+@without_tls
+def test_a_head_that_begins_behind_another_request_keeps_its_bytes(server):
+    client = server.connect(head() + b"GET / HTTP/1.1\r\n")
+    assert answer(client)[0] == 200
+    client.sendall("Name: é\r\n\r\n".encode())
+    assert answer(client)[0] == 200
+    assert server.counter.scopes[1]["headers"] == [(b"name", "é".encode())]

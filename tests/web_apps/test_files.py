@@ -12,8 +12,10 @@ from urllib.parse import parse_qsl, urlencode
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.web.conftest import connect_with_tls, write_files
 from tests.web_apps.servers import cluster
 from tests.web_apps.test_leaving_clients import with_remote_worker
 
@@ -112,7 +114,7 @@ def test_a_file_object_that_changes_the_bytes_is_read(server, file, content):
         assert response.read() == content
 
 
-def test_the_application_may_change_the_file_when_its_response_is_closed(server, file, content):
+def test_the_application_may_empty_the_file_when_its_response_is_closed(server, file, content):
     with download(server, file=file, length=SIZE_BYTES, empties=1) as (response, _):
         assert response.read() == content
     wait_until(lambda: not file.stat().st_size)
@@ -140,3 +142,13 @@ def test_a_remote_worker_reads_the_file(tmp_path, file, content):
         with download(server, file=file, length=SIZE_BYTES) as (response, _):
             assert response.read() == content
         assert read_bytes_of_worker(server) > SIZE_BYTES
+
+
+def test_with_tls_the_worker_reads_the_file(tmp_path, file, content):
+    paths, port = write_files(tmp_path), free_port()
+    options = f"--http=127.0.0.1:{port} --tls-cert={paths['tls_cert']} --tls-key={paths['tls_key']}"
+    with Cluster("--app", APP, "-w", "1", *options.split(), *LONG_TIMEOUTS) as running:
+        running.wait_for_log(f"on https://127.0.0.1:{port}/")
+        with connect_with_tls(tmp_path, port) as link:
+            link.request("GET", f"/?file={file}")
+            assert link.getresponse().read() == content

@@ -91,9 +91,6 @@ class AppRequests:
         except Refusal as refusal:
             log_if_too_large(self._log, refusal.status, self._paths.max_body_bytes)
             return refusal.response()
-        except OSError as error:
-            self._log.warn("a download was ended", f"its file cannot be sent ({error})")
-            raise ResponseAborted from None
         finally:
             files.close()
 
@@ -186,7 +183,11 @@ class AppRequests:
         status = CHUNK
         while status == CHUNK and content is not None:
             if isinstance(content, list) and content[0] == FILE_OF_APP and files.of_app is not None:
-                await exchange.write_file(files.of_app, *content[1:])
+                try:
+                    await exchange.write_file(files.of_app, *content[1:])
+                except OSError as error:
+                    self._log.warn("a download was ended", f"its file cannot be sent ({error})")
+                    raise ResponseAborted from None
             else:
                 part = files.part_of(content)
                 content = None

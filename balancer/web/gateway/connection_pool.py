@@ -155,8 +155,8 @@ class GatewayStream:
 
     def _keep_open(self, before_bytes: int) -> None:
         """Keep the stream from ending as idle while a slow HTTP client reads one chunk."""
+        self._timer = None
         if self._is_waiting:
-            self._timer = None
             return
         if (now_bytes := self._client.delivered_bytes) != before_bytes:
             self._send("keep")
@@ -165,6 +165,5 @@ class GatewayStream:
 
     def _send(self, step: StreamStep) -> AsyncCall | None:
         """Send a message about this stream, unless the pool is closed."""
-        if self._pool.is_closed:
-            return None
-        return self._pool.submit(self._connection, self._steps.request(step))
+        pool = self._pool
+        return None if pool.is_closed else pool.submit(self._connection, self._steps.request(step))

@@ -30,7 +30,6 @@ _CODING_HEADERS = (b"content-encoding", b"transfer-encoding")
 _NO_COMPRESSION = ("", "identity", "chunked", "utf-8", "utf8")
 """The parser has already joined the chunks. Some clients name their character set as a coding."""
 
-
 PRIORITIES = {"0": 0, "1": 1, "2": 2}
 SWITCH = {"true": True, "1": True, "false": False, "0": False}
 HEADERS = {

@@ -17,7 +17,7 @@ from balancer.web.gateway.http_response import (
     repeat_request_id,
     reply_headers,
 )
-from balancer.web.http_exchange import HttpExchange, RawHeaders
+from balancer.web.http_exchange import HttpExchange
 from balancer.wire.reply import Reply
 
 
@@ -64,7 +64,11 @@ async def send_stream(
             on_begun()
             if has_failed:
                 return reply
-            exchange.start(200, _headers(reply, format, exchange).items())
+            headers = reply_headers(reply)
+            headers[b"content-type"] = (format.media_type + format.parameters).encode()
+            headers[b"x-accel-buffering"] = b"no"  # NGINX would collect the chunks
+            repeat_request_id(exchange.headers, headers)
+            exchange.start(200, headers.items())
         elif has_failed:
             if reply.reason == "not_json":  # the balancer counts a stream's other errors
                 own_errors.count(reply.status)
@@ -88,11 +92,3 @@ def _encoded(reply: Reply, format: ChunkFormat) -> tuple[Reply, bytes]:
         return reply, format.chunk % encode_json(reply.body)
     except NOT_JSON as error:
         return not_json_reply(reply, error), b""
-
-
-def _headers(first: Reply, format: ChunkFormat, exchange: HttpExchange) -> RawHeaders:
-    headers = reply_headers(first)
-    headers[b"content-type"] = (format.media_type + format.parameters).encode()
-    headers[b"x-accel-buffering"] = b"no"  # NGINX would collect the chunks
-    repeat_request_id(exchange.headers, headers)
-    return headers

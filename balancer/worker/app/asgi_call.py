@@ -66,16 +66,15 @@ class AsgiCall:
             exchange.end()
         self._wake()
 
-    def break_silence(self, *, may_ask: bool = True) -> bool:
-        """Keep a silent response open, and find out whether its client has left. Return True if a
-        message was sent."""
+    def break_silence(self, *, may_ask: bool = True, must_ask: bool = False) -> bool:
+        """Keep a silent response open, and find out whether its client has left. ``may_ask`` asks
+        only for an application that listens. Return True if a message was sent."""
         exchange = self._exchange
-        is_events = any(
-            one.startswith(b"text/event-stream") for _, one in exchange.response.headers
-        )
+        headers = exchange.response.headers
+        is_events = any(value.startswith(b"text/event-stream") for _, value in headers)
+        asks = must_ask or (may_ask and self._awaits_disconnect)
         with exchange.lock:
-            may_ask = may_ask and self._awaits_disconnect
-            return exchange.break_silence(may_begin=is_events, may_ask=may_ask)
+            return exchange.break_silence(may_begin=is_events, may_ask=asks)
 
     async def _receive(self) -> Message:
         while not (self._has_ended_response or self._exchange.client_has_left):

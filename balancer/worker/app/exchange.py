@@ -247,7 +247,7 @@ class Exchange:
 
     def write_file(self, start: int, size_bytes: int) -> None:
         """Begin the body with bytes of the file that the gateway was given. Wait until they are
-        sent, because the application may change the file afterwards."""
+        sent, because the next request may write the file anew."""
         self._send_and_wait(self._chunk())
         self.response.skip(size_bytes)
         self._send_and_wait([CHUNK_HEADER, *encode_value((FILE_OF_APP, start, size_bytes))])

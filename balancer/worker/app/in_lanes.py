@@ -165,5 +165,5 @@ class LaneCall:
             lane.silent_at = exchange.turn_changed_at + max(SILENCE_S, pause_s)
 
     def _break_silence(self, may_have_ended: bool) -> None:
-        if self.asgi.break_silence(may_ask=may_have_ended or not self._is_told):
+        if self.asgi.break_silence(may_ask=not self._is_told, must_ask=may_have_ended):
             self._look()

@@ -102,12 +102,13 @@ class SharedFiles:
             is_whole = len(question) == FILE_QUESTION.size and not flags & socket.MSG_CTRUNC
             token, response_bytes = FILE_QUESTION.unpack(question) if is_whole else (b"", 0)
             request = self._open_requests.get(token)
-            if given and request is not None and request.of_app is None:
+            if given and (request is None or request.of_app is not None):
+                os.close(given[0])
+            elif given and request is not None:
                 request.of_app = given[0]
                 worker.send(FILE_ANSWER.pack(FILE_OF_APP))
-                return
             if given or request is None:
-                return os.close(given[0]) if given else None
+                return
             file, number = request.upload, len(request.responses)
             if response_bytes:
                 request.responses.append(file := BodyFile(self._files))
