@@ -3,7 +3,7 @@
 import asyncio
 import http.client
 import os
-import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -11,7 +11,7 @@ import pytest
 from balancer.worker.app.exchange import SILENCE_S, Exchange
 from tests.support.cluster import LONG_TIMEOUTS, command_here
 from tests.support.processes import is_alive
-from tests.support.waiting import wait_until, wait_until_async
+from tests.support.waiting import NEVER_S, wait_until, wait_until_async
 from tests.web_apps.event_streams import event_streams, next_event
 from tests.web_apps.servers import cluster
 
@@ -38,6 +38,8 @@ async def app(scope, receive, send):
     sent, original = [], Exchange._send
     Exchange._send = lambda *arguments: (sent.append(1), original(*arguments))
     await asyncio.sleep(float(scope["query_string"]))
+    if scope["path"] == "/blocks":
+        time.sleep(NEVER_S)
     await event(len(sent))
     await receive()
 
@@ -77,14 +79,12 @@ def test_it_outlasts_every_time_limit(options):
         assert "timed out" not in server.cluster.log()
 
 
-def test_it_does_not_keep_a_frozen_worker_alive():
+def test_it_does_not_keep_a_blocked_worker_alive():
     with (
         cluster(APP, *LANES, *NO_RENEWAL, "--deadline", "2s", workers=1) as server,
-        event_streams(server, "/?0", 1) as [response],
+        event_streams(server, "/blocks?0.5", 1) as [response],
     ):
         pid = int(next_event(response))
-        next_event(response)
-        os.kill(pid, signal.SIGSTOP)
         with pytest.raises(http.client.IncompleteRead):
             response.read()
         wait_until(lambda: not is_alive(pid))
