@@ -40,9 +40,14 @@ def http(dice):
         body = damage_bytes(dice, body, WORDS)
     request = {"method": "POST", "raw_path": b"/", "headers": headers}
     exchange = HttpExchange(None, request, _with_repeated(headers), keeps_alive=True)
-    for chunk in cut(dice, body):
-        exchange.add_body(chunk)
-    exchange.end_body()
+    chunks = [*cut(dice, body), b""]
+
+    async def receive():
+        part = bytearray(chunks.pop(0))
+        exchange.is_received = not chunks
+        return part
+
+    exchange.receive = receive
     sent = [Guard(SimpleNamespace(hosts={"localhost"}, tokens=None)).refusal(exchange)]
     if sent == [None]:
         list(_read_request(exchange, sent).__await__())
