@@ -5,6 +5,8 @@ import shlex
 import sys
 
 _SCRIPT = "failover-cluster"
+_MODULES = {"balancer.__main__": "balancer", "run_cluster": "run_cluster"}
+"""The modules that run the command, each with the name that users type after ``python -m``."""
 _ROOT = os.path.abspath(os.path.join(__file__, "..", "..", ".."))
 _CHECKOUT_SCRIPT = os.path.join(_ROOT, "run_cluster.py")
 PYTHON = shlex.quote(sys.orig_argv[0] if sys.orig_argv else sys.executable)
@@ -13,9 +15,9 @@ PYTHON = shlex.quote(sys.orig_argv[0] if sys.orig_argv else sys.executable)
 
 def command_name(program: str, module: str | None) -> str:
     """Return the program's name for usage and error messages. ``program`` is ``sys.argv[0]``, and
-    ``module`` the argument of ``python -m``."""
-    if module == "run_cluster":
-        return "python -m run_cluster"
+    ``module`` the name of the module that ``python -m`` runs."""
+    if module in _MODULES:
+        return f"python -m {_MODULES[module]}"
     name = os.path.basename(program)
     # pipx can add a suffix to the name of the command.
     return name if name.startswith(_SCRIPT) else "run_cluster.py"
@@ -24,8 +26,8 @@ def command_name(program: str, module: str | None) -> str:
 def _to_type(program: str, module: str | None) -> str:
     """Return the shell command that starts a cluster, for hints in messages: as the user typed it
     or, in a worker or a client process, one that works in this installation."""
-    if module == "run_cluster":
-        return f"{PYTHON} -m run_cluster"
+    if module in _MODULES:
+        return f"{PYTHON} -m {_MODULES[module]}"
     if os.path.basename(program) == "run_cluster.py":
         return f"{PYTHON} {shlex.quote(program)}"
     if os.path.basename(program).startswith(_SCRIPT):

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.system
 NAMES = {
     "failover-cluster": [str(Path(sys.executable).with_name("failover-cluster"))],
     "run_cluster.py": [sys.executable, str(PROJECT / "run_cluster.py")],
+    "python -m balancer": [sys.executable, "-m", "balancer"],
     "python -m run_cluster": [sys.executable, "-m", "run_cluster"],
 }
 
@@ -49,6 +50,12 @@ def test_a_program_names_itself(name: str, tmp_path: Path) -> None:
     to_type = shlex.join(NAMES[name])
     hint = f"{name}: error: top needs a terminal; elsewhere use: {to_type} status\n"
     assert run(name, tmp_path, "top", "--name", "none") == hint
+
+
+def test_a_projects_modules_hide_none_of_the_standard_library_from_the_command(tmp_path):
+    for module in ("argparse", "json", "queue", "secrets", "tomllib"):
+        (tmp_path / f"{module}.py").write_text("raise SystemExit('hidden')")
+    assert "workers = 3" in run("python -m balancer", tmp_path, "-w3", "--print-config")
 
 
 @pytest.mark.parametrize("path", [BIN, "/nowhere"], ids=["activated", "not activated"])
