@@ -64,7 +64,7 @@ def run(flag: str, load: Callable[[], Serve]) -> int:
 async def _commands(launcher: socket.socket) -> Commands:
     """Yield the launcher's commands and answer its pings. End the process when it is gone."""
     reader, writer = await asyncio.open_unix_connection(sock=launcher, limit=LINE_BYTES_MAX)
-    with contextlib.suppress(OSError):
+    with contextlib.closing(writer), contextlib.suppress(OSError):
         while message := decode_message(await reader.readline()):
             if message["op"] == "pulse":
                 writer.write(encode_message(message))

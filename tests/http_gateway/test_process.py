@@ -103,6 +103,13 @@ def test_a_body_that_ends_after_the_cluster_is_refused() -> None:
             assert not answer or b"the cluster is about to stop" in answer
 
 
+def test_a_stop_leaves_no_resource_warning() -> None:
+    with gateway(API, "-w1", workers=1, env={"PYTHONDEVMODE": "1"}) as api:
+        assert api.post("/echo", 1).status == 200
+    assert "stopped" in api.cluster.log()
+    assert "ResourceWarning" not in api.cluster.log()
+
+
 def test_a_stop_under_load_refuses_new_requests_until_it_ends() -> None:
     with (
         gateway(FUNCTION, "-w", "1", workers=1) as running,
