@@ -21,14 +21,20 @@ from balancer.process.output_records import (
     [
         "{broken",
         "[1]",
-        '{"a":' * 9000 + "1" + "}" * 9000,
         json.dumps({"level": "error", "a": "x" * RECORD_BYTES_MAX}),
         MARK + '{"text": 1, "level": "error", "request": null}',
     ],
-    ids=["broken", "list", "deep", "long", "marked"],
+    ids=["broken", "list", "long", "marked"],
 )
 def test_a_line_that_is_no_usable_object_stays_text(line):
     assert [*read_records(line)] == [OutputRecord(line)]
+
+
+def test_a_very_deep_object_keeps_its_text_whether_or_not_this_python_can_parse_it():
+    line = '{"a":' * 9000 + "1" + "}" * 9000
+    (record,) = read_records(line)
+    assert record[:3] == OutputRecord(line)[:3]
+    assert json.dumps(record.fields).count("{") in (0, DEPTH_MAX)
 
 
 @pytest.mark.parametrize(

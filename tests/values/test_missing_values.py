@@ -73,7 +73,8 @@ def test_invalid_options_of_a_peer_are_refused(options: Any) -> None:
     [
         ("m8[ns]", 5),
         (">m8[D]", -2),
-        ("m8", 0),
+        # Newer NumPy deprecates a duration without a unit, but programs can still make one.
+        pytest.param("m8", 0, marks=pytest.mark.filterwarnings("ignore:The 'generic' unit")),
         ("M8[D]", "2024-05-17"),
         (">M8[Y]", "2024"),
     ],
