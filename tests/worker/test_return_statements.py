@@ -1,11 +1,16 @@
 """Which handlers never return a value, by their code."""
 
+import ast
 import asyncio
+import dis
 import functools
+import inspect
 import operator
 import subprocess
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from importlib import import_module
+from types import CellType, CodeType, FunctionType
 from typing import Any
 from xmlrpc.client import ServerProxy
 
@@ -223,3 +228,66 @@ def test_no_source_is_needed() -> None:
         "assert never(f) and not never(g)"
     )
     subprocess.run([sys.executable, "-OO", "-c", code], check=True)
+
+
+def functions_in(code: CodeType) -> Iterator[CodeType]:
+    for inner in code.co_consts:
+        if isinstance(inner, CodeType):
+            yield from (inner, *functions_in(inner))
+
+
+def has_value_in_source(node: ast.AST) -> bool:
+    """Return True if the function yields, or has a return statement with more than ``None``."""
+    for child in ast.iter_child_nodes(node):
+        match child:
+            case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.Lambda():
+                continue
+            case ast.Return(value=None | ast.Constant(value=None)):
+                continue
+            case ast.Return() | ast.Yield() | ast.YieldFrom():
+                return True
+        if has_value_in_source(child):
+            return True
+    return False
+
+
+def readings(source: str) -> Iterator[tuple[str, bool, bool]]:
+    """Yield each function's name, and whether it never returns a value by its bytecode and by its
+    source. Functions that may end only by an exception or not at all are left out."""
+    tree = ast.parse(source)
+    codes = {(c.co_name, c.co_firstlineno): c for c in functions_in(compile(tree, "", "exec"))}
+    for node in ast.walk(tree):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            code = codes.get((node.name, [*node.decorator_list, node][0].lineno))
+            if code and any(one.opname in RETURNS for one in dis.get_instructions(code)):
+                function = FunctionType(code, {}, closure=(CellType(),) * len(code.co_freevars))
+                yield node.name, never_returns_a_value(function), not has_value_in_source(node)
+
+
+RETURNS = {"RETURN_VALUE", "RETURN_CONST"}
+
+
+@pytest.mark.parametrize("module", ["asyncio.base_events", "logging", "tarfile"])
+def test_the_bytecode_of_real_functions_is_read_as_their_source_says(module: str) -> None:
+    found = list(readings(inspect.getsource(import_module(module))))
+    assert {by_source for _, _, by_source in found} == {True, False}
+    assert [name for name, by_code, by_source in found if by_code != by_source] == []
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "opname=one.opname.replace('RETURN', 'LEAVE')",
+        "opname='LOAD' if 'LOAD' in one.opname else one.opname, argrepr=''",
+        "argrepr=str(one.offset)",
+    ],
+)
+def test_bytecode_that_cannot_be_read_stops_with_the_name_of_the_python(change: str) -> None:
+    code = (
+        "import dis, balancer\n"
+        "usual = dis.get_instructions\n"
+        f"dis.get_instructions = lambda code: (one._replace({change}) for one in usual(code))\n"
+        "balancer.Cluster(lambda request: None, workers=0).close()"
+    )
+    ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
+    assert f"this Python (cpython {sys.version.split()[0]}): its bytecode" in ended.stderr

@@ -2,10 +2,11 @@
 
 import dis
 from collections.abc import Callable, Iterator
-from functools import partial, partialmethod, singledispatchmethod
+from functools import cache, partial, partialmethod, singledispatchmethod
 from types import CodeType, FunctionType, MappingProxyType, MethodType
 from typing import Any
 
+from balancer.process.supported_systems import UnsupportedPython
 from balancer.worker.loading.handler_import import attribute_of_class
 
 _LAYERS_MAX = 100
@@ -15,6 +16,7 @@ _LAYERS_MAX = 100
 def never_returns_a_value(call: Callable[..., Any]) -> bool:
     """Return True if the handler can only return None. Return False if that is unknown, for example
     for a function written in C."""
+    _check_reading()
     returns = list(_returns(call, _LAYERS_MAX))
     return bool(returns) and not any(returns)
 
@@ -78,21 +80,53 @@ def _inside(call: Any) -> list[Any]:
     return [] if method is None else [method]
 
 
-def _returns_of(function: FunctionType) -> Iterator[bool]:
+def _returns_of(function: Callable[..., Any]) -> Iterator[bool]:
     if function.__code__.co_flags & _CO_LATER:
         return iter([True])
     return _returns_of_code(function.__code__)
 
 
 def _returns_of_code(code: CodeType) -> Iterator[bool]:
-    before = None
+    ending = _ending_that_returns_none()
+    steps = []
     for instruction in dis.get_instructions(code):
-        if instruction.opname == "RETURN_CONST":  # Python 3.12 and 3.13
-            yield instruction.argval is not None
-        elif instruction.opname == "RETURN_VALUE":
-            is_none = before is not None and before.opname == "LOAD_CONST" and before.argval is None
-            yield instruction.is_jump_target or not is_none
-        before = instruction
+        steps.append((instruction.opname, instruction.argrepr))
+        if "RETURN" in instruction.opname and instruction.opname != "RETURN_GENERATOR":
+            # In ``return a and None``, a jump brings another value past the load of None.
+            is_bypassed = len(ending) > 1 and instruction.is_jump_target
+            yield is_bypassed or steps[-len(ending) :] != ending
+
+
+@cache
+def _ending_that_returns_none() -> list[tuple[str, str]]:
+    """Return the instructions that this Python compiles ``return None`` to."""
+    _, *ending = dis.get_instructions(lambda: None)  # each function begins with RESUME
+    return [(one.opname, one.argrepr) for one in ending]
+
+
+@cache
+def _check_reading() -> None:
+    """Raise UnsupportedPython unless functions with known results are read correctly. Bytecode
+    changes with each Python, and a wrong reading would run one request in every worker."""
+
+    def plain(x: Any) -> None:
+        x()
+
+    async def coroutine(x: Any) -> None:
+        x()
+
+    async def async_generator() -> Any:
+        yield
+
+    with_value = lambda x: x, lambda: True, lambda: "None", lambda x: x(), lambda x: x and None
+    if not (
+        all(list(_returns_of(one)) == [False] for one in (plain, coroutine))
+        and all(any(_returns_of(one)) for one in with_value)
+        and is_async(coroutine)
+        and yields(lambda: (yield))
+        and yields_async(async_generator)
+    ):
+        raise UnsupportedPython("its bytecode does not show whether a function returns a value")
 
 
 _CO_COROUTINE = 0x80
