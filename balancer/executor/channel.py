@@ -75,8 +75,11 @@ class ExecutorChannel:
             if isinstance(message, bytes):
                 small += _SIZE.pack(len(message)), message
             else:
-                self.unsent.append((b"".join([*small, _SIZE.pack(_IS_FILE)]), message))
-                small.clear()
+                # A descriptor goes with few bytes, so that an empty socket has room for both.
+                if small:
+                    self.unsent.append((b"".join(small), None))
+                    small.clear()
+                self.unsent.append((_SIZE.pack(_IS_FILE), message))
         if small:
             self.unsent.append((b"".join(small), None))
         self.flush()
@@ -92,9 +95,12 @@ class ExecutorChannel:
             except ConnectionError:  # ``receive`` reports the end
                 sent = len(data)
             except OSError as error:
-                if error.errno != errno.ETOOMANYREFS:
+                if file is None or error.errno not in (errno.ETOOMANYREFS, errno.EMSGSIZE):
                     raise
-                sleep(0.005)  # too many descriptors are on their way, until others are read
+                # ETOOMANYREFS: too many descriptors are on their way, which no poll can wait for.
+                # EMSGSIZE: macOS has no room for the descriptor. Even a blocking socket says so.
+                if error.errno == errno.ETOOMANYREFS or self.socket.getblocking():
+                    sleep(0.005)
                 if not self.socket.getblocking():
                     return
                 continue

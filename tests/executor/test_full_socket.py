@@ -1,0 +1,66 @@
+"""A large message waits for room in the socket, however the kernel reports that there is none."""
+
+import errno
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+
+from balancer import Executor
+from balancer.executor.channel import ExecutorChannel, SharedFile
+from tests.support.waiting import PATIENCE_S
+
+
+@pytest.fixture
+def was_refused(monkeypatch) -> threading.Event:
+    """Imitate macOS in this process: socket pairs are small, and a descriptor for a full one is
+    refused with EMSGSIZE, also if the socket blocks. The event tells of the first refusal."""
+    real_pair, real_sendmsg = socket.socketpair, socket.socket.sendmsg
+    event = threading.Event()
+
+    def socketpair(*arguments):
+        ends = real_pair(*arguments)
+        for end in ends:
+            end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+        return ends
+
+    def sendmsg(self, buffers, rights=(), flags=0):
+        if not rights:
+            return real_sendmsg(self, buffers, rights, flags)
+        with suppress(BlockingIOError):
+            return real_sendmsg(self, buffers, rights, flags | socket.MSG_DONTWAIT)
+        event.set()
+        raise OSError(errno.EMSGSIZE, "Message too long")
+
+    monkeypatch.setattr(socket, "socketpair", socketpair)
+    monkeypatch.setattr(socket.socket, "sendmsg", sendmsg)
+    return event
+
+
+@pytest.mark.parametrize("is_blocking", [False, True], ids=["Executor", "worker"])
+def test_large_messages_for_a_full_socket_arrive_once_and_in_order(was_refused, is_blocking):
+    values = [b"%d" % number for number in range(50)]
+    ours, theirs = socket.socketpair()
+    with ThreadPoolExecutor(1) as thread, ours, theirs:
+        ours.setblocking(is_blocking)
+        theirs.settimeout(PATIENCE_S)
+        sender, receiver = ExecutorChannel(ours), ExecutorChannel(theirs)
+        ours.sendall(bytes(8 * 1000))  # a thousand empty messages nearly fill the socket
+        sending = thread.submit(sender.send, [SharedFile.of([[memoryview(v)]]) for v in values])
+        assert was_refused.wait(PATIENCE_S)
+        received = []
+        while len(received) < len(values):
+            if not is_blocking:
+                sending.result(PATIENCE_S)
+                sender.flush()
+            received += [bytes(one.parts()[0]) for one in receiver.receive() if one]
+        sending.result(PATIENCE_S)
+    assert received == values
+
+
+def test_an_executor_runs_small_and_large_calls_over_a_small_socket(was_refused):
+    values = [bytes(200_000 if number % 20 == 19 else 3_000) for number in range(400)]
+    with Executor(1) as executor:
+        assert [*executor.map(len, values, timeout=PATIENCE_S)] == [*map(len, values)]
