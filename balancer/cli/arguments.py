@@ -122,7 +122,7 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
     for title, options in GROUPS.items():
         group = parser.add_argument_group(title)
         for option in options:
-            _add_option(group, option)
+            _add_option(group.add_argument, option)
     other = parser.add_argument_group("other")
     if not command:
         other.add_argument(
@@ -139,13 +139,13 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
     return parser
 
 
-def _add_option(group: argparse._ArgumentGroup, option: Option) -> None:
+def _add_option(add_argument: Callable[..., object], option: Option) -> None:
     help = f"{option.help} (default: {option.shown_default})".replace("%", "%%")
     if option.kind is SWITCH:
-        group.add_argument(option.flag, action=argparse.BooleanOptionalAction, help=help)
+        add_argument(option.flag, action=argparse.BooleanOptionalAction, help=help)
     else:
         names = [option.short_flag, option.flag] if option.short_flag else [option.flag]
-        group.add_argument(*names, metavar=option.kind.metavar, dest=option.name, help=help)
+        add_argument(*names, metavar=option.kind.metavar, dest=option.name, help=help)
 
 
 class _CommandParser(argparse.ArgumentParser):

@@ -4,6 +4,8 @@ import threading
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from balancer.process.assumptions import assumption
+
 Result = TypeVar("Result")
 
 
@@ -64,3 +66,8 @@ class InterruptibleLock:
 def _was_raised_by_handler(error: RuntimeError) -> bool:
     """Return True if a signal handler raised the error, and not the release of an unheld lock."""
     return error.__traceback__ is not None and error.__traceback__.tb_next is not None
+
+
+with assumption("RLock._is_owned does not tell whether this thread has the lock") as check:
+    _sample = InterruptibleLock()
+    check(not _sample.is_interrupted() and _sample.run(_sample.is_interrupted))

@@ -10,17 +10,20 @@ from abc import ABCMeta
 from collections.abc import Iterator
 from enum import Enum
 from functools import reduce
+from io import BytesIO
 from types import CodeType, FunctionType
 from typing import Any
 
 from balancer.executor.globals import worker_globals
 from balancer.executor.globals.caller_globals import Offers
 from balancer.executor.globals.digests import digest
+from balancer.executor.globals.self_check import check_that_changes_are_seen
 from balancer.executor.globals.shared_objects import parts_of
 from balancer.executor.globals.snapshots import Missing, data_of
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import MAIN_NAMES, Deferred, has_name
 from balancer.executor.value_pickler import Reduced, ValuePickler
+from balancer.process.assumptions import assumption
 
 _BASIC_GLOBALS = ("__package__", "__name__", "__path__", "__file__")
 
@@ -120,6 +123,21 @@ def _names_in(code: CodeType) -> Iterator[str]:
             yield from _names_in(constant)
 
 
+def _check_that_names_are_found() -> None:
+    """Raise UnsupportedPython unless the globals and attributes of a sample function are found.
+    cloudpickle finds the globals in the bytecode. Without them, a worker would use its own."""
+
+    def sample() -> Any:
+        return MAIN_NAMES.count, lambda: _BASIC_GLOBALS.index
+
+    used = {"MAIN_NAMES", "_BASIC_GLOBALS"}
+    with assumption("co_names lacks the globals or attributes that a function uses") as check:
+        check({*used, "count", "index"} <= set(_names_in(sample.__code__)))
+    with assumption("cloudpickle does not find the globals that a function uses") as check:
+        state = ValuePickler(BytesIO(), None, Sender()).reducer_override(sample)[2]
+        check(used <= state[1]["__globals__"].keys())
+
+
 def _travels(value: Any, kind: type) -> bool:
     """Return True if an attribute of an imported class is sent. The objects that a library's
     metaclass keeps there are not: a copy of them would not be in its registries."""
@@ -165,3 +183,7 @@ def _fill_class(kind: type, state: Reduced) -> None:
         values = worker_globals.initial_values([(namespace, offers), (script, of_script)])
         for name, value in values.items():
             setattr(kind, name, value)
+
+
+_check_that_names_are_found()
+check_that_changes_are_seen()

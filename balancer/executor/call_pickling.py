@@ -11,9 +11,7 @@ import sys
 from collections.abc import Iterator
 from copy import copy
 from functools import partial
-from io import BytesIO
 from multiprocessing import spawn
-from multiprocessing.reduction import ForkingPickler
 from operator import getitem
 from typing import Any, cast
 
@@ -22,6 +20,10 @@ from balancer.executor.channel import Message
 from balancer.executor.globals.caller_globals import CallerGlobals, Offers
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Deferred, Reducers, has_cloudpickle, to_message
+from balancer.process.assumptions import assumption
+from balancer.process.supported_systems import UnsupportedPython
+
+_KEYS_OF_MAIN = ("init_main_from_name", "init_main_from_path")
 
 
 class CallSender(Sender):
@@ -83,8 +85,8 @@ class CallSender(Sender):
             return to_message(self.by_value, value)
         try:
             return super().dumps(value)
-        except Exception:
-            if self.imports or not self._script:
+        except Exception as error:
+            if self.imports or not self._script or isinstance(error, UnsupportedPython):
                 raise
             # A global of the script may be a lock or a connection, which its import creates.
             by_name = Sender(self.reducers if self.is_for_joblib else None).by_name
@@ -116,8 +118,15 @@ class CallSender(Sender):
 
 def how_to_import_main() -> dict[str, str]:
     """Return how multiprocessing would have a new process import the main module."""
-    data = spawn.get_preparation_data("")
-    return {key: value for key, value in data.items() if key.startswith("init_main")}
+    main, name = sys.modules["__main__"], type("Name", (str,), {})()
+    is_importable = getattr(main, "__spec__", None) or getattr(main, "__file__", None)
+    data = spawn.get_preparation_data(name)
+    found = {key: data[key] for key in _KEYS_OF_MAIN if key in data}
+    with assumption("multiprocessing prepares a new process in another way") as check:
+        check(data["name"] is name)  # a worker's setup is pickled as a part of its name
+        check(found or not is_importable)
+        check(all(alias in sys.modules for alias in pickling.MAIN_NAMES))
+    return found
 
 
 def _reducers_for_locks() -> Reducers:
@@ -126,7 +135,7 @@ def _reducers_for_locks() -> Reducers:
 
 
 def _reducers_for_shared_values() -> Reducers:
-    reducers = ForkingPickler(BytesIO()).dispatch_table.items()
+    reducers = pickling.reducers_of_multiprocessing().items()
     modules = "multiprocessing.sharedctypes", "multiprocessing.heap"
     return {kind: one for kind, one in reducers if getattr(one, "__module__", "") in modules}
 
@@ -134,7 +143,9 @@ def _reducers_for_shared_values() -> Reducers:
 def _reduce_lock(lock: Any) -> Any:
     """Pickle a multiprocessing lock. Refuse one of the fork context, which before Python 3.11.5
     would crash the worker."""
-    if lock._semlock.name is None:
+    with assumption("a lock of multiprocessing has no _semlock.name"):
+        name = lock._semlock.name
+    if name is None:
         raise RuntimeError("create locks and shared values with get_context('spawn'), not 'fork'")
     return lock.__reduce_ex__(pickling.PROTOCOL)
 

@@ -6,7 +6,6 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent import futures
-from concurrent.futures.process import _chain_from_iterable_of_lists, _process_chunk
 from functools import partial
 from itertools import islice
 from math import inf
@@ -134,9 +133,8 @@ class Executor(futures.Executor):
         items = zip(*iterables, strict=False)
         if chunksize > 1:
             chunks = iter(lambda: tuple(islice(items, chunksize)), ())
-            run: Any = partial(_process_chunk, fn)
-            lists: Any = self.map(run, chunks, timeout=timeout, buffersize=buffersize)
-            return _chain_from_iterable_of_lists(lists)  # type: ignore[no-any-return]
+            run = partial(_run_chunk, fn)
+            return _items_of(self.map(run, chunks, timeout=timeout, buffersize=buffersize))
         # Python's own futures refuse to wait for ever.
         ends_at = None if timeout is None or timeout > TIMEOUT_MAX else monotonic() + timeout
         calls = (self.submit(fn, *args) for args in items)
@@ -172,6 +170,18 @@ class Executor(futures.Executor):
         except KeyboardInterrupt:
             self._manager.interrupt()
             raise
+
+
+def _run_chunk(function: Callable[..., T], chunk: Iterable[tuple[Any, ...]]) -> list[T]:
+    return [function(*args) for args in chunk]
+
+
+def _items_of(chunks: Iterator[list[T]]) -> Iterator[T]:
+    """Yield the results of each chunk in order, and keep none alive after that."""
+    for results in chunks:
+        results.reverse()
+        while results:
+            yield results.pop()
 
 
 def _results(

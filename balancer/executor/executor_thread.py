@@ -8,10 +8,9 @@ import sys
 import threading
 import weakref
 from concurrent.futures import InvalidStateError, wait
-from concurrent.futures.process import BrokenProcessPool, _RemoteTraceback
+from concurrent.futures.process import BrokenProcessPool
 from contextlib import suppress
 from math import inf
-from multiprocessing.util import Finalize
 from time import monotonic
 from typing import Any
 
@@ -24,6 +23,19 @@ from balancer.executor.executor_pool import EXIT_S, ExecutorPool, SubmittedCall,
 from balancer.executor.passed_descriptors import PassedDescriptor, record_keys
 from balancer.executor.pickling import loads
 from balancer.executor.worker_process import ExecutorWorker, Start
+from balancer.process.assumptions import assumption
+
+with assumption("concurrent.futures has no _RemoteTraceback that shows its text") as check:
+    # ProcessPoolExecutor gives an exception a cause of this type, and programs look for it.
+    from concurrent.futures.process import _RemoteTraceback
+
+    check(str(_RemoteTraceback("text")) == "text")  # type: ignore[arg-type]
+
+with assumption("multiprocessing.util.Finalize has changed") as check:
+    from multiprocessing.util import Finalize
+
+    check((_sample := Finalize(None, int, exitpriority=0)).still_active())
+    _sample.cancel()
 
 LOG = logging.getLogger("balancer")
 LOOK_EVERY_S = 1.0
@@ -38,6 +50,8 @@ IN_DOUBT = (
 )
 
 _BEFORE_QUEUES_CLOSE = 100
+_UNHANDLED_EXCEPTION = "last_exc" if sys.version_info >= (3, 12) else "last_value"
+"""The attribute of ``sys`` that exists once an exception has ended the program."""
 _managers: "weakref.WeakSet[Manager]" = weakref.WeakSet()
 _finalizers: list[Finalize] = []
 
@@ -447,7 +461,7 @@ def _end_all(may_be_needed: bool = False) -> None:
     """End all Executors at exit. Their open calls still run, except after Ctrl-C."""
     managers = [manager for manager in list(_managers) if not manager.is_foreign]
     with suppress(KeyboardInterrupt):
-        if getattr(sys, "last_type", None) is not KeyboardInterrupt:
+        if type(getattr(sys, _UNHANDLED_EXCEPTION, None)) is not KeyboardInterrupt:
             for manager in managers:
                 wait(list(manager.open)) if may_be_needed else manager.close()
             for manager in [] if may_be_needed else managers:
@@ -458,7 +472,8 @@ def _end_all(may_be_needed: bool = False) -> None:
         manager.wait()
 
 
-with suppress(RuntimeError):  # the program is ending already
+# It raises RuntimeError if the program is ending already.
+with assumption("threading has no _register_atexit"), suppress(RuntimeError):
     # This runs before ``atexit``, and before the end of other threads, which may go on to submit.
     threading._register_atexit(  # type: ignore[attr-defined]
         lambda: _end_all(may_be_needed=sum(not one.daemon for one in threading.enumerate()) > 1)

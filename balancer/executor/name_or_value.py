@@ -2,8 +2,6 @@
 
 import copyreg
 from collections.abc import Mapping
-from io import BytesIO
-from multiprocessing.reduction import ForkingPickler
 from types import MethodType
 from typing import Any
 
@@ -15,6 +13,7 @@ from balancer.executor.pickling import (
     Reducers,
     has_cloudpickle,
     has_name,
+    reducers_of_multiprocessing,
     to_message,
 )
 
@@ -68,7 +67,7 @@ class Sender:
                 **_loky()._dispatch_table,
                 MethodType: _reduce_method,
             } | self.reducers
-        return {**ForkingPickler(BytesIO()).dispatch_table, **of_pickler, **self.reducers}
+        return {**reducers_of_multiprocessing(), **of_pickler, **self.reducers}
 
 
 def _reduce_method(method: MethodType) -> Any:

@@ -11,10 +11,24 @@ import copyreg
 import os
 import threading
 import weakref
-from multiprocessing import resource_sharer
 from typing import Any
 
-_sharer: Any = resource_sharer._resource_sharer  # type: ignore[attr-defined]
+from balancer.process.assumptions import assumption
+
+_DIFFERENCE = "multiprocessing.resource_sharer keeps descriptors in another way"
+with assumption(_DIFFERENCE) as check:
+    from multiprocessing.resource_sharer import (  # type: ignore[attr-defined]
+        DupFd,
+        _resource_sharer,
+    )
+
+    _sample = type(_resource_sharer)()
+    check(_sample._address is None)
+    _sample._address = "sample"  # with an address, it starts no thread
+    _address, _key = _sample.register(int, str)
+    check(_address == "sample" and _sample._cache.pop(_key) == (int, str))
+
+_sharer: Any = _resource_sharer
 _of_thread = threading.local()
 
 
@@ -54,11 +68,13 @@ def record_keys(keys: set[int]) -> None:
 
 def _reduce(wrapper: Any) -> Any:
     """Record the key of a descriptor, and pickle it as usual."""
-    address, key = wrapper._id
-    if hasattr(_of_thread, "keys") and address == _sharer._address and key in _sharer._cache:
-        _of_thread.keys.add(key)
+    if hasattr(_of_thread, "keys"):
+        with assumption(_DIFFERENCE):
+            address, key = wrapper._id
+        if address == _sharer._address and key in _sharer._cache:
+            _of_thread.keys.add(key)
     return wrapper.__reduce_ex__(2)
 
 
-copyreg.dispatch_table[resource_sharer.DupFd] = _reduce
+copyreg.dispatch_table[DupFd] = _reduce
 os.register_at_fork(after_in_child=lambda: vars(_of_thread).clear())

@@ -10,11 +10,17 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache, reduce
 from importlib.util import find_spec
-from multiprocessing.reduction import ForkingPickler
+from io import BytesIO
 from types import FunctionType, WrapperDescriptorType
 from typing import Any
 
 from balancer.executor.channel import SMALL_BYTES, Message, SharedFile
+from balancer.process.assumptions import assumption
+
+with assumption("multiprocessing has no ForkingPickler with a table of its reducers") as check:
+    from multiprocessing.reduction import ForkingPickler
+
+    check(ForkingPickler(BytesIO()).dispatch_table)
 
 PROTOCOL = 5
 MAPPED_BYTES = 1024 * 1024
@@ -86,6 +92,11 @@ class Deferred:
 
     def __reduce__(self) -> Any:
         return self._reduced
+
+
+def reducers_of_multiprocessing() -> Reducers:
+    """Return the reducers with which multiprocessing pickles sockets, pipe ends and the like."""
+    return dict(ForkingPickler(BytesIO()).dispatch_table)
 
 
 def has_cloudpickle() -> bool:

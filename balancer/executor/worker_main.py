@@ -28,6 +28,7 @@ from balancer.executor.globals import worker_globals
 from balancer.executor.name_or_value import Sender
 from balancer.executor.pickling import Reducers, loads
 from balancer.process import parent_death
+from balancer.process.supported_systems import UnsupportedPython
 from balancer.worker.logs.exception_text import describe
 
 TICKET = struct.Struct("q")
@@ -63,6 +64,7 @@ def prepare(descriptors: list[int], variables: dict[str, str], skipped: dict[str
     if skipped:
         main = vars(sys.modules["__main__"])
         _main_attributes.update(__file__=main.get("__file__"), __spec__=main["__spec__"])
+        _main_attributes["__name__"] = main["__name__"]
         main["__file__"] = skipped.get("init_main_from_path")
         main["__spec__"] = ModuleSpec(skipped.get("init_main_from_name", ""), None)
 
@@ -78,7 +80,10 @@ def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> No
         prepare(forked[0], forked[1], {})
     if sys.platform != "linux" and (parent := parent_process()):
         parent_death.watch(parent.sentinel)
-    vars(sys.modules["__main__"]).update(_main_attributes)
+    main = vars(sys.modules["__main__"])
+    if _main_attributes and main["__name__"] != _main_attributes["__name__"]:
+        raise UnsupportedPython("multiprocessing has imported a script that it was to skip")
+    main.update(_main_attributes)
     _main_attributes.clear()
     # Python forgets the path of a script when its last line has run, and so does multiprocessing.
     spawn.prepare(imports)

@@ -8,13 +8,17 @@ Only ``_socket`` is imported, not ``socket``. This saves each worker a third of 
 keeps the stream independent of user code that replaces Python's socket class.
 """
 
-import _socket
 import sys
 from collections.abc import Sequence
 
+from balancer.process.assumptions import assumption
 from balancer.wire.encoding import LARGE_BYTES, WireError
 from balancer.wire.size_limits import worker_frame_bytes_max
 from balancer.wire.unix_stream_frames import Assembler, encode, encode_head
+
+with assumption("there is no module _socket with a class socket"):
+    import _socket
+    from _socket import socket as _Socket
 
 BUFFER_BYTES = 4 * LARGE_BYTES
 """Socket buffer size. The kernel accepts any task for this stream in one call."""
@@ -34,7 +38,7 @@ class Stream:
     """A Unix socket that carries whole messages between the balancer and a worker. Both ends take
     turns: after sending, read the reply before sending again."""
 
-    def __init__(self, connection: _socket.socket, max_body_bytes: int) -> None:
+    def __init__(self, connection: _Socket, max_body_bytes: int) -> None:
         connection.setblocking(True)  # user code may have changed the default timeout
         for side in (_socket.SO_SNDBUF, _socket.SO_RCVBUF):
             connection.setsockopt(_socket.SOL_SOCKET, side, BUFFER_BYTES)
@@ -132,7 +136,7 @@ class Stream:
 def connect(path: str, max_body_bytes: int) -> Stream:
     """Connect the balancer to a worker that listens at this path. Raise OSError if the worker does
     not listen or no descriptor is left."""
-    connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+    connection = _Socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     try:
         # Do not block if a hung or frozen worker has a full backlog.
         connection.setblocking(False)

@@ -2,13 +2,24 @@
 
 A task of asyncio starts in a later turn, and so does each step after a future. Here both happen at
 once. The coroutine may await the futures of asyncio, too. It cannot use ``asyncio.timeout`` or a
-``TaskGroup``, and it must not await anything once it is cancelled.
+``TaskGroup``, and it must not await anything once it is cancelled. No other coroutine may await the
+same future.
 """
 
 import asyncio
 from collections.abc import Callable, Coroutine, Generator
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
+
+from balancer.process.assumptions import assumption
+
+with (
+    assumption("asyncio tells a task in another way what it waits for") as check,
+    closing(asyncio.SelectorEventLoop()) as _loop,
+):
+    _future = _loop.create_future()
+    check(next(_future.__await__(), None) is _future)
+    check(list(asyncio.sleep(0).__await__()) == [None])
 
 
 class Wakeup:

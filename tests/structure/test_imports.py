@@ -64,7 +64,9 @@ def imported_by(nodes):
 
 
 def imported_at_load(module):
-    return imported_by(tree_of(module).body) if module in SOURCES else set()
+    body = tree_of(module).body if module in SOURCES else []
+    in_with = [one for node in body if isinstance(node, ast.With) for one in node.body]
+    return imported_by(body + in_with)
 
 
 def loaded_by(module):

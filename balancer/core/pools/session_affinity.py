@@ -12,9 +12,9 @@ A key has a home in each pool. Pools with weights share the keys. If the weights
 many keys move as the new shares need.
 """
 
-from _blake2 import blake2b  # hashlib would load all of OpenSSL
 from collections.abc import Iterable, Sequence, Set
 from functools import lru_cache
+from hashlib import blake2b
 
 from balancer.core.events import Sticky
 from balancer.core.pools.pool import Member, Pool

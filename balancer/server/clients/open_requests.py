@@ -1,6 +1,6 @@
 """The record of a request that is not answered yet, and the digest of its id."""
 
-from _blake2 import blake2b  # hashlib would load all of OpenSSL
+from hashlib import blake2b
 from typing import NamedTuple
 
 from balancer.server.clients.client_connection import ClientConnection

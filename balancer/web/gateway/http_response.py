@@ -7,6 +7,7 @@ import reprlib
 from dataclasses import replace
 from typing import Any
 
+from balancer.process.assumptions import assumption
 from balancer.web.connection_limits import STOPPING
 from balancer.web.gateway import own_errors
 from balancer.web.http_exchange import RawHeaders, Response
@@ -147,8 +148,19 @@ def _base64(value: Any) -> str:
     raise TypeError(f"JSON has no {type(value).__name__}")
 
 
-_encode_in_parts = json.encoder.c_make_encoder(  # type: ignore[attr-defined]
-    None, _base64, json.encoder.encode_basestring, None, ": ", ", ", False, False, False
-)
-"""``JSONEncoder(ensure_ascii=False, allow_nan=False)`` would make this anew for each value."""
+def _is_refused(value: Any) -> bool:
+    try:
+        encode_json(value)
+    except NOT_JSON:
+        return True
+    return False
+
+
 _ASCII_ENCODER = json.JSONEncoder(allow_nan=False, default=_base64)
+with assumption("json.encoder.c_make_encoder takes other arguments") as check:
+    # ``JSONEncoder(ensure_ascii=False, allow_nan=False)`` would make this anew for each value.
+    _encode_in_parts = json.encoder.c_make_encoder(  # type: ignore[attr-defined]
+        None, _base64, json.encoder.encode_basestring, None, ": ", ", ", False, False, False
+    )
+    check(encode_json({"é": [1.5, None], "a": b"a"}) == '{"é": [1.5, null], "a": "YQ=="}'.encode())
+    check(_is_refused(float("nan")) and _is_refused({(): "a key that JSON lacks"}))

@@ -1,0 +1,21 @@
+"""Check what the product assumes about a private or undocumented part of Python."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from balancer.process.supported_systems import UnsupportedPython
+
+
+@contextmanager
+def assumption(difference: str) -> Iterator[Callable[[object], None]]:
+    """Raise ``UnsupportedPython(difference)`` if the block finds a name missing or a signature
+    changed, or if it passes a false value to the function that this yields."""
+
+    def check(holds: object) -> None:
+        if not holds:
+            raise UnsupportedPython(difference)
+
+    try:
+        yield check
+    except (ImportError, AttributeError, LookupError, TypeError, ValueError) as error:
+        raise UnsupportedPython(difference) from error
