@@ -60,6 +60,8 @@ def read_to_end(reader) -> list:
             return values
 
 
+# Python warns of a fork beside threads, and the Executor's thread forks each replacement.
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 @pytest.mark.parametrize("method", ["spawn", "fork", "forkserver"])
 def test_each_attempt_gets_the_arguments_as_the_first_one_did(tmp_path: Path, method) -> None:
     with Executor(1, multiprocessing.get_context(method), retries=2) as executor:
