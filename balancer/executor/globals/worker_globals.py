@@ -29,6 +29,7 @@ these holds:
   address, so one that is created after a large global was replaced may count as shared.
 """
 
+import atexit
 import gc
 import sys
 from types import FunctionType, ModuleType
@@ -99,13 +100,22 @@ classes: dict[type, Namespace] = {}
 """The classes of the caller."""
 
 
+def _forget() -> None:
+    _state.reset()
+    classes.clear()
+
+
+# The records refer to the globals of the program's modules. Python would therefore finalize those
+# only after it has removed the builtins, when an open ZipFile can no longer write its end.
+atexit.register(_forget)
+
+
 # --- called by the worker's loop ------------------------------------------------------------------
 
 
 def begin(*, by_item: bool) -> None:
     """Take the first snapshots. ``by_item`` is set if the worker has the script's globals."""
-    _state.reset()  # a worker that another has forked must forget that one's
-    classes.clear()
+    _forget()  # a worker that another has forked must forget that one's
     _state.is_tracking, _state.by_item = has_cloudpickle(), by_item
     _record_new_modules()
 
