@@ -9,6 +9,7 @@ import ctypes
 import gzip
 import logging.handlers
 import os
+import sys
 import tempfile
 import threading
 import time
@@ -65,12 +66,26 @@ def add_exit_code():
     imported = Collector("imported")
     imported.rows.append("import\n")
     atexit.register(append, "atexit", at_exit)
+    if sys.version_info >= (3, 12):  # even a plain program leaves an open gzip file unfinished
+        atexit.register(compressed.close)
     return SlowEnd(), imported
 
 
 IS_FORKED = "FORKED" in os.environ
 """Exit code at the import would rule out the template, so ``setup()`` adds it."""
 finalized_at_exit = None if IS_FORKED else add_exit_code()
+
+
+def close_at_exit(file):
+    """Close a gzip or zip file at the end, unless this is a forked worker, which does that itself.
+
+    Python does not reliably finish one: its garbage collector may close the file below it first.
+    """
+    if not IS_FORKED:
+        atexit.register(file.close)
+
+
+close_at_exit(compressed)
 
 
 def write_buffered(row):
@@ -97,6 +112,7 @@ class Rows:
         self.finalized = []
         weakref.finalize(self, append, "finalize", self.finalized)
         self.archive = zipfile.ZipFile(FOLDER / f"{os.getpid()}.zip", "w")
+        close_at_exit(self.archive)
         self.temporary = [
             tempfile.TemporaryDirectory(prefix="temporary", dir=FOLDER),
             tempfile.NamedTemporaryFile(prefix="temporary", dir=FOLDER),  # noqa: SIM115
