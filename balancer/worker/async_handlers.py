@@ -79,7 +79,10 @@ class EventLoop:
     def run(self, awaitable: Awaitable[Any], context: Context | None = None) -> Any:
         """Return the result of ``awaitable``, or raise its exception, which may be SystemExit."""
         coroutine = awaitable if isinstance(awaitable, Coroutine) else _wait_for(awaitable)
-        running = asyncio._get_running_loop()
+        try:
+            running = asyncio.get_running_loop()
+        except RuntimeError:
+            running = None
         if running is None:
             return self._run(coroutine, context)
         # Only with ``workers=0``: the program has an event loop of its own, as notebooks have.

@@ -287,7 +287,7 @@ def test_bytecode_that_cannot_be_read_stops_with_the_name_of_the_python(change: 
         "import dis, balancer\n"
         "usual = dis.get_instructions\n"
         f"dis.get_instructions = lambda code: (one._replace({change}) for one in usual(code))\n"
-        "balancer.Cluster(lambda request: None, workers=0).close()"
+        "balancer.Cluster('json:loads', workers=0).close()"
     )
     ended = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
     assert f"this Python (cpython {sys.version.split()[0]}): its bytecode" in ended.stderr

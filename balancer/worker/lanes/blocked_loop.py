@@ -18,7 +18,6 @@ from balancer.worker.lanes.stacks import log_stack, stack_of
 TICK_S = 0.25
 LOOKS_MAX = 5
 """The loop is blocked if it is found in tasks so many times without a turn of its timers."""
-_HANDLE_CODE = asyncio.Handle._run.__code__
 
 
 class Watchdog:
@@ -80,9 +79,9 @@ class Watchdog:
 
 def _context_of(task: "asyncio.Task[object]", frame: FrameType | None) -> Context | None:
     """Return the context in which the loop runs now. A request's own tasks inherit its lane."""
-    if hasattr(task, "get_context"):  # since Python 3.12
-        context: Context = task.get_context()
-        return context
-    while frame is not None and frame.f_code is not _HANDLE_CODE:
+    if sys.version_info >= (3, 12):
+        return task.get_context()
+    # Python 3.11 has no public way, but its private parts no longer change.
+    while frame is not None and frame.f_code is not asyncio.Handle._run.__code__:
         frame = frame.f_back
     return None if frame is None else frame.f_locals["self"]._context

@@ -10,16 +10,19 @@ import sys
 from _thread import get_ident
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
 from contextvars import Context
 from traceback import walk_stack
 from typing import Any
 
 from balancer.worker.lanes.lane import Lane, own_lane
+from balancer.worker.private_parts import private
 
 USUAL_THREADS = min(32, (os.cpu_count() or 1) + 4)
 """As in asyncio's own executor. Each lane adds one."""
 OUTER_FRAMES = 4
-"""A pool of threads has the context of its job in one of so many outermost frames."""
+"""A pool of threads has the context of its job in one of so many outermost frames, not counting
+those of ``threading``."""
 
 
 class ThreadJobs(ThreadPoolExecutor):
@@ -29,8 +32,7 @@ class ThreadJobs(ThreadPoolExecutor):
         """Become the default executor of the loop, unless user code has set one."""
         super().__init__(concurrency + USUAL_THREADS, "asyncio")
         self._lanes: dict[Future[Any], Lane | None] = {}
-        before = getattr(loop, "_default_executor", None)
-        if getattr(before, "_thread_name_prefix", "asyncio") == "asyncio":
+        if not _has_executor_of_user(loop):
             loop.set_default_executor(self)
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **keywords: Any) -> Future[Any]:
@@ -44,11 +46,27 @@ class ThreadJobs(ThreadPoolExecutor):
         return lane in list(self._lanes.values()) or _runs_in_context_of(lane)
 
 
+def _has_executor_of_user(loop: asyncio.AbstractEventLoop) -> bool:
+    """Return True if user code has set the loop's default executor. uvloop does not show that."""
+    if not isinstance(loop, asyncio.BaseEventLoop):
+        return False
+    executor = private(loop, "_default_executor")
+    if executor is None:
+        return False
+    # A loop creates an executor itself for its first job. A new loop shows how it names that one.
+    with closing(asyncio.SelectorEventLoop()) as new_loop:
+        new_loop.run_in_executor(None, int)
+        with private(new_loop, "_default_executor") as usual:
+            prefix = private(usual, "_thread_name_prefix")
+    return bool(private(executor, "_thread_name_prefix") != prefix)
+
+
 def _runs_in_context_of(lane: Lane) -> bool:
     """Return True if a thread has entered a copy of the lane's context. AnyIO runs the plain
     endpoints of FastAPI and Starlette in this way."""
     for thread, innermost in sys._current_frames().items():
         frames = [frame for frame, _ in walk_stack(innermost)] if thread != get_ident() else []
+        frames = [frame for frame in frames if frame.f_globals.get("__name__") != "threading"]
         for frame in frames[-OUTER_FRAMES:]:
             for value in list(frame.f_locals.values()):
                 if type(value) is Context and value.get(own_lane) is lane and _is_entered(value):

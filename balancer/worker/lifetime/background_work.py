@@ -8,11 +8,14 @@ This module imports none of those libraries: one that is not loaded has started 
 
 import sys
 from collections.abc import Iterator
+from functools import cache
 from types import FrameType
 from typing import Any
 from weakref import WeakSet
 
+from balancer.process.supported_systems import UnsupportedPython
 from balancer.worker.logs.exception_text import describe
+from balancer.worker.private_parts import private
 
 _from_start: WeakSet[Any] = WeakSet()
 """The tasks and threads of the import, the constructor, the lifespan and the worker itself."""
@@ -42,6 +45,10 @@ def background_work() -> str:
 
 
 def _all_work() -> Iterator[str]:
+    if executors := sys.modules.get("concurrent.futures.thread"):
+        _check_thread_pools(executors)
+    if executors := sys.modules.get("concurrent.futures.process"):
+        private(executors, "_ExecutorManagerThread")  # ``_is_working`` knows it by its name
     for task in _tasks():
         if task not in _from_start:
             yield f"task {task.get_name()} ({_name_of(task.get_coro())})"
@@ -82,20 +89,37 @@ def _threads() -> list[Any]:
 def _is_working(thread: Any, innermost: FrameType | None) -> bool:
     """Return True if the thread is background work. No pool has a public way to tell that."""
     executors = sys.modules.get("concurrent.futures.thread")
-    if executors is not None and thread in executors._threads_queues:
+    if executors is not None and thread in private(executors, "_threads_queues"):
         if innermost is None:
             return True  # a greenlet that is not known, so it may have a job
         if not executors._threads_queues[thread].empty():
             return True
-        return any(frame.f_code is executors._WorkItem.run.__code__ for frame in _stack(innermost))
+        run_job = private(private(executors, "_WorkItem"), "run").__code__
+        return any(frame.f_code is run_job for frame in _stack(innermost))
     match type(thread).__module__, type(thread).__name__:
         case "balancer.worker.lanes.threads", "LaneThread":
             return bool(thread.has_job)
         case "anyio._backends._asyncio", "WorkerThread":  # for FastAPI and Starlette
             return bool(thread.queue.unfinished_tasks)
         case _, "_ExecutorManagerThread":  # of ProcessPoolExecutor, or of loky in joblib
-            return bool(thread.pending_work_items)
+            return bool(private(thread, "pending_work_items"))
     return not thread.daemon and thread not in _from_start
+
+
+@cache
+def _check_thread_pools(executors: Any) -> None:
+    """Raise UnsupportedPython unless the thread of a pool is seen with a job and without one."""
+
+    def look_at_own_thread() -> tuple[bool, bool]:
+        thread, frame = sys.modules["threading"].current_thread(), sys._getframe()
+        *_, outermost = _stack(frame)
+        return _is_working(thread, frame), _is_working(thread, outermost)
+
+    with executors.ThreadPoolExecutor(1) as pool:
+        pool.submit(int)  # the first job may run before the pool has recorded its new thread
+        seen = pool.submit(look_at_own_thread).result()
+    if seen != (True, False):
+        raise UnsupportedPython("a ThreadPoolExecutor does not show whether it has a job")
 
 
 def _stack(frame: FrameType | None) -> Iterator[FrameType]:

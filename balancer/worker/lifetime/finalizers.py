@@ -14,6 +14,14 @@ from typing import Any
 
 from balancer.worker.lifetime import handler_forks
 
+_FILE_CLASSES = {
+    io.IOBase,
+    io.TextIOWrapper,
+    io.BufferedWriter,
+    io.BufferedRandom,
+    io.BufferedRWPair,
+}
+"""The base classes of files that may have a buffer. Those in C do not inherit from IOBase."""
 _template_files: list[Any] = []
 
 
@@ -45,7 +53,7 @@ def end_forked_worker() -> None:
 
 def _files_among(objects: list[Any]) -> list[Any]:
     # Not isinstance(), which makes lazy proxies load their objects.
-    kinds = {kind for kind in set(map(type, objects)) if io.IOBase.__base__ in kind.__mro__}
+    kinds = {kind for kind in set(map(type, objects)) if _FILE_CLASSES.intersection(kind.__mro__)}
     return [one for one in objects if type(one) in kinds]
 
 

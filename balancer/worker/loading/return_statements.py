@@ -8,6 +8,7 @@ from typing import Any
 
 from balancer.process.supported_systems import UnsupportedPython
 from balancer.worker.loading.handler_import import attribute_of_class
+from balancer.worker.private_parts import private
 
 _LAYERS_MAX = 100
 """The most wrappers that are followed around one function. An object may wrap itself."""
@@ -75,7 +76,7 @@ def _inside(call: Any) -> list[Any]:
         case MethodType():
             return [call.__func__]
         case singledispatchmethod():
-            return [call.dispatcher]
+            return [private(call, "dispatcher")]
     method = attribute_of_class(type(call), "__call__")
     return [] if method is None else [method]
 

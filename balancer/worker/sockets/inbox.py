@@ -13,6 +13,7 @@ from typing import Any, Protocol
 from balancer.net.unix_stream import Stream
 from balancer.wire.encoding import Blob
 from balancer.worker.lifetime.stop_signal import StopSignal
+from balancer.worker.private_parts import private
 from balancer.worker.sockets.rep_socket import RepSocket
 
 POLL_TIMEOUT_MS = 1000
@@ -149,7 +150,7 @@ class Inbox:
         old one. The path is in a private directory, so no other user can connect."""
         self._close_stream()
         try:
-            descriptor, _ = listener._accept()  # type: ignore[attr-defined]  # typeshed lacks it
+            descriptor, _ = private(listener, "_accept")()
         except OSError as error:
             if error.errno not in (EMFILE, ENFILE):
                 raise
@@ -175,6 +176,8 @@ class Inbox:
 
 
 def _listen(path: str) -> _socket.socket:
+    # The module socket is slow to import. A Python without this method must fail at the start.
+    private(_socket.socket, "_accept")
     listener = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     listener.setblocking(False)
     umask = os.umask(0o177)

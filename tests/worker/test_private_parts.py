@@ -1,0 +1,86 @@
+"""If a private part of the standard library changes, the error names the Python."""
+
+import asyncio
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from balancer.worker.lanes.thread_jobs import ThreadJobs
+from tests.support.waiting import PATIENCE_S
+
+IDLE = """
+from balancer.worker.lifetime.background_work import background_work
+assert not (work := background_work()), work"""
+TEMPLATE = """
+from balancer.worker.preload.template_process import Template
+def build():
+    global lock
+    lock = multiprocessing.get_context("spawn").Lock()
+assert not Template(build).hazard"""
+THREAD_JOBS = """
+from balancer.worker.lanes.thread_jobs import ThreadJobs
+ThreadJobs(loop, 2)"""
+LISTEN = """
+from balancer.worker.sockets.inbox import _listen
+_listen("socket").close()"""
+BEFORE = """
+import _socket, asyncio, multiprocessing.resource_tracker, os
+from concurrent.futures import process, thread
+loop = asyncio.new_event_loop()
+loop.set_default_executor(pool := thread.ThreadPoolExecutor())
+"""
+CHANGES = {
+    "jobs of a thread pool": (
+        "class Item(thread._WorkItem):\n"
+        "    def run(self): pass\n"
+        "    def __new__(cls, *parts): return cls.__base__(*parts)\n"
+        "thread._WorkItem = Item",
+        IDLE,
+    ),
+    "threads of a thread pool": (
+        "thread._threads_queues = type('', (dict,), {'__contains__': lambda *_: False})()",
+        IDLE,
+    ),
+    "thread of a process pool": ("del process._ExecutorManagerThread", IDLE),
+    "default executor": ("del loop._default_executor", THREAD_JOBS),
+    "name of an executor": ("del pool._thread_name_prefix", THREAD_JOBS),
+    "accept": ("_socket.socket = object", LISTEN),
+    "resource tracker": ("del multiprocessing.resource_tracker._resource_tracker", TEMPLATE),
+    "finalizer": ("del multiprocessing.util.Finalize(os, int)._callback", TEMPLATE),
+    "environment": ("os.getenv = dict(os.environ).get", TEMPLATE),
+}
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("part", CHANGES)
+def test_a_changed_private_part_is_noticed(tmp_path, part):
+    change, use = CHANGES[part]
+    if use is TEMPLATE and sys.platform != "linux":
+        pytest.skip("needs Linux")
+
+    def run(code):
+        command = [sys.executable, "-c", BEFORE + code]
+        return subprocess.run(
+            command, cwd=tmp_path, capture_output=True, text=True, timeout=PATIENCE_S
+        )
+
+    assert run(use).returncode == 0
+    assert f"this Python (cpython {sys.version.split()[0]})" in run(change + use).stderr
+
+
+@pytest.mark.parametrize("before", ["none", "of asyncio", "of the user"])
+def test_only_a_default_executor_of_the_user_is_kept(before):
+    with closing(asyncio.new_event_loop()) as loop:
+        if before == "of the user":
+            loop.set_default_executor(ThreadPoolExecutor())
+        if before != "none":
+            loop.run_until_complete(asyncio.to_thread(int))
+        ThreadJobs(loop, 2).shutdown()
+        try:
+            is_kept = loop.run_until_complete(asyncio.to_thread(lambda: True))
+        except RuntimeError:  # the job went to the executor that was shut down
+            is_kept = False
+    assert is_kept == (before == "of the user")
