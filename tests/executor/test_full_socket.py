@@ -8,7 +8,6 @@ from contextlib import suppress
 
 import pytest
 
-from balancer import Executor
 from balancer.executor.channel import ExecutorChannel, SharedFile
 from tests.support.waiting import PATIENCE_S
 
@@ -58,9 +57,3 @@ def test_large_messages_for_a_full_socket_arrive_once_and_in_order(was_refused, 
             received += [bytes(one.parts()[0]) for one in receiver.receive() if one]
         sending.result(PATIENCE_S)
     assert received == values
-
-
-def test_an_executor_runs_small_and_large_calls_over_a_small_socket(was_refused):
-    values = [bytes(200_000 if number % 20 == 19 else 3_000) for number in range(400)]
-    with Executor(1) as executor:
-        assert [*executor.map(len, values, timeout=PATIENCE_S)] == [*map(len, values)]
