@@ -11,7 +11,7 @@ import cloudpickle
 from balancer.executor import pickling
 from balancer.executor.globals import worker_globals
 from balancer.executor.globals.digests import digest
-from balancer.executor.globals.snapshots import data_of
+from balancer.executor.globals.snapshots import data_of, lazy_imports
 from balancer.executor.pickling import DEFINITIONS, MAIN_NAMES, CachedFunction, Deferred, has_name
 
 Reduced = tuple[Any, ...]
@@ -42,8 +42,10 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
         reduced = super().reducer_override(value)
         if reduced is NotImplemented or len(reduced) < 6:
             return reduced
-        is_function = isinstance(value, FunctionType)
-        return (self._reduce_function if is_function else self._reduce_class)(value, reduced)
+        if not isinstance(value, FunctionType):
+            return self._reduce_class(value, reduced)
+        _resolve_lazy_imports(value, reduced[2][1]["__globals__"])
+        return self._reduce_function(value, reduced)
 
     def _reduce_imported_class(self, kind: type) -> Any:
         return NotImplemented
@@ -64,3 +66,9 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
             if name not in namespace.initial and not callable(value) and digest(value).is_complete
         }
         return *reduced[:2], (data, {}), *reduced[3:]
+
+
+def _resolve_lazy_imports(function: FunctionType, used_globals: dict[str, Any]) -> None:
+    """Import what a function would import at its first call. A lazy import cannot be pickled."""
+    for name in lazy_imports(used_globals):
+        function.__globals__[name] = used_globals[name] = used_globals[name].resolve()

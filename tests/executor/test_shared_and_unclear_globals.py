@@ -1,6 +1,7 @@
 """Globals that share objects, and those for which an Executor warns. Each test runs a script."""
 
 import re
+import sys
 from textwrap import dedent, indent
 
 import pytest
@@ -137,6 +138,26 @@ def test_a_module_that_the_initializer_imports_and_changes_gives_a_warning(tmp_p
     top = "def load():\n    import prices\n    prices.rate = 5"
     body = "import prices\nrun(prices.reader())"
     assert results_and_warnings(tmp_path, top, body) == (["1"], ["rate"])
+
+
+@pytest.mark.parametrize("has_guard", [True, False])
+def test_a_function_may_use_lazy_imports(tmp_path, has_guard):
+    (tmp_path / "prices.py").write_text("rates = {'tea': 1}")
+    top = "__lazy_modules__ = ['html', 'prices']\nimport html\nfrom prices import rates"
+    body = """
+        run(lambda: html.escape("<") + str(rates["tea"]))
+        rates["tea"] = 2
+        run(lambda: rates["tea"])
+    """
+    assert results_and_warnings(tmp_path, top, body, has_guard=has_guard) == (["&lt;1", "2"], [])
+
+
+def test_what_the_initializer_stores_in_a_lazy_import_stays(tmp_path):
+    (tmp_path / "prices.py").write_text("rates = {}")
+    top = "__lazy_modules__ = ['prices']\nfrom prices import rates\ndef load(): rates['tea'] = 5"
+    body = "run(int)\nlen(rates)\nrun(lambda: rates)"
+    warned = ["rates"] if sys.version_info >= (3, 15) else []  # before, no import is lazy
+    assert results_and_warnings(tmp_path, top, body) == (["0", "{'tea': 5}"], warned)
 
 
 def test_an_object_whose_pickling_fills_a_cache_does_not_count_as_changed(tmp_path):

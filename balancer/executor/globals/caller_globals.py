@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Callable, Iterable
-from types import FunctionType
+from types import FunctionType, ModuleType
 from typing import Any
 
 from balancer.executor.globals import snapshots
@@ -51,7 +51,10 @@ class CallerGlobals:
         classes = {id(one): vars(one) for one in snapshots.script_classes(self.scripts[0])}
         owners: list[tuple[str | int, Any]] = [*modules.items(), *classes.items()]
         self._known_at_start = {owner for owner, _ in owners}
+        self._lazy: set[Key] = set()
+        """The lazy imports whose first snapshot is not of their value."""
         for owner, variables in owners:
+            self._lazy |= {(owner, name) for name in snapshots.lazy_imports(variables)}
             taken = snapshots.take_all(variables, by_item=self._has_items(owner))
             self._records |= {(owner, name): _Record(one) for name, one in taken.items()}
 
@@ -72,6 +75,11 @@ class CallerGlobals:
     def record(self, key: Key, value: Any, *, is_start: bool) -> None:
         """Note the value of a variable that is about to be sent. ``is_start`` means that the
         program has not run since the first snapshots."""
+        if key in self._lazy and type(value) is not ModuleType:
+            # Its first use is no change, but the program may have changed it since.
+            self._lazy.remove(key)
+            first = snapshots.take(value, is_quick=False, by_item=self._has_items(key[0]))
+            self._records[key] = _Record(first, Version(doubts=not is_start))
         if (record := self._records.get(key)) is None and key[0] in self._known_at_start:
             record = self._records[key] = _Record(MISSING)
         if record and self.run and record.run == self.run and record.snapshot.identity == id(value):

@@ -2,6 +2,7 @@
 
 import os
 import sys
+import types
 from collections.abc import Iterator
 from enum import Enum
 from types import FunctionType, ModuleType, SimpleNamespace
@@ -91,6 +92,13 @@ def data_of(kind: type) -> dict[str, Any]:
 
     found = list(vars(kind).items())
     return {name: value for name, value in found if not name.startswith("__") and is_data(value)}
+
+
+def lazy_imports(variables: Any) -> list[str]:
+    """Return the names of the lazy imports that nothing has used yet."""
+    if sys.version_info >= (3, 15):
+        return [name for name, one in list(variables.items()) if type(one) is types.LazyImportType]
+    return []
 
 
 def own_modules(names: Any) -> Iterator[tuple[str, dict[str, Any]]]:
