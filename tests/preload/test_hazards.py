@@ -13,6 +13,7 @@ pytestmark = [pytest.mark.system, pytest.mark.skipif(sys.platform != "linux", re
 THREAD, NATIVE_THREAD = "has started the thread", "a native thread pool runs"
 SOCKET, PID, TEMPORARY = "holds a socket", "reads its pid", "keeps a temporary file"
 FINALIZER, TIMER = "an object with a finalizer", "has set a timer"
+PROCESS = "has started a process"
 HAZARDS = {
     "CUDA": (
         "CUDA is initialised",
@@ -55,7 +56,25 @@ HAZARDS = {
         import logging.handlers, queue
         logging.handlers.QueueListener(queue.SimpleQueue()).start()""",
     ),
-    "process": ("has started a process", "import subprocess; p = subprocess.Popen(['sleep', '9'])"),
+    "process": (PROCESS, "import subprocess; p = subprocess.Popen(['sleep', '9'])"),
+    "pool of spawned processes": (
+        THREAD,
+        "import multiprocessing as m; pool = m.get_context('spawn').Pool(1)",
+    ),
+    "spawned process": (
+        PROCESS,
+        """
+        import multiprocessing as m
+        m.get_context("spawn").Process(target=time.sleep, args=[600], daemon=True).start()""",
+    ),
+    "forkserver": (PROCESS, "from multiprocessing import forkserver; forkserver.ensure_running()"),
+    "shared memory that is closed": (
+        PROCESS,
+        "from multiprocessing.shared_memory import SharedMemory as S; S(None, True, 1).close()",
+    ),
+    "Queue": ("a pipe", "import multiprocessing as m; queue = m.get_context('spawn').Queue()"),
+    "Value": ("for writing", "import multiprocessing as m; n = m.get_context('spawn').Value('i')"),
+    "mkstemp": (TEMPORARY, "import tempfile; os.close(tempfile.mkstemp(dir='.')[0])"),
     "temporary name": (TEMPORARY, "import tempfile; scratch = tempfile.mktemp()"),
     "event loop": ("holds an event loop", "import asyncio; loop = asyncio.new_event_loop()"),
     "bound datagram socket": (
@@ -143,6 +162,10 @@ HARMLESS = {
     "exit function that is taken back": """
         import atexit
         atexit.unregister(atexit.register(print))""",
+    "thread that native code has started and ended": """
+        import _thread, threading
+        _thread.start_new_thread(threading.current_thread, ())
+        time.sleep(0.1)""",
     "this package": "from balancer import Client, Cluster, Executor",
     "NumPy and joblib": """
         import joblib, numpy

@@ -29,7 +29,7 @@ def make_private(descriptors: Iterable[int], connections: Iterable[int]) -> None
     for descriptor in connections:
         _disconnect(descriptor)
     for address, size_bytes in _shared_memory():
-        _copy_in_place(address, size_bytes)
+        copy_in_place(address, size_bytes)
     _seed_generators()
 
 
@@ -59,12 +59,13 @@ def _shared_memory() -> list[tuple[int, int]]:
     return [(int(start, 16), int(end, 16) - int(start, 16)) for start, end in spans]
 
 
-def _copy_in_place(address: int, size_bytes: int) -> None:
-    """Replace shared memory by a copy that only this process and its children share."""
+def copy_in_place(address: int, size_bytes: int, file: int = -1) -> None:
+    """Replace shared memory by a copy that only this process and its children share. The copy is
+    anonymous, unless ``file`` is the descriptor of a file for it."""
     content = ctypes.string_at(address, size_bytes)
-    flags = mmap.MAP_SHARED | mmap.MAP_ANONYMOUS | _MAP_FIXED
+    flags = mmap.MAP_SHARED | _MAP_FIXED | (mmap.MAP_ANONYMOUS if file < 0 else 0)
     where, size, offset = ctypes.c_void_p(address), ctypes.c_size_t(size_bytes), ctypes.c_long(0)
-    ctypes.CDLL(None).mmap(where, size, mmap.PROT_READ | mmap.PROT_WRITE, flags, -1, offset)
+    ctypes.CDLL(None).mmap(where, size, mmap.PROT_READ | mmap.PROT_WRITE, flags, file, offset)
     ctypes.memmove(address, content, size_bytes)
 
 

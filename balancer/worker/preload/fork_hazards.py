@@ -51,6 +51,7 @@ class Leftovers:
         """Return the new threads that ``threading`` has started."""
         new = [one for one in threading.enumerate() if one not in self._old_threads]
         # By name, because eventlet has copies of these classes. The kernel lists a dummy's thread.
+        # If a Python renames them, such a thread counts as a hazard, and the warning names it.
         return [one for one in new if type(one).__name__ not in ("_MainThread", "_DummyThread")]
 
     def running(self) -> Iterator[str]:
@@ -141,7 +142,7 @@ def _causes_in(descriptor: int, target: str) -> Iterator[str]:
 
 def _address_of(descriptor: int) -> str:
     """Return the peer or else the own address of a Python socket; empty if there is none."""
-    for found in instances_of("_socket", "socket"):
+    for found in instances_of("socket", "SocketType"):
         for word, ask in (("to", found.getpeername), ("on", found.getsockname)):
             with suppress(OSError):
                 if found.fileno() == descriptor and (address := ask()):
@@ -189,7 +190,6 @@ def _finalizers() -> dict[int, tuple[Any, Any]]:
     for finalizer in instances_of("weakref", "finalize"):
         if finalizer.atexit and (call := finalizer.peek()):
             found[id(finalizer)] = finalizer, call[1]
-    for finalizer in instances_of("multiprocessing.util", "Finalize"):
-        if finalizer.still_active():
-            found[id(finalizer)] = finalizer, finalizer._callback
+    for finalizer, function in fork_safe.active_finalizers():
+        found[id(finalizer)] = finalizer, function
     return found

@@ -9,7 +9,10 @@ import sys
 import threading
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from multiprocessing import util
 from typing import Any
+
+from balancer.worker.private_parts import private
 
 NATIVE_THREADS = {"jemalloc_bg_thd"}
 """It only returns free memory to the system."""
@@ -73,6 +76,12 @@ def log_sockets() -> Iterator[int]:
         found = getattr(handler, "socket", None) or getattr(handler, "sock", None)
         if found is not None and found.type == socket.SOCK_DGRAM:
             yield found.fileno()
+
+
+def active_finalizers() -> list[tuple[Any, Any]]:
+    """Return each finalizer of ``multiprocessing`` that has not run yet, with its function."""
+    finalizers = [*private(util, "_finalizer_registry").values()]
+    return [(one, private(one, "_callback")) for one in finalizers]
 
 
 def instances_of(module: str, *names: str) -> list[Any]:

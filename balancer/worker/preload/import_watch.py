@@ -8,9 +8,13 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from multiprocessing import resource_tracker
 from pkgutil import resolve_name
 from traceback import walk_stack
 from typing import Any, NamedTuple
+
+from balancer.process.supported_systems import UnsupportedPython
+from balancer.worker.private_parts import private
 
 
 class Caller(NamedTuple):
@@ -36,6 +40,8 @@ class ImportRecord:
     temporary_paths: dict[str, Caller] = field(default_factory=dict)
     temporary_names: list[Caller] = field(default_factory=list)
     """The callers of ``mktemp``, which chooses a name and creates nothing."""
+    tracked: set[tuple[str, str]] = field(default_factory=set)
+    """The name and kind of all that the resource tracker of ``multiprocessing`` has to remove."""
 
 
 @contextmanager
@@ -55,6 +61,15 @@ def watch_import() -> Iterator[ImportRecord]:
     def on_temporary(caller: Caller, made: str | tuple[int, str], *_: Any) -> None:
         record.temporary_paths[made[1] if isinstance(made, tuple) else made] = caller
 
+    def on_temporary_file(caller: Caller, file: Any, *_: Any) -> None:
+        record.temporary_paths[file.name] = caller
+
+    def on_track(_: Caller, __: None, *resource: Any) -> None:
+        record.tracked.add(resource)
+
+    def on_untrack(_: Caller, __: None, *resource: Any) -> None:
+        record.tracked.discard(resource)
+
     def on_name(caller: Caller, *_: Any) -> None:
         record.temporary_names.append(caller)
 
@@ -67,7 +82,10 @@ def watch_import() -> Iterator[ImportRecord]:
             (atexit, "unregister", on_unregister),
             (tempfile, "mktemp", on_name),
             (tempfile, "mkdtemp", on_temporary),
-            (tempfile, "_mkstemp_inner", on_temporary),  # it creates each named temporary file
+            (tempfile, "mkstemp", on_temporary),
+            (tempfile, "NamedTemporaryFile", on_temporary_file),
+            (resource_tracker, "register", on_track),
+            (resource_tracker, "unregister", on_untrack),
         ):
             stack.callback(_WatchedFunction(module, name, on_call).restore)
         yield record
@@ -78,7 +96,7 @@ class _WatchedFunction:
     arguments of each call. ``from os import getpid`` keeps this object, so it works for good."""
 
     def __init__(self, module: Any, name: str, on_call: Callable[..., None]) -> None:
-        self._module, self.__name__, self.__wrapped__ = module, name, getattr(module, name)
+        self._module, self.__name__, self.__wrapped__ = module, name, private(module, name)
         self._on_call: Callable[..., None] | None = on_call
         setattr(module, name, self)
 
@@ -127,6 +145,9 @@ def _watch_environment(record: ImportRecord) -> Iterator[None]:
 
     os.environ.__class__ = Watched
     try:
+        if os.getenv("WORKER_NUMBER") != "1" or not record.has_read_number:
+            raise UnsupportedPython("a subclass of os.environ does not see which variable is read")
+        record.has_read_number = False
         yield
     finally:
         os.environ.__class__ = usual

@@ -23,6 +23,7 @@ from balancer.text.number_format import plural
 from balancer.worker.lifetime import handler_forks
 from balancer.worker.lifetime.finalizers import remember_files
 from balancer.worker.logs.exception_text import describe
+from balancer.worker.preload import named_locks
 from balancer.worker.preload.after_fork import NativeThreads, make_private
 from balancer.worker.preload.buffers_and_finalizers import disarm_finalizers, flush_buffers
 from balancer.worker.preload.fork_hazards import Leftovers
@@ -62,11 +63,13 @@ class Template:
         self.hazard = running or next(hazards, "") or self._threads.problem
         """Why no worker can be forked, with the fix; empty if they can."""
         self._connections = pooled_connections()
+        self._locks = named_locks.named_locks()
 
     def _wait_for_threads_and_processes(self) -> str:
         """Return the hazard of a thread or a process that does not end soon; else an empty text."""
         for _ in range(HAZARD_CHECKS):
             _in_child(lambda: None)  # OpenBLAS, for example, stops its threads at a fork
+            named_locks.end_resource_tracker(self._record.tracked)
             if not (running := next(self._leftovers.running(), "")):
                 break
             time.sleep(HAZARD_CHECK_INTERVAL_S)
@@ -128,6 +131,8 @@ class Template:
                 os.environ[name] = value
         shared = self._leftovers.descriptors().keys() - {*descriptors}
         make_private(shared, shared & self._connections)  # a library may close its own at a fork
+        for lock, address in self._locks:
+            named_locks.name_on_demand(lock, address)
         self._threads.follow_environment()
 
 
@@ -147,6 +152,8 @@ def serve_as_template(build: Callable[[], Any], launcher_fd: int) -> tuple[Any, 
         hazard = f"it raised {describe(error)}"
     fcntl.fcntl(launcher_fd, fcntl.F_SETFL, flags)
     if hazard:
+        with suppress(Exception):  # the launcher must get the answer in any case
+            named_locks.remove_lock_names()  # the tracker is killed with this process
         launcher.sendall(encode_message({"op": "unusable", "why": hazard}))
         os._exit(0)
     launcher.sendall(encode_message({"op": "loaded", "left_out": template.left_out}))
