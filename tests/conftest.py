@@ -13,9 +13,11 @@ from pathlib import Path
 
 import hypothesis
 import pytest
+from hypothesis import strategies
 
 from balancer.cli import compiled_check
 from balancer.embedded import cluster, launcher_process
+from tests.support.like_macos import is_like_macos, run_like_macos
 
 # The tests start a thousand processes. Without the files that this variable forbids, each of them
 # would compile every module that it imports.
@@ -61,6 +63,7 @@ LONG_FILES = (
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--no-skips", action="store_true", help="let a skipped test fail")
     parser.addoption("--req-rep-only", action="store_true", help="give every cluster this option")
+    parser.addoption("--like-macos", action="store_true", help="hide what only Linux has")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -95,16 +98,20 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatu
 
 
 @pytest.hookimpl(tryfirst=True)  # before the plugin xdist looks at these options
-def pytest_cmdline_main(config: pytest.Config) -> None:
-    """Run tests side by side, unless the command line says something else.
+def pytest_cmdline_main(config: pytest.Config) -> int | None:
+    """Start pytest again for ``--like-macos``. Run tests side by side, unless the command line says
+    something else.
 
-    This is no option in pyproject.toml: it would need the plugin in each environment, even for a
-    test that a user writes in this folder.
+    The latter is no option in pyproject.toml: it would need the plugin in each environment, even
+    for a test that a user writes in this folder.
     """
     options = config.option
+    if options.like_macos and sys.platform == "linux" and not is_like_macos():
+        return run_like_macos(["-m", "pytest", *config.invocation_params.args])
     is_runner = hasattr(config, "workerinput")  # such a process gets its tests from another one
     if not is_runner and options.numprocesses is None and not options.usepdb:
         options.numprocesses, options.dist, options.loadscopereorder = RUNNERS, "loadfile", False
+    return None
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
@@ -145,6 +152,9 @@ def _rank(item: pytest.Item) -> int:
 
 
 def pytest_collection_finish() -> None:
+    # At its first test, Hypothesis asks the collector who refers to its random generator, and warns
+    # if nobody does. The collector does not search frozen objects, so that test runs before.
+    hypothesis.given(strategies.none())(lambda _: None)()
     # Some tests collect garbage hundreds of times, and need not look through 4,000 tests for it.
     gc.collect()
     gc.freeze()

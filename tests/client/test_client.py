@@ -43,6 +43,7 @@ from tests.client.fake_balancer import (
     silence,
 )
 from tests.support.ports import free_address, free_port
+from tests.support.processes import descriptors
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("both_sockets")
@@ -507,9 +508,6 @@ def test_closing_ends_the_calls_of_other_threads(pool: ThreadPoolExecutor) -> No
 
 
 def test_a_closed_client_leaves_nothing_open() -> None:
-    def descriptors() -> int:
-        return len(os.listdir("/proc/self/fd"))
-
     with balancing() as up:
         with Client(up.address) as client:
             client.call(1)

@@ -8,14 +8,13 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.client.fake_balancer import balancing, silence
 from tests.client.test_command_arguments import knowing
 from tests.support.ports import free_address
-from tests.support.processes import PROJECT, running
+from tests.support.processes import PROJECT, is_sleeping, running, take_terminal
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
@@ -78,8 +77,7 @@ class Terminal:
     def leave(self, keys: str) -> int:
         """Type the keys and return the exit status."""
         # A signal that comes just before Python begins to read a line is not noticed.
-        stat = Path(f"/proc/{self.process.pid}/stat")
-        wait_until(lambda: stat.read_text().rpartition(")")[2].split()[0] == "S", what="its sleep")
+        wait_until(lambda: is_sleeping(self.process.pid), what="its sleep")
         self.type(keys)
         return self.process.wait(PATIENCE_S)
 
@@ -88,18 +86,10 @@ class Terminal:
 def prompt(*arguments: str) -> Iterator[Terminal]:
     ours, theirs = pty.openpty()
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), theirs)
-    options = {"env": ENVIRONMENT, "start_new_session": True, "preexec_fn": _take_terminal}
+    options = {"env": ENVIRONMENT, "start_new_session": True, "preexec_fn": take_terminal}
     with open(ours, "rb"), running([*COMMAND, *arguments], **streams, **options) as process:
         os.close(theirs)
         yield Terminal(process, ours)
-
-
-def _take_terminal() -> None:
-    # So that the terminal turns Ctrl-C into a signal.
-    import fcntl
-    import termios
-
-    fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 
 
 def test_the_prompt_is_a_conversation() -> None:

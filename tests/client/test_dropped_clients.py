@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import os
 import threading
 from collections.abc import Callable
 from typing import Any
@@ -12,13 +11,10 @@ import pytest
 from balancer.client import AsyncClient, Client
 from tests.client.fake_balancer import balancing
 from tests.support.ports import free_address
+from tests.support.processes import descriptors
 from tests.support.waiting import wait_until, wait_until_async
 
 COUNT = 8
-
-
-def descriptors() -> int:
-    return len(os.listdir("/proc/self/fd"))
 
 
 def has_given_back(before: int) -> bool:

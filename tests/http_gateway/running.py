@@ -6,8 +6,9 @@ import json
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any
+
+import psutil
 
 from tests.support.cluster import Cluster
 from tests.support.http import HttpClient
@@ -52,11 +53,10 @@ class Gateway(HttpClient):
 
 def pid_of(cluster: Cluster, module: str) -> int:
     """The child of the launcher that runs this module, or 0."""
-    launcher = cluster.launcher.pid
-    for pid in Path(f"/proc/{launcher}/task/{launcher}/children").read_text().split():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has ended since
-            if module.encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
-                return int(pid)
+    for child in psutil.Process(cluster.launcher.pid).children():
+        with contextlib.suppress(psutil.NoSuchProcess):  # it has ended since
+            if module in " ".join(child.cmdline()):
+                return child.pid
     return 0
 
 

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from balancer.process.child_process import READ_BYTES, Process, python
@@ -116,7 +117,7 @@ def test_a_child_leads_a_session_of_its_own(parent: Parent) -> None:
 
 
 def test_a_child_has_an_empty_stdin_and_inherits_only_two_more_descriptors(parent: Parent) -> None:
-    code = "import os, sys\nprint(repr(sys.stdin.read()), len(os.listdir('/proc/self/fd')))"
+    code = "import os, sys\nprint(repr(sys.stdin.read()), len(os.listdir('/dev/fd')))"
     parent.start(code)
     parent.wait_until(lambda: parent.lines)
     assert parent.lines == ["'' 6"], "the three, the socket, its pipe's end, the listing's own"
@@ -172,7 +173,7 @@ def test_bytes_that_are_no_text_are_shown_as_such(parent: Parent) -> None:
 def test_the_remaining_output_is_read_when_a_child_is_reaped(parent: Parent) -> None:
     """Up to what a pipe holds, and a broken last line as well."""
     process = parent.start("print('\\n'.join(map(str, range(1000))), end='')")
-    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+    wait_until_gone(process.pid)
     assert process.reap()
     assert parent.lines == [str(n) for n in range(1000)]
 
@@ -204,7 +205,7 @@ def test_a_reaped_child_has_its_exit_code_and_cause(
     process = parent.start(code)
     parent.wait_until(process.reap)
     assert (process.exit_cause, process.exit_code) == (cause, exit_code)
-    assert not Path(f"/proc/{process.pid}").exists(), "it is no zombie"
+    assert not psutil.pid_exists(process.pid), "it is no zombie"
     process.signal(signal.SIGTERM)
     process.kill_group()
 

@@ -271,7 +271,7 @@ def test_the_result_of_a_check_process_is_read_when_it_is_reaped(loop: Loop) -> 
     told: list[list[CheckResult]] = []
     HandlersCheck(loop, config_of("nowhere:x"), told.append)
     for child in loop.children:
-        os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+        wait_until_gone(child.pid)
     loop.reap()
     assert [result.is_unknown for result in told[0]] == [True]
 

@@ -5,6 +5,7 @@ import json
 import os
 import pty
 import re
+import sys
 from collections.abc import Callable, Iterator
 from datetime import datetime
 
@@ -28,7 +29,8 @@ class Terminal:
 
     def __init__(self) -> None:
         self.read_end, self.write_end = os.pipe()
-        fcntl.fcntl(self.read_end, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
+        if sys.platform == "linux":  # on macOS, a pipe grows to this size
+            fcntl.fcntl(self.read_end, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
         os.set_blocking(self.read_end, False)
         self._text = b""
 

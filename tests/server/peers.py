@@ -95,8 +95,3 @@ class PeerProcess:
 def peer_process() -> Iterator[PeerProcess]:
     with running([sys.executable, "-c", _PROCESS], stdout=subprocess.PIPE) as process:
         yield PeerProcess(process, process.stdout.readline().decode().strip())
-
-
-def descriptors() -> int:
-    """How many this process has open."""
-    return len(os.listdir("/proc/self/fd"))

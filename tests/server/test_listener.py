@@ -9,6 +9,7 @@ import sys
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from balancer.net.listener import CannotBind, Listener
@@ -55,9 +56,16 @@ def check_is_met(listener: Listener) -> None:
 # --- addresses ----------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.2", "localhost", "[::1]"])
+def has_ipv6() -> bool:
+    addresses = psutil.net_if_addrs().values()
+    return any(one.address == "::1" for interface in addresses for one in interface)
+
+
+@pytest.mark.parametrize(
+    "host", ["127.0.0.1", pytest.param("127.0.0.2", marks=LINUX_ONLY), "localhost", "[::1]"]
+)
 def test_a_wildcard_port_is_reachable_at_the_reported_address(host: str) -> None:
-    if host == "[::1]" and not os.path.exists("/proc/net/if_inet6"):
+    if host == "[::1]" and not has_ipv6():
         pytest.skip("this machine has no IPv6")
     with closing(Listener(f"tcp://{host}:*")) as listener:
         check_is_met(listener)
@@ -229,7 +237,7 @@ def is_met(client: socket.socket) -> bool:
 def descriptors_left(number: int):
     """For the length of the block this process can open only so many more."""
     limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    highest = max(map(int, os.listdir("/proc/self/fd")))
+    highest = max(map(int, os.listdir("/dev/fd")))
     resource.setrlimit(resource.RLIMIT_NOFILE, (highest + 1 + number, limits[1]))
     taken = []
     try:

@@ -10,7 +10,7 @@ from selectors import EVENT_READ, EVENT_WRITE
 import pytest
 
 from balancer.server.selector import PrioritySelector
-from tests.server.peers import descriptors
+from tests.support.processes import descriptors
 
 Ends = tuple[socket.socket, socket.socket]
 

@@ -46,9 +46,10 @@ from balancer.server.links.worker_socket import Target
 from balancer.server.transport import NAP_S, SETTLE_MAX_S, STALL_S, Transport
 from balancer.wire import worker_messages
 from tests.server.arrivals import one_by_one
-from tests.server.peers import Peer, StreamPeer, descriptors, peer, peer_process
+from tests.server.peers import Peer, StreamPeer, peer, peer_process
 from tests.support.compiled import IS_COMPILED
 from tests.support.ports import free_address
+from tests.support.processes import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
 
 WORKER, OTHER = WorkerId("w-1", 1), WorkerId("w-2", 1)

@@ -3,6 +3,7 @@
 import os
 import selectors
 import socketserver
+import sys
 from http.server import BaseHTTPRequestHandler
 from itertools import count
 
@@ -41,7 +42,13 @@ def diagnose(address, times_out=lambda number, delay_s: False):
     return result
 
 
-@pytest.mark.parametrize("address", ["tcp://127.0.0.1:*", "ipc://*", "ipc://@diagnosis-{pid}"])
+ABSTRACT = pytest.param(
+    "ipc://@diagnosis-{pid}",
+    marks=pytest.mark.skipif(sys.platform != "linux", reason="only Linux has abstract sockets"),
+)
+
+
+@pytest.mark.parametrize("address", ["tcp://127.0.0.1:*", "ipc://*", ABSTRACT])
 def test_a_current_worker_is_found_and_gets_no_message(address):
     with peer(address.format(pid=os.getpid())) as worker:
         assert diagnose(worker.address.replace("127.0.0.1", "localhost")) == CURRENT

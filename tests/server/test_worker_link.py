@@ -35,8 +35,9 @@ from balancer.server.links.worker_socket import Target
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.unix_stream_frames import encode
 from tests.server.old_workers import old_worker, serving
-from tests.server.peers import Peer, StreamPeer, descriptors, peer, peer_process
+from tests.server.peers import Peer, StreamPeer, peer, peer_process
 from tests.support.ports import free_address
+from tests.support.processes import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
 
 WORKER = WorkerId("w-1", 1)

@@ -7,7 +7,7 @@ import pytest
 import zmq
 
 from balancer.net.zmq_socket import Monitor, has_message
-from tests.server.peers import descriptors
+from tests.support.processes import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
 
 Context = zmq.Context[zmq.Socket[bytes]]

@@ -122,7 +122,7 @@ class Cluster:
 
     def is_log_pipe_full(self) -> bool:
         """Return True if the pipe of the log has no free page. A count of bytes cannot tell that,
-        because its pages may be partly filled."""
+        because its pages may be partly filled. Linux only."""
         with open(f"/proc/self/fd/{self._log_pipe}", "wb") as write_end:
             poll = select.poll()
             poll.register(write_end, select.POLLOUT)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pyte
 
 from tests.support.cluster import run_cluster_command
-from tests.support.processes import PROJECT
+from tests.support.processes import PROJECT, take_terminal
 from tests.support.waiting import wait_until
 
 UP, DOWN = b"\x1b[A", b"\x1b[B"
@@ -32,7 +32,9 @@ class Terminal:
         os.set_blocking(self.ours, False)
         environment = {key: text for key, text in os.environ.items() if key != "NO_COLOR"}
         self.process = subprocess.Popen(
-            ["setsid", "--ctty", *command],
+            command,
+            start_new_session=True,
+            preexec_fn=take_terminal,
             cwd=cwd,
             env=environment | {"TERM": "xterm-256color"} | env,
             stdin=self.theirs,

@@ -4,6 +4,7 @@ import resource
 import select
 import signal
 import socket
+import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
@@ -300,6 +301,7 @@ def test_user_code_that_takes_over_sockets_and_signals_does_not_stop_us(tmp_path
             assert worker.exit_code() == 0
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux sets limits of other processes")
 def test_a_balancer_waits_for_a_worker_that_has_no_descriptor_left(tmp_path: Path) -> None:
     with serving("tests.worker.jobs:hold_descriptors", tmp_path) as (worker, endpoint, path):
         resource.prlimit(worker.process.pid, resource.RLIMIT_NOFILE, (64, 64))

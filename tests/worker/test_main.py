@@ -7,6 +7,7 @@ import msgpack
 import pytest
 import zmq
 
+from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL
 from balancer.wire import encoding, worker_messages
 from tests.support.processes import is_alive
 from tests.worker.worker_process import (
@@ -38,8 +39,7 @@ def test_after_sigterm_the_request_is_finished_and_nothing_more_is_handled() -> 
 
 # --- with a launcher that has named its own signal for a stop -------------------------------------
 
-STOP = signal.SIGRTMAX - 1
-NAMED = ("--stop-signal", str(STOP))
+NAMED = ("--stop-signal", str(int(STOP_SIGNAL)))
 
 
 def test_a_worker_that_gets_sigterm_while_it_starts_still_serves() -> None:
@@ -72,7 +72,7 @@ def test_the_stop_signal_ends_a_worker_after_its_reply(is_busy: bool) -> None:
         if is_busy:
             send(req, "x")
             wait_for_log(worker, "began")
-        worker.process.send_signal(STOP)
+        worker.process.send_signal(STOP_SIGNAL)
         if is_busy:
             worker.release()
             assert len(receive(req).value) == 1_000_005

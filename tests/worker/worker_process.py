@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -16,12 +15,13 @@ from pathlib import Path
 from typing import Any
 
 import msgpack
+import psutil
 import zmq
 
 from balancer.core.events import WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.worker_reply import decode_worker_reply
-from tests.support.processes import is_alive, running
+from tests.support.processes import is_alive, is_sleeping, running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 ANY_PORT = "tcp://127.0.0.1:*"
@@ -54,7 +54,8 @@ class Worker:
         pid = self.process.pid
         wait_until_asleep(pid)
         self.process.send_signal(number)
-        wait_until(lambda: not int(_status(pid)["ShdPnd"], 16), what="the signal's delivery")
+        # The signal wakes the thread, which cannot sleep again before it has taken the signal.
+        wait_until(lambda: not is_alive(pid) or is_sleeping(pid), what="the signal's delivery")
 
     def exit_code(self) -> int:
         return self.process.wait(PATIENCE_S)
@@ -144,13 +145,12 @@ def wait_for_log(worker: Worker, text: str) -> None:
 
 def wait_until_asleep(pid: int) -> None:
     """Wait until the main thread sleeps for a while without waking. One that spins never does."""
+    process = psutil.Process(pid)
 
     def is_asleep() -> bool:
-        before = _status(pid)
+        was_sleeping, waits = is_sleeping(pid), process.num_ctx_switches().voluntary
         time.sleep(0.02)
-        after = _status(pid)
-        has_woken = before["voluntary_ctxt_switches"] != after["voluntary_ctxt_switches"]
-        return before["State"] == after["State"] == "S" and not has_woken
+        return was_sleeping and is_sleeping(pid) and process.num_ctx_switches().voluntary == waits
 
     wait_until(is_asleep, what=f"process {pid} sleeps")
 
@@ -158,13 +158,9 @@ def wait_until_asleep(pid: int) -> None:
 def wait_until_spinning(pid: int) -> None:
     """Wait until the process has used more processor time than an ordinary request takes."""
 
-    def ticks() -> int:
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        return int(fields[11]) + int(fields[12])
+    def cpu_s() -> float:
+        times = psutil.Process(pid).cpu_times()
+        return times.user + times.system
 
-    before = ticks()
-    wait_until(lambda: ticks() >= before + 10, what=f"process {pid} spins")
-
-
-def _status(pid: int) -> dict[str, str]:
-    return dict(re.findall(r"(\w+):\t(\S+)", Path(f"/proc/{pid}/status").read_text()))
+    before_s = cpu_s()
+    wait_until(lambda: cpu_s() >= before_s + 0.1, what=f"process {pid} spins")
