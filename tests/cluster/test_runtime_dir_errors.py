@@ -2,6 +2,7 @@
 
 import errno
 import os
+import sys
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,7 @@ from balancer.control.runtime_directory import RuntimeDirectory, path_of
 NAME = f"runtime-dir-{os.getpid()}"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists its sockets")
 def test_a_cluster_with_another_tmp_is_found_or_explained(folder, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(runtime_directory, "_TMP", "/missing")
@@ -25,6 +27,7 @@ def test_a_cluster_with_another_tmp_is_found_or_explained(folder, monkeypatch):
         assert "PrivateTmp" in not_running(NAME)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists its sockets")
 def test_another_users_cluster_is_named_in_any_directory(folder, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(os, "getuid", lambda: 54321)

@@ -220,7 +220,7 @@ def test_a_running_child_is_not_reaped(parent: Parent) -> None:
 
 
 def test_a_child_that_must_survive_sigterm_does_so_from_its_start(parent: Parent) -> None:
-    code = "import signal; print(signal.sigtimedwait([signal.SIGTERM], 1000).si_signo)"
+    code = "import signal; print(int(signal.sigwait([signal.SIGTERM])))"
     process = parent.start(code, outlives_sigterm=True)
     process.signal(signal.SIGTERM)
     parent.wait_until(process.reap)

@@ -2,6 +2,7 @@
 
 import signal
 import socket
+import sys
 import time
 from contextlib import closing
 from select import select
@@ -86,6 +87,7 @@ def gate(tmp_path):
     return Gate(tmp_path / "gate")
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells who is stopped")
 def test_a_busy_process_outlasts_the_limit_for_a_frozen_one(child, gate):
     pid = child.start_and_wait()
     child.send({"op": "work", "until": gate.path})
@@ -106,6 +108,7 @@ def test_a_process_that_never_answers_again_is_replaced(child, gate):
     assert child.lines[0] == f"does not respond (pid {pid}): killing it"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells who is stopped")
 def test_a_pause_of_the_launcher_counts_as_one_interval(child, gate):
     child.first_message = {"op": "work", "until": gate.path}
     child.start()

@@ -22,6 +22,7 @@ from tests.worker.worker_process import (
     wait_until_gone,
 )
 
+LINUX_ONLY = pytest.mark.skipif(sys.platform != "linux", reason="only Linux kills for a parent")
 LAUNCHER = """
     import os, socket, subprocess, sys, time
     ours, theirs = socket.socketpair()
@@ -62,6 +63,7 @@ def kill_launcher(process: subprocess.Popen[str]) -> None:
         process.kill()
 
 
+@LINUX_ONLY
 def test_the_kernel_kills_a_child_that_holds_the_gil(pids: list[int]) -> None:
     launcher = launch(
         """
@@ -78,6 +80,7 @@ def test_the_kernel_kills_a_child_that_holds_the_gil(pids: list[int]) -> None:
     wait_until_gone(pids[0])
 
 
+@LINUX_ONLY
 def test_the_kernel_kills_a_child_that_is_frozen(pids: list[int]) -> None:
     launcher = launch(
         """
@@ -94,6 +97,7 @@ def test_the_kernel_kills_a_child_that_is_frozen(pids: list[int]) -> None:
     wait_until_gone(pids[0])
 
 
+@LINUX_ONLY
 def test_a_child_whose_parent_is_already_gone_exits_at_once() -> None:
     code = "import os, balancer.process.parent_death as death; death.die_with_parent(os.getpid())"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=PATIENCE_S)
@@ -140,6 +144,7 @@ def test_the_watcher_thread_spares_a_group_that_its_process_does_not_lead() -> N
             assert process.wait(PATIENCE_S) == 1  # And we, of the same group, are here to see it.
 
 
+@LINUX_ONLY
 def test_the_death_of_the_launcher_kills_a_process_and_its_children(pids: list[int]) -> None:
     launcher = launch(
         """
@@ -186,7 +191,7 @@ WITH_SOCKET = ["--launcher-fd", "FD", "--launcher-pid", "PID"]
 WITHOUT_SOCKET = ["--launcher-pid", "PID"]
 
 
-@pytest.mark.parametrize("options", [WITH_SOCKET, WITHOUT_SOCKET])
+@pytest.mark.parametrize("options", [WITH_SOCKET, pytest.param(WITHOUT_SOCKET, marks=LINUX_ONLY)])
 @pytest.mark.parametrize("moment", ["at its start", "when it serves"])
 def test_no_worker_outlives_a_launcher_that_is_killed(
     moment: str, options: list[str], tmp_path: Path, pids: list[int]

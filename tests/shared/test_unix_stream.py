@@ -169,6 +169,7 @@ def test_a_default_socket_timeout_of_user_code_does_not_apply(pair: tuple[Stream
         assert not theirs.has_ended
 
 
+@pytest.mark.skipif(not hasattr(socket, "MSG_NOSIGNAL"), reason="needs MSG_NOSIGNAL")
 def test_a_broken_pipe_does_not_kill_a_process_with_the_default_sigpipe_action() -> None:
     code = """
 import _socket, signal

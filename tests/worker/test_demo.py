@@ -1,6 +1,7 @@
 """The demo servers know one word each; the others sleep, crash and hang as asked."""
 
 import signal
+import sys
 import time
 
 import msgpack
@@ -54,6 +55,7 @@ def test_crash_and_hang_echo_the_rest() -> None:
         assert demo.hang(request) == request
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux kills for a parent")
 def test_a_worker_that_hangs_with_the_gil_still_ends_with_its_launcher() -> None:
     with serving("workers.demo:hang") as (worker, req):
         send(req, "hang")

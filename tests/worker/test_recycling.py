@@ -64,6 +64,7 @@ def test_without_max_rss_memory_is_not_measured(monkeypatch: pytest.MonkeyPatch)
     assert told(5, None, 3) == []
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere only the peak is known")
 def test_the_resident_memory_grows_with_what_is_kept() -> None:
     before = rss_bytes()
     assert MIB < before <= 2 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
