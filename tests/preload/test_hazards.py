@@ -107,7 +107,7 @@ HAZARDS = {
         "has mapped",
         """
         import ctypes, mmap
-        memory = os.memfd_create("counters")
+        memory = ctypes.CDLL(None).memfd_create(b"counters", 0)
         os.ftruncate(memory, 1)
         ctypes.CDLL(None).mmap(None, 1, mmap.PROT_WRITE, mmap.MAP_SHARED, memory, ctypes.c_long())
         os.close(memory)""",
