@@ -9,7 +9,6 @@ import ctypes
 import gzip
 import logging.handlers
 import os
-import sys
 import tempfile
 import threading
 import time
@@ -66,8 +65,6 @@ def add_exit_code():
     imported = Collector("imported")
     imported.rows.append("import\n")
     atexit.register(append, "atexit", at_exit)
-    if sys.version_info >= (3, 12):  # even a plain program leaves an open gzip file unfinished
-        atexit.register(compressed.close)
     return SlowEnd(), imported
 
 
