@@ -278,12 +278,9 @@ class Garbage:
 
     def __call__(self, request: Any) -> list[bool]:
         new = self._make_garbage()
-        for _ in range(100_000):
-            if new() is None:
-                break
-            self._kept: list[list[Any]] = [
-                [] for _ in range(1000)
-            ]  # enough of them set the collector off
+        kept: list[list[Any]] = []
+        while new() is not None and len(kept) < 2_000_000:
+            kept.append([])  # enough of them set the collector off
         return [gc.get_freeze_count() > 0, self._old() is not None, new() is not None]
 
     @staticmethod
