@@ -280,7 +280,7 @@ class Garbage:
         new = self._make_garbage()
         kept: list[list[Any]] = []
         while new() is not None and len(kept) < 2_000_000:
-            kept.append([])  # enough of them set the collector off
+            kept += [[] for _ in range(1000)]  # enough of them set the collector off
         return [gc.get_freeze_count() > 0, self._old() is not None, new() is not None]
 
     @staticmethod
