@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Any
 
 from balancer.process.supported_systems import UnsupportedPython
 
@@ -19,3 +20,11 @@ def assumption(difference: str) -> Iterator[Callable[[object], None]]:
         yield check
     except (ImportError, AttributeError, LookupError, TypeError, ValueError) as error:
         raise UnsupportedPython(difference) from error
+
+
+def private(owner: object, name: str) -> Any:
+    """Return an undocumented attribute of ``owner``. Raise UnsupportedPython if it has none."""
+    try:
+        return getattr(owner, name)
+    except AttributeError as error:
+        raise UnsupportedPython(str(error)) from None

@@ -11,6 +11,8 @@ import pytest
 from balancer.worker.lanes.thread_jobs import ThreadJobs
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.system
+
 IDLE = """
 from balancer.worker.lifetime.background_work import background_work
 assert not (work := background_work()), work"""
@@ -54,7 +56,6 @@ CHANGES = {
 }
 
 
-@pytest.mark.system
 @pytest.mark.parametrize("part", CHANGES)
 def test_a_changed_private_part_is_noticed(tmp_path, part):
     change, use = CHANGES[part]

@@ -15,8 +15,8 @@ from contextvars import Context
 from traceback import walk_stack
 from typing import Any
 
+from balancer.process.assumptions import private
 from balancer.worker.lanes.lane import Lane, own_lane
-from balancer.worker.private_parts import private
 
 USUAL_THREADS = min(32, (os.cpu_count() or 1) + 4)
 """As in asyncio's own executor. Each lane adds one."""

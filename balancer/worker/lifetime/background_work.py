@@ -13,9 +13,9 @@ from types import FrameType
 from typing import Any
 from weakref import WeakSet
 
+from balancer.process.assumptions import private
 from balancer.process.supported_systems import UnsupportedPython
 from balancer.worker.logs.exception_text import describe
-from balancer.worker.private_parts import private
 
 _from_start: WeakSet[Any] = WeakSet()
 """The tasks and threads of the import, the constructor, the lifespan and the worker itself."""

@@ -6,9 +6,9 @@ from functools import cache, partial, partialmethod, singledispatchmethod
 from types import CodeType, FunctionType, MappingProxyType, MethodType
 from typing import Any
 
+from balancer.process.assumptions import private
 from balancer.process.supported_systems import UnsupportedPython
 from balancer.worker.loading.handler_import import attribute_of_class
-from balancer.worker.private_parts import private
 
 _LAYERS_MAX = 100
 """The most wrappers that are followed around one function. An object may wrap itself."""

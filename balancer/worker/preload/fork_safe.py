@@ -12,7 +12,7 @@ from contextlib import suppress
 from multiprocessing import util
 from typing import Any
 
-from balancer.worker.private_parts import private
+from balancer.process.assumptions import private
 
 NATIVE_THREADS = {"jemalloc_bg_thd"}
 """It only returns free memory to the system."""

@@ -13,8 +13,8 @@ from pkgutil import resolve_name
 from traceback import walk_stack
 from typing import Any, NamedTuple
 
+from balancer.process.assumptions import private
 from balancer.process.supported_systems import UnsupportedPython
-from balancer.worker.private_parts import private
 
 
 class Caller(NamedTuple):

@@ -15,10 +15,10 @@ from multiprocessing import resource_tracker, util
 from os import getpid  # a call of os.getpid would count as one by the handler
 from typing import Any
 
+from balancer.process.assumptions import private
 from balancer.process.process_state import descendants
 from balancer.worker.preload.after_fork import copy_in_place
 from balancer.worker.preload.fork_safe import active_finalizers, instances_of
-from balancer.worker.private_parts import private
 
 _FOLDER = "/dev/shm"
 

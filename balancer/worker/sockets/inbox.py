@@ -11,9 +11,9 @@ from select import POLLHUP, POLLIN
 from typing import Any, Protocol
 
 from balancer.net.unix_stream import Stream
+from balancer.process.assumptions import private
 from balancer.wire.encoding import Blob
 from balancer.worker.lifetime.stop_signal import StopSignal
-from balancer.worker.private_parts import private
 from balancer.worker.sockets.rep_socket import RepSocket
 
 POLL_TIMEOUT_MS = 1000
