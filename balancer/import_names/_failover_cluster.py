@@ -1,7 +1,8 @@
 """Start the command ``failover-cluster``, and help Python to find ``workers`` and ``run_cluster``.
 
 An install puts this file beside the installed packages, where no ``balancer`` of a project can hide
-it. ``zz_failover_cluster.pth`` has every Python of the environment call ``install``.
+it. ``zz_failover_cluster.pth``, or from Python 3.15 on ``zz_failover_cluster.start``, has every
+Python of the environment call ``install``.
 """
 
 import os

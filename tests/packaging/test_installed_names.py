@@ -112,6 +112,7 @@ def test_the_wheel_has_one_package_with_its_types_and_licence(wheel: Path) -> No
         "balancer",
         "_failover_cluster.py",
         "zz_failover_cluster.pth",
+        "zz_failover_cluster.start",
     }
     assert "balancer/py.typed" in names
     assert any(name.endswith("/licenses/balancer/LICENSE") for name in names)
