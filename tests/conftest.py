@@ -138,8 +138,10 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     tier = config.option.markexpr
     if tier not in (QUICK_TIER, "system") or not collection_path.match("test_*.py"):
         return None
-    is_system = bool(SYSTEM_MARK.search(collection_path.read_text(encoding="utf-8")))
-    return True if is_system != (tier == "system") else None
+    text = collection_path.read_text(encoding="utf-8")
+    # A quick file may have single tests of the system tier.
+    is_needed = "pytest.mark.system" in text if tier == "system" else not SYSTEM_MARK.search(text)
+    return None if is_needed else True
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
