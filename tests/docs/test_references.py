@@ -13,6 +13,7 @@ from balancer.config.options import OPTIONS
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import DrainStarted
+from balancer.process.supported_systems import PYTHONS_TESTED
 from balancer.server.transport import Transport
 from tests.docs import generate
 from tests.docs.pages import (
@@ -67,8 +68,27 @@ def test_each_place_in_the_code_that_is_named_exists() -> None:
     places = re.findall(r"`(\w+/[\w/]+\.py)(?:: (\w+))?`", HOW_IT_WORKS.text.split("| path |")[0])
     assert places
     for path, name in places:
-        source = (HOW_IT_WORKS.path.parent / path).read_text(encoding="utf-8")
+        folder = README.path.parent if path.startswith("tests/") else HOW_IT_WORKS.path.parent
+        source = (folder / path).read_text(encoding="utf-8")
         assert not name or re.search(rf"\b(def|class) {name}\b", source), f"{path}: {name}"
+
+
+def test_each_file_that_checks_a_private_part_of_python_is_in_the_table() -> None:
+    table = HOW_IT_WORKS.text.split("## Private parts of Python")[1].split("\n## ")[0]
+    package = HOW_IT_WORKS.path.parent
+    checking = [
+        str(file.relative_to(package))
+        for file in package.rglob("*.py")
+        if re.search(r"import .*\b(assumption|private|UnsupportedPython)\b", file.read_text())
+    ]
+    assert len(checking) > 10
+    assert [one for one in checking if f"`{one}`" not in table] == ["process/assumptions.py"]
+
+
+def test_the_readme_and_the_error_name_the_pythons_of_the_package() -> None:
+    versions = re.findall(r"Python :: (3\.\d+)", page("pyproject.toml").text)
+    assert f"{versions[0]} to {versions[-1]}" == PYTHONS_TESTED
+    assert f"Python {PYTHONS_TESTED}" in README.text
 
 
 def test_the_readme_has_at_most_200_lines() -> None:
