@@ -82,7 +82,7 @@ def test_each_file_that_checks_a_private_part_of_python_is_in_the_table() -> Non
         if re.search(r"import .*\b(assumption|private|UnsupportedPython)\b", file.read_text())
     ]
     assert len(checking) > 10
-    assert [one for one in checking if f"`{one}`" not in table] == ["process/assumptions.py"]
+    assert [one for one in checking if f"`{one}`" not in table] == []
 
 
 def test_the_readme_and_the_error_name_the_pythons_of_the_package() -> None:
