@@ -2,11 +2,12 @@
 
 import os
 import resource
-import signal
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+
+import psutil
 
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 FORKED_WITHOUT_EXEC = 0x40
@@ -76,30 +77,26 @@ def marked(variable: str) -> list[int]:
 
 @contextmanager
 def held(pid: int) -> Iterator["Target"]:
-    """Hold on to a process, so that a signal can only reach this one and never a successor."""
+    """Hold on to a process, so that a signal does not reach a later one with the same pid."""
     try:
-        descriptor = os.pidfd_open(pid)
-    except ProcessLookupError:
-        yield Target(pid, None)
-        return
-    try:
-        yield Target(pid, descriptor)
-    finally:
-        os.close(descriptor)
+        process = psutil.Process(pid)
+    except psutil.NoSuchProcess:
+        process = None
+    yield Target(pid, process)
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
     pid: int
-    descriptor: int | None
+    process: psutil.Process | None
 
     def send(self, number: int) -> bool:
         """False if it is gone."""
-        if self.descriptor is None:
+        if self.process is None:
             return False
         try:
-            signal.pidfd_send_signal(self.descriptor, number)
-        except ProcessLookupError:
+            self.process.send_signal(number)
+        except psutil.NoSuchProcess:
             return False
         return True
 

@@ -1,7 +1,6 @@
 """A few seconds of everything at once; ``python -m tests.chaos`` also judges the times."""
 
 import asyncio
-import os
 from pathlib import Path
 
 import pytest
@@ -11,10 +10,7 @@ from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
 from tests.chaos.pauses import PERIOD_S
 from tests.chaos.run import run
 
-pytestmark = [
-    pytest.mark.system,
-    pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="some builds of Python lack it"),
-]
+pytestmark = pytest.mark.system
 
 SECONDS = 3.0
 

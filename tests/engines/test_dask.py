@@ -244,8 +244,17 @@ def test_a_failing_import_ends_the_start_with_its_traceback(dask, project):
     assert "could start on Dask: ModuleNotFoundError" in log.splitlines()[-1]
 
 
+WITHOUT_PACKAGE = """import sys
+class Missing:
+    def find_spec(self, name, *_):
+        if name == "balancer":
+            raise ModuleNotFoundError("No module named 'balancer'", name=name)
+sys.meta_path.insert(0, Missing())
+"""
+
+
 def test_a_dask_worker_without_the_package_is_named(project):
-    with dask_cluster(project, "--preload", "import sys; sys.modules['balancer'] = None") as dask:
+    with dask_cluster(project, "--preload", WITHOUT_PACKAGE) as dask:
         exit_code, log = failure(project, "jobs:work", "--on", dask.on)
     assert exit_code == 2
     assert "install this version of failover-cluster" in log.splitlines()[-1]

@@ -1,16 +1,12 @@
 """A few dozen cycles of growing and shrinking; ``python -m tests.scaling.cycles`` plays 1,000."""
 
-import os
 from pathlib import Path
 
 import pytest
 
 from tests.scaling.cycles import KINDS, run
 
-pytestmark = [
-    pytest.mark.system,
-    pytest.mark.skipif(not hasattr(os, "pidfd_open"), reason="some builds of Python lack it"),
-]
+pytestmark = pytest.mark.system
 
 ROUNDS = 6
 
