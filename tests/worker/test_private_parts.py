@@ -35,17 +35,8 @@ loop = asyncio.new_event_loop()
 loop.set_default_executor(pool := thread.ThreadPoolExecutor())
 """
 CHANGES = {
-    "jobs of a thread pool": (
-        "class Item(thread._WorkItem):\n"
-        "    def run(self): pass\n"
-        "    def __new__(cls, *parts): return cls.__base__(*parts)\n"
-        "thread._WorkItem = Item",
-        IDLE,
-    ),
-    "threads of a thread pool": (
-        "thread._threads_queues = type('', (dict,), {'__contains__': lambda *_: False})()",
-        IDLE,
-    ),
+    "jobs of a thread pool": ("pool.submit(int).result(); del thread._WorkItem.run", IDLE),
+    "threads of a thread pool": ("pool.submit(int).result(); del thread._threads_queues", IDLE),
     "thread of a process pool": ("del process._ExecutorManagerThread", IDLE),
     "default executor": ("del loop._default_executor", THREAD_JOBS),
     "name of an executor": ("del pool._thread_name_prefix", THREAD_JOBS),

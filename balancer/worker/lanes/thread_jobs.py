@@ -51,8 +51,8 @@ def _has_executor_of_user(loop: asyncio.AbstractEventLoop) -> bool:
     if not isinstance(loop, asyncio.BaseEventLoop):
         return False
     executor = private(loop, "_default_executor")
-    if executor is None:
-        return False
+    if type(executor) is not ThreadPoolExecutor:
+        return executor is not None
     # A loop creates an executor itself for its first job. A new loop shows how it names that one.
     with closing(asyncio.SelectorEventLoop()) as new_loop:
         new_loop.run_in_executor(None, int)

@@ -8,13 +8,11 @@ This module imports none of those libraries: one that is not loaded has started 
 
 import sys
 from collections.abc import Iterator
-from functools import cache
 from types import FrameType
 from typing import Any
 from weakref import WeakSet
 
 from balancer.process.assumptions import private
-from balancer.process.supported_systems import UnsupportedPython
 from balancer.worker.logs.exception_text import describe
 
 _from_start: WeakSet[Any] = WeakSet()
@@ -45,8 +43,6 @@ def background_work() -> str:
 
 
 def _all_work() -> Iterator[str]:
-    if executors := sys.modules.get("concurrent.futures.thread"):
-        _check_thread_pools(executors)
     if executors := sys.modules.get("concurrent.futures.process"):
         private(executors, "_ExecutorManagerThread")  # ``_is_working`` knows it by its name
     for task in _tasks():
@@ -104,22 +100,6 @@ def _is_working(thread: Any, innermost: FrameType | None) -> bool:
         case _, "_ExecutorManagerThread":  # of ProcessPoolExecutor, or of loky in joblib
             return bool(private(thread, "pending_work_items"))
     return not thread.daemon and thread not in _from_start
-
-
-@cache
-def _check_thread_pools(executors: Any) -> None:
-    """Raise UnsupportedPython unless the thread of a pool is seen with a job and without one."""
-
-    def look_at_own_thread() -> tuple[bool, bool]:
-        thread, frame = sys.modules["threading"].current_thread(), sys._getframe()
-        *_, outermost = _stack(frame)
-        return _is_working(thread, frame), _is_working(thread, outermost)
-
-    with executors.ThreadPoolExecutor(1) as pool:
-        pool.submit(int)  # the first job may run before the pool has recorded its new thread
-        seen = pool.submit(look_at_own_thread).result()
-    if seen != (True, False):
-        raise UnsupportedPython("a ThreadPoolExecutor does not show whether it has a job")
 
 
 def _stack(frame: FrameType | None) -> Iterator[FrameType]:
