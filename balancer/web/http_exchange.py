@@ -253,15 +253,18 @@ class HttpExchange:
             connection.finish_response()
 
     async def write_file(self, file: int, start: int, size_bytes: int) -> None:
-        """Let the kernel send a part that fits into the body. Raise OSError for a bad file."""
+        """Send a large part of a file that fits into the body. Raise OSError for a bad file."""
         self.flush_head()
+        sender = FileSender(file, start, size_bytes)
+        kernel_bytes = sender.unsent_bytes
         if self.is_chunked:
-            self.connection.write(b"%x\r\n" % size_bytes)
-        await self.connection.send_file(FileSender(file, start, size_bytes))
+            self.connection.write(b"%x\r\n" % kernel_bytes)
+        await self.connection.send_file(sender)
         if self.is_chunked:
             self.connection.write(b"\r\n")
         elif self._missing_bytes is not None:
-            self._missing_bytes -= size_bytes
+            self._missing_bytes -= kernel_bytes
+        await self.write(sender.last_byte, has_more=True)
 
     @property
     def needs_no_more_bytes(self) -> bool:

@@ -232,7 +232,7 @@ class HttpProtocol(asyncio.Protocol):
         finally:
             self._written_bytes -= sender.unsent_bytes
             self._file_sender = None
-        if sender.unsent_bytes:
+        if not sender.last_byte:
             raise ResponseAborted
 
     def pause_writing(self) -> None:

@@ -32,6 +32,7 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReply,
 )
+from balancer.server.clients.control_messages import DeliveredStreamId
 
 _COMPLETE = WorkerReply(Outcome.ANSWER, 200)
 
@@ -55,6 +56,16 @@ class OpenStream:
         return TryFailed(
             first.worker, first.request, first.attempts, why, took_s, first.arrived_at, is_overdue
         )
+
+    def answer(self) -> Answer:
+        """Return the record of a stream that has ended well."""
+        return replace(self.first, tried=self.tried)
+
+    def left(self, event: Event | None, *, is_cancelled: bool) -> Answer | Forget:
+        """Return the record of a stream whose client has left before the worker's last reply."""
+        if isinstance(event, StreamClosed) and isinstance(event.stream, DeliveredStreamId):
+            return self.answer()
+        return Forget(self.first.request, self.first.arrived_at, is_cancelled)
 
     def refusal(self, reason: Reason) -> Refuse:
         first = self.first
@@ -114,7 +125,7 @@ class StreamRequests:
             return stream.failure(action.why, now, is_overdue=action.is_overdue)
         self._remove(stream)
         if isinstance(action, Forget):
-            return Forget(stream.first.request, stream.first.arrived_at, action.is_cancelled)
+            return stream.left(event, is_cancelled=action.is_cancelled)
         stream.tried += action.tried
         return stream.refusal(action.reason)
 
@@ -133,8 +144,7 @@ class StreamRequests:
             stream.awaits_client = True
             return None
         self._remove(stream)
-        reply = stream.first.reply if status == END_STATUS else reply
-        return replace(stream.first, reply=reply, tried=stream.tried)
+        return stream.answer() if status == END_STATUS else replace(stream.answer(), reply=reply)
 
     def _on_asked(self, worker: WorkerId, request: RequestId) -> None:
         stream = self.by_worker[worker]
@@ -150,8 +160,7 @@ class StreamRequests:
         self._remove(stream)
         if not isinstance(event, StreamClosed | ClientGone):
             return stream.refusal(Reason.STREAM_OVER)
-        is_cancelled = isinstance(event, StreamClosed)
-        return Forget(stream.first.request, stream.first.arrived_at, is_cancelled)
+        return stream.left(event, is_cancelled=isinstance(event, StreamClosed))
 
     def _end_lost(self, now: float, event: Event | None) -> Iterator[Action]:
         """Report as ended the streams whose workers were lost between two chunks. The scheduling

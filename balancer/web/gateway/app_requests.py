@@ -109,7 +109,7 @@ class AppRequests:
             await self._send_response(first, stream, files, exchange)
             return None
         finally:
-            stream.close()
+            stream.close(is_delivered=exchange.needs_no_more_bytes)
 
     async def _ask(
         self, exchange: HttpExchange, files: RequestFiles

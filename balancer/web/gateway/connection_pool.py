@@ -144,13 +144,17 @@ class GatewayStream:
             return reply
         return self._steps.explained(self._pool.draining_if_stopped(reply))
 
-    def close(self) -> None:
-        """End the stream in the cluster, too. After an error it may still be open there."""
+    def close(self, *, is_delivered: bool = False) -> None:
+        """End the stream in the cluster, too. After an error it may still be open there.
+
+        A client that has its whole response may leave before the application has ended. With
+        ``is_delivered``, the balancer reports the request as answered, and not as cancelled.
+        """
         if self._timer is not None:
             self._timer.cancel()
         if self._call is not None:
             self._connection.forget(self._call)
-            self._send("close")
+            self._send("close", delivered=is_delivered)
         self._pool.give_back(self._connection)
 
     def _keep_open(self, before_bytes: int) -> None:
@@ -163,7 +167,11 @@ class GatewayStream:
         pause_s = self._pool.limits.stream_idle_s / KEEPS_PER_IDLE_TIME
         self._timer = asyncio.get_running_loop().call_later(pause_s, self._keep_open, now_bytes)
 
-    def _send(self, step: StreamStep) -> AsyncCall | None:
+    def _send(self, step: StreamStep, *, delivered: bool = False) -> AsyncCall | None:
         """Send a message about this stream, unless the pool is closed."""
-        pool = self._pool
-        return None if pool.is_closed else pool.submit(self._connection, self._steps.request(step))
+        if self._pool.is_closed:
+            return None
+        request = self._steps.request(step)
+        if delivered:
+            request.extra = {**(request.extra or {}), "delivered": True}
+        return self._pool.submit(self._connection, request)
