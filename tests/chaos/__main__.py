@@ -10,7 +10,6 @@ from collections import Counter
 from pathlib import Path
 
 from tests.chaos.configuration import WORKERS, Jobs
-from tests.chaos.downtime import Downtime
 from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
 from tests.chaos.run import Verdict, run
 from tests.chaos.sabotage import SABOTAGES, play_all
@@ -26,7 +25,7 @@ def main() -> int:
     if arguments.sabotage:
         return play_all(arguments.sabotage)
     kinds = arguments.faults.split(",") if arguments.faults else None
-    directory = Path(arguments.keep or tempfile.mkdtemp(prefix="chaos-"))
+    directory = Path(arguments.keep or tempfile.mkdtemp(prefix="chaos-")).resolve()
     directory.mkdir(exist_ok=True)
     print(f"chaos for {arguments.seconds:g} s, seed {arguments.seed}, histories in {directory}")
     seed = arguments.seed
@@ -114,10 +113,12 @@ def report(verdict: Verdict) -> int:
         f"{len(history.runs)} executions, "
         f"{verdict.injected.total()} faults; well again within {verdict.healed_within_s:.1f} s; "
         f"the balancer took {verdict.baseline} before and {verdict.final} after, "
-        f"and none grew by more than {verdict.growth.largest_bytes() / 2**20:.1f} MiB"
+        f"and none grew by more than {verdict.growth_bytes / 2**20:.1f} MiB"
     )
-    if down_s := [end - begin for begin, end in Downtime(history).periods]:
-        print(f"the balancer was down for {sum(down_s):.1f} s, at most {max(down_s):.1f} s at once")
+    print(
+        f"{len(verdict.waits_s)} rounds; after their faults, the open requests took "
+        f"{sum(verdict.waits_s):.1f} s in all, and at most {max(verdict.waits_s):.1f} s"
+    )
     if history.concurrency > 1:
         print(f"a worker had up to {history.most_at_once()} executions under way")
     if verdict.is_fork:

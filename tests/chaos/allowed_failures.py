@@ -1,20 +1,17 @@
-"""What may go wrong while what is broken: anything else that fails is the cluster's own fault.
+"""Which failures a request may end with. Any other failure is the cluster's own fault.
 
-A good request of one of our clients has hardly any excuse: whoever dies, another worker or the next
-balancer answers it. What was sent ``once`` may die with its worker; that, and what was sent by a
-client that sends nothing twice, may be lost with its connection.
-
-A 504 is excused only by what measurably happened to that request: downtime, and its own lost
-attempts. No fault excuses it by being near.
+A failure is excused by what happened to the request: by the attempts that its reply lists, or by a
+fault that cut its connection. No excuse depends on how long something took, so a slow machine
+changes no verdict. A patient request (see ``request_kinds.py``) may never run out of time.
 """
 
+import math
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from collections import defaultdict
+from itertools import accumulate
 
-from tests.chaos.configuration import REVIVE_GRACE_S
-from tests.chaos.history import STRIKES, Fault, Operation, Outcome
-from tests.chaos.lost_time import LostTime
+from tests.chaos.configuration import BY_HAND, TRY_TIMEOUT_S, WORKERS
+from tests.chaos.history import STRIKES, Fault, History, Operation, Outcome
 
 EARLY_MARGIN_S = 0.05
 """So long before its deadline a request may be given up: nothing can be done in what is left."""
@@ -23,13 +20,13 @@ LOSSES_MAX = 3
 STRIKES_MAX = 3
 """Of so many workers that it has lost a request is taken for the cause."""
 
-LATE, EXHAUSTED, NO_REPLY = "504 deadline", "503 exhausted", "no reply"
+LATE, EXHAUSTED, DISCONNECTED = "504 deadline", "503 exhausted", "no reply disconnected"
 POISONED, QUEUE_FULL = "500 poisoned", "503 queue_full"
 LOST, DRAINING, UNREACHABLE = "503 connection_lost", "503 draining", "503 unreachable"
 
 EXPECTED: dict[str, set[str]] = {
     "echo": {"200"},
-    "hurried": {"200", LATE, QUEUE_FULL},  # P11: it gives way if it cannot finish
+    "hurried": {"200"},
     "crash": {POISONED, EXHAUSTED},
     "hang": {POISONED, EXHAUSTED},
     "leak": {"200"},
@@ -44,208 +41,104 @@ EXPECTED: dict[str, set[str]] = {
 }
 """How each kind of request ends where nothing stands in its way."""
 
-
-@dataclass(frozen=True, slots=True)
-class Excuse:
-    """What a kind of fault excuses, until ``margin_s`` after its end."""
-
-    margin_s: float
-    of_all: frozenset[str] = frozenset()
-    of_once: frozenset[str] = frozenset()
-    """For what is sent ``once``: the cluster may not try it again."""
-    of_hurried: frozenset[str] = frozenset()
-    """For what cannot wait until a new client is let in."""
-    of_fragile: frozenset[str] = frozenset()
-    """For what is sent ``once``, or by a client that sends nothing twice: it may be lost."""
-    cuts_connections: bool = False
-    delays: bool = False
-    """Replies come late to clients that do not look at the clock themselves."""
-    only_proxied: bool = False
-
-
-_WORKER = Excuse(3.0, of_once=frozenset({EXHAUSTED}))
-"""All else goes to the next worker. The margin is the time to find a frozen one."""
-_CUT = Excuse(
-    1.0,
-    of_once=frozenset({EXHAUSTED}),
-    of_fragile=frozenset({LOST, NO_REPLY}),
-    cuts_connections=True,
-)
-_PROXY = Excuse(
-    3.5,
-    delays=True,
-    of_fragile=frozenset({LOST, NO_REPLY}),
-    cuts_connections=True,
-    only_proxied=True,
-)
-
-EXCUSES: dict[str, Excuse] = {
-    "kill": _WORKER,
-    "kill-forking": _WORKER,
-    "stop": _WORKER,
-    "crash": _WORKER,
-    "hang": _WORKER,
-    "endless-wait": Excuse(3.0),  # a timeout costs its neighbours nothing
-    "stop-template": Excuse(1.0),  # see _has_lacked_a_template
-    "kill-balancer": _CUT,
-    "stop-balancer": Excuse(0.5, delays=True, of_hurried=frozenset({UNREACHABLE})),
-    "kill-launcher": _CUT,
-    "drain": Excuse(
-        1.0,
-        of_all=frozenset({DRAINING}),
-        of_fragile=frozenset({LOST, NO_REPLY}),
-        cuts_connections=True,
-    ),
-    "descriptors": Excuse(
-        0.5, of_fragile=frozenset({NO_REPLY}), of_hurried=frozenset({UNREACHABLE})
-    ),
-    "latency": Excuse(0.5, delays=True, only_proxied=True),
-    "slices": Excuse(0.5, delays=True, only_proxied=True),
-    "reset": _PROXY,
-    "blackhole": _PROXY,
-}
-"""What is not here excuses nothing."""
-TAKE_WORKERS_AWAY = {"kill", "kill-forking", "stop", "crash", "hang"}
+TAKE_WORKERS_AWAY = {"kill", "kill-forking", "stop", "crash", "hang", "kill-launcher", "drain"}
+CUT_ALL = {"kill-balancer", "stop-balancer", "kill-launcher", "drain"}
+"""These may end the connection of any client. A frozen balancer misses its heartbeats."""
+CUT_PROXIED = {"reset", "blackhole"}
 
 
 class Faults:
-    """Which faults an operation may blame."""
+    """Tells which faults may have hit an operation.
 
-    def __init__(self, faults: Iterable[Fault]) -> None:
-        windows = [
-            (f.began_at, f.ended_at + EXCUSES[f.kind].margin_s, f.kind)
-            for f in faults
-            if f.kind in EXCUSES
-        ]
-        self._windows = sorted(windows)
-        self._begins = [begin for begin, _, _ in self._windows]
-        self._longest_s = max((end - begin for begin, end, _ in windows), default=0.0)
-
-    def during(self, begin: float, end: float) -> Sequence[str]:
-        """The kind of each fault whose time touches this one."""
-        return [kind for _, kind in self._touching(begin, end)]
-
-    def _touching(self, begin: float, end: float) -> Iterator[tuple[float, str]]:
-        """When each of them ends to count, and its kind."""
-        first = bisect_right(self._begins, begin - self._longest_s)
-        last = bisect_right(self._begins, end)
-        return ((until, kind) for _, until, kind in self._windows[first:last] if until >= begin)
-
-    def held_up(self, operation: Operation, until: float) -> bool:
-        """Whether the request or its reply may have lain somewhere longer than its time."""
-        return self.held_up_until(operation, until) is not None
-
-    def held_up_until(self, operation: Operation, until: float) -> float | None:
-        """Until when it may have lain somewhere: what was free again must come soon."""
-        ends = (
-            end
-            for end, kind in self._windows_to_blame(operation, until)
-            if EXCUSES[kind].delays or EXCUSES[kind].cuts_connections
-        )
-        return max(ends, default=None)
-
-    def cuts(self, operation: Operation, until: float) -> int:
-        """How many connections it may have lost, and so have been sent again."""
-        kinds = self._to_blame(operation, until)
-        return sum(EXCUSES[kind].cuts_connections for kind in kinds)
-
-    def excuse(self, operation: Operation, outcome: Outcome) -> bool:
-        """Whether the operation may have ended so."""
-        if is_early_504(operation, outcome):
-            return False
-        cuts = self.cuts(operation, outcome.at)
-        if outcome.label in EXPECTED[operation.kind]:
-            return bool(cuts) or not _is_given_up_early(operation, outcome)
-        if cuts and self._is_excused_by_cuts(operation, outcome, cuts):
-            return True
-        is_hurried = operation.kind == "hurried"
-        if is_hurried and outcome.label == NO_REPLY and self.held_up(operation, outcome.at):
-            return True
-        kinds = self._to_blame(operation, outcome.at)
-        if _has_lacked_a_template(operation, outcome, kinds):
-            return True
-        is_fragile = operation.once or operation.shell in ("req", "dealer")
-        if operation.kind == "empty" and outcome.label == EXHAUSTED:
-            is_lost = operation.once and _has_lost_its_worker(outcome, kinds)
-            return is_lost or _has_lacked_one(operation, outcome, kinds)
-        if outcome.label == POISONED:
-            return self._has_met_one_each_time(operation, outcome)
-        return any(
-            outcome.label in EXCUSES[kind].of_all
-            or (operation.once and outcome.label in EXCUSES[kind].of_once)
-            or (is_hurried and outcome.label in EXCUSES[kind].of_hurried)
-            or (is_fragile and outcome.label in EXCUSES[kind].of_fragile)
-            for kind in kinds
-        )
-
-    def _has_met_one_each_time(self, operation: Operation, outcome: Outcome) -> bool:
-        """An innocent one is taken for poison where somebody else took each of its workers, one
-        after the other, since it was asked."""
-        strikes = sum(why in STRIKES for _, why in outcome.tried)
-        begins = {
-            begin
-            for begin, _, kind in self._windows
-            if kind in TAKE_WORKERS_AWAY and operation.invoked_at <= begin <= outcome.at
-        }
-        return len(begins) >= strikes >= STRIKES_MAX
-
-    def _is_excused_by_cuts(self, operation: Operation, outcome: Outcome, cuts: int) -> bool:
-        if outcome.label == LOST and cuts >= LOSSES_MAX:
-            return True
-        is_time_over = outcome.at >= operation.deadline
-        return is_time_over and outcome.label in (LOST, UNREACHABLE)
-
-    def _to_blame(self, operation: Operation, until: float) -> Sequence[str]:
-        return [kind for _, kind in self._windows_to_blame(operation, until)]
-
-    def _windows_to_blame(self, operation: Operation, until: float) -> Iterator[tuple[float, str]]:
-        return (
-            (end, kind)
-            for end, kind in self._touching(operation.invoked_at, until)
-            if operation.via_proxy or not EXCUSES[kind].only_proxied
-        )
-
-
-def is_excused_by_lost_time(operation: Operation, outcome: Outcome, lost: LostTime) -> bool:
-    """A 504 that is not early is excused if downtime, its proxy's included, and its own lost
-    attempts together cover more than half of the request's time. A crash or a hang cannot succeed
-    anyway, so one lost attempt is enough. For ``queue_full`` only the balancer's downtime counts.
+    A fault is over for a client once a call that it sent after the fault's end has been answered.
     """
-    if outcome.label == QUEUE_FULL:
-        return lost.seconds(lost.down) > operation.timeout_s / 2
-    if outcome.label != LATE or is_early_504(operation, outcome):
-        return False
-    if operation.kind in ("crash", "hang") and lost.attempts:
+
+    def __init__(self, history: History) -> None:
+        self._faults = history.faults
+        answered: dict[str, list[tuple[float, float]]] = defaultdict(list)
+        for operation, outcome in history.endings():
+            if outcome.status == 200:
+                answered[operation.client].append((outcome.at, operation.invoked_at))
+        self._answered_at = {name: sorted(at for at, _ in it) for name, it in answered.items()}
+        self._last_sent_at = {
+            name: [*accumulate((sent_at for _, sent_at in sorted(it)), max)]
+            for name, it in answered.items()
+        }
+        takers = [fault.began_at for fault in self._faults if fault.kind in TAKE_WORKERS_AWAY]
+        self.first_worker_taken_at = min(takers, default=math.inf)
+
+    def during(self, operation: Operation, outcome: Outcome) -> list[Fault]:
+        """Return those that began before the outcome, and were not over when it was sent."""
+        answers = bisect_right(self._answered_at.get(operation.client, ()), operation.invoked_at)
+        over_at = self._last_sent_at[operation.client][answers - 1] if answers else -math.inf
+        return [f for f in self._faults if f.began_at <= outcome.at and f.ended_at >= over_at]
+
+    def count(self, kinds: set[str], operation: Operation, outcome: Outcome) -> int:
+        return sum(fault.kind in kinds for fault in self.during(operation, outcome))
+
+    def cuts(self, operation: Operation, outcome: Outcome) -> int:
+        """Return how many connections it may have lost, and so have been sent again."""
+        kinds = CUT_ALL | CUT_PROXIED if operation.via_proxy else CUT_ALL
+        return self.count(kinds, operation, outcome)
+
+
+def is_allowed(operation: Operation, outcome: Outcome, faults: Faults) -> bool:
+    """Return True if the operation may have ended so."""
+    label = outcome.label
+    if label in EXPECTED[operation.kind]:
+        return not _is_given_up_early(operation, outcome) or bool(faults.cuts(operation, outcome))
+    if label in (LATE, UNREACHABLE):
+        return _has_run_out_of_time(operation, outcome)
+    if label == QUEUE_FULL:  # P11: it gives way if it cannot finish
+        return not operation.is_patient
+    if label in (LOST, DISCONNECTED):
+        return _has_lost_its_connection(operation, outcome, faults.cuts(operation, outcome))
+    if label == POISONED:
+        return len(_lost_attempts(outcome, faults)) >= STRIKES_MAX
+    if label == EXHAUSTED and _has_no_attempt_left(operation, outcome, faults):
         return True
-    return lost.seconds(lost.down, lost.proxy, lost.attempts, lost.held) > operation.timeout_s / 2
+    return label in (EXHAUSTED, DRAINING) and bool(faults.count({"drain"}, operation, outcome))
 
 
-def is_early_504(operation: Operation, outcome: Outcome) -> bool:
-    return outcome.label == LATE and outcome.at < operation.deadline - EARLY_MARGIN_S
+def _has_run_out_of_time(operation: Operation, outcome: Outcome) -> bool:
+    return not operation.is_patient and outcome.at >= operation.deadline - EARLY_MARGIN_S
+
+
+def _has_lost_its_connection(operation: Operation, outcome: Outcome, cuts: int) -> bool:
+    """Our own clients send a call again, unless it is marked ``once`` or its time is over."""
+    is_sent_once = operation.once or operation.shell in ("req", "dealer")
+    return cuts >= (1 if is_sent_once or _has_run_out_of_time(operation, outcome) else LOSSES_MAX)
+
+
+def _lost_attempts(outcome: Outcome, faults: Faults) -> list[int]:
+    """Return the numbers of the attempts that died or timed out, and had a cause for it.
+
+    The cause is a fault that took a worker, or a machine so slow that the attempt used all its
+    time. Clients cannot see when the last worker that a fault has hit is gone, so any earlier fault
+    counts.
+    """
+    has_fault = faults.first_worker_taken_at <= outcome.at
+    attempts = enumerate(zip(outcome.tried, outcome.tried_ms, strict=True), 1)
+    return [
+        number
+        for number, ((_, why), ms) in attempts
+        if why in STRIKES and (has_fault or ms / 1000 >= TRY_TIMEOUT_S - EARLY_MARGIN_S)
+    ]
+
+
+def _has_no_attempt_left(operation: Operation, outcome: Outcome, faults: Faults) -> bool:
+    """A request with ``once`` ends with its first lost attempt. Any other must have lost one, too,
+    and have been to each worker that could answer it."""
+    lost = _lost_attempts(outcome, faults)
+    if operation.once:
+        return lost == [len(outcome.tried)]
+    able = {f"work-{number + 1}" for number in range(WORKERS)}
+    if operation.kind == "garbage":
+        able = {f"by-hand-{1 + BY_HAND.index('answer')}"}
+    return bool(lost) and able <= {worker for worker, _ in outcome.tried}
 
 
 def _is_given_up_early(operation: Operation, outcome: Outcome) -> bool:
     """Whether somebody was left to ask: whatever may be run again goes to a second worker."""
-    tried = {worker for worker, _ in outcome.tried}
-    return outcome.label == EXHAUSTED and not operation.once and len(tried) < 2
-
-
-def _has_lost_its_worker(outcome: Outcome, kinds: Sequence[str]) -> bool:
-    """Return True if a fault ended the last attempt, and no earlier one."""
-    strikes = [number for number, (_, why) in enumerate(outcome.tried, 1) if why in STRIKES]
-    return strikes == [len(outcome.tried)] and not TAKE_WORKERS_AWAY.isdisjoint(kinds)
-
-
-def _has_lacked_a_template(operation: Operation, outcome: Outcome, kinds: Sequence[str]) -> bool:
-    """No worker starts while the template is frozen, and to find it frozen takes longer than
-    ``revive_grace``. So a request may wait in vain if workers were lost, too."""
-    has_waited = outcome.at - operation.invoked_at >= REVIVE_GRACE_S
-    has_lost = not {*TAKE_WORKERS_AWAY, "kill-launcher", "drain"}.isdisjoint(kinds)
-    return outcome.label == EXHAUSTED and "stop-template" in kinds and has_waited and has_lost
-
-
-def _has_lacked_one(operation: Operation, outcome: Outcome, kinds: Sequence[str]) -> bool:
-    """What three of four workers decline needs the fourth: a drain does not bring it back, and who
-    dies, with a successor that is frozen or a balancer that does not look, may be away for long."""
-    has_waited = outcome.at - operation.invoked_at >= REVIVE_GRACE_S
-    return "drain" in kinds or (has_waited and not TAKE_WORKERS_AWAY.isdisjoint(kinds))
+    is_exhausted = outcome.label == EXHAUSTED and not operation.once
+    return is_exhausted and len({worker for worker, _ in outcome.tried}) < 2

@@ -1,28 +1,22 @@
 """The checker: what the histories of clients and executions must fulfil, whatever was broken.
 
-It knows nothing of what the cluster says of itself.
+It knows only what clients and handlers saw. It judges the order of events, not how long they took,
+so its verdict holds on a busy machine.
 """
 
 import math
-from collections import Counter
+from bisect import bisect_right
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
-from itertools import zip_longest
+from dataclasses import dataclass
+from itertools import accumulate
 
-from tests.chaos.allowed_failures import (
-    STRIKES_MAX,
-    TAKE_WORKERS_AWAY,
-    Faults,
-    is_excused_by_lost_time,
-)
-from tests.chaos.configuration import TRY_TIMEOUT_S
-from tests.chaos.downtime import Downtime
-from tests.chaos.history import STRIKES, Fault, History, Operation, Outcome, Run
-from tests.chaos.lost_time import LostTime
+from tests.chaos.allowed_failures import LATE, STRIKES_MAX, TAKE_WORKERS_AWAY, Faults, is_allowed
+from tests.chaos.history import STRIKES, Freeze, History, Operation, Outcome, Run
+from tests.support.waiting import PATIENCE_S
 
-REPLY_MARGIN_S = 0.5
-"""How long past its deadline a reply may arrive: two busy cores serve everybody."""
-START_MARGIN_S = 0.1
+TIMER_MARGIN_S = 0.05
+"""More than the balancer rounds its timers."""
 SHARED_DEATHS_MAX = 2
 """After so many a request runs alone. It shares again if it waits for long, or if another request
 is found to kill workers."""
@@ -104,54 +98,91 @@ def never_run_is_true(history: History) -> Found:
 
 
 def in_time(history: History) -> Found:
-    """No outcome comes long after the deadline, or after the end of what held it up; our own
-    clients have no excuse whatever."""
-    faults = Faults(history.faults)
+    """A request has its outcome at its deadline: no call that is sent later overtakes it.
+
+    Only a DEALER sees the order of the balancer's replies. For the other clients, the outcome must
+    come within the patience of all tests.
+    """
+    dealers: dict[str, list[tuple[Operation, Outcome]]] = defaultdict(list)
     for operation, outcome in history.endings():
-        late_s = outcome.at - operation.deadline
-        if outcome.status is None or late_s <= REPLY_MARGIN_S:
-            continue
-        held_up_until = None
-        if operation.shell not in ("sync", "async"):
-            held_up_until = faults.held_up_until(operation, outcome.at)
-        if held_up_until is None or outcome.at > held_up_until:
-            yield operation.op, f"{outcome.label} came {late_s:.3f} s past its deadline"
+        if outcome.status is not None and outcome.at > operation.deadline + PATIENCE_S:
+            yield operation.op, f"{outcome.label} came over {PATIENCE_S:g} s past its deadline"
+        elif outcome.status is not None and operation.shell == "dealer":
+            dealers[operation.client].append((operation, outcome))
+    for endings in dealers.values():
+        yield from _overtaken_after_deadline(endings)
+
+
+def _overtaken_after_deadline(endings: list[tuple[Operation, Outcome]]) -> Found:
+    """The balancer counts a timeout from the request's arrival. The request has certainly arrived
+    when a later one of the same connection is answered."""
+    answered = sorted((one.invoked_at, end.at) for one, end in endings if end.status == 200)
+    sent_at = [at for at, _ in answered]
+    earliest = [*accumulate((at for _, at in reversed(answered)), min, initial=math.inf)][::-1]
+
+    def first_answer_of_calls_after(instant: float) -> float:
+        return earliest[bisect_right(sent_at, instant)]
+
+    for operation, outcome in endings:
+        arrived_by = first_answer_of_calls_after(operation.invoked_at)
+        due_by = arrived_by + operation.timeout_s + TIMER_MARGIN_S
+        if first_answer_of_calls_after(due_by) < outcome.at:
+            yield operation.op, f"{outcome.label} came after the answer to a call past its deadline"
 
 
 def not_begun_late(history: History) -> Found:
-    """Nothing is executed for a client that has its answer, or cannot wait for it any more."""
-    faults = Faults(history.faults)
-    outcomes = {operation.op: outcome for operation, outcome in history.endings()}
-    for run in history.runs.values():
-        operation, outcome = history.operations.get(run.op), outcomes.get(run.op)
-        if operation is None:
-            continue
-        late_s = run.started_at - operation.deadline
-        # How long a request lay in the socket of a frozen balancer, that balancer cannot know.
-        if late_s > START_MARGIN_S and not faults.held_up(operation, run.started_at):
-            yield run.op, f"began {late_s:.3f} s past its deadline"
-        if outcome is None or outcome.status != 200:
-            continue
-        # What was sent again may be answered while a first worker has not begun with it.
-        if run.started_at > outcome.at and not faults.cuts(operation, outcome.at):
-            yield run.op, f"began {run.started_at - outcome.at:.3f} s after it was answered"
+    """Nothing is executed for a client that has its answer, or cannot wait for it any more.
+
+    A process may stall between its look at the clock and the handler's first line. So a late start
+    is wrong only if the attempt was made after the answer, or if the worker cannot have looked at
+    the clock in time.
+    """
+    faults, runs, freezes = Faults(history), history.runs_of(), _whole_freezes(history)
+    for operation, outcome in history.endings():
+        for run in runs.get(operation.op, ()):
+            if run.started_at <= outcome.at or faults.cuts(operation, outcome):
+                continue  # after a cut, the run may be that of another balancer
+            if outcome.status == 200 and run.attempt > outcome.attempts:
+                yield run.op, f"attempt {run.attempt} began after the answer"
+            elif _has_expired(history, outcome) and any(
+                str(freeze.pid) == run.worker.partition(".")[0]
+                and freeze.began_at < operation.invoked_at
+                and outcome.at < freeze.ended_at
+                for freeze in freezes
+            ):
+                yield run.op, f"began after {outcome.label}, in a worker that was frozen until then"
+
+
+def _has_expired(history: History, outcome: Outcome) -> bool:
+    """Return True if the balancer says that the time of an attempt is over. A request in a lane may
+    also move on earlier."""
+    has_timed_out = any(why == "timeout" for _, why in outcome.tried)
+    return has_timed_out and (outcome.label == LATE or history.concurrency == 1)
+
+
+def _whole_freezes(history: History) -> list[Freeze]:
+    """Return the freezes that the SIGCONT of another one has not ended early."""
+    return [
+        freeze
+        for freeze in history.freezes
+        if not any(
+            other.pid == freeze.pid and freeze.began_at <= other.ended_at < freeze.ended_at
+            for other in history.freezes
+        )
+    ]
 
 
 def failed_for_a_reason(history: History) -> Found:
-    """A request fails only while something is broken that can be blamed for it."""
-    faults, downtime, runs = Faults(history.faults), Downtime(history), history.runs_of()
+    """A request fails only for a reason that ``allowed_failures.py`` names."""
+    faults = Faults(history)
     for operation, outcome in history.endings():
-        if faults.excuse(operation, outcome):
-            continue
-        lost = LostTime(history, downtime, operation, outcome, runs[operation.op])
-        if not is_excused_by_lost_time(operation, outcome, lost):
-            during = Counter(faults.during(operation.invoked_at, outcome.at))
-            tried = [(*one, ms) for one, ms in zip_longest(outcome.tried, outcome.tried_ms)]
+        if not is_allowed(operation, outcome, faults):
+            during = Counter(fault.kind for fault in faults.during(operation, outcome))
+            tried = [(*one, ms) for one, ms in zip(outcome.tried, outcome.tried_ms, strict=True)]
             yield (
                 operation.op,
                 f"{_name(operation)} ended in {outcome.label} after "
-                f"{outcome.at - operation.invoked_at:.1f} s, with {lost}, tried {tried}, "
-                f"during {dict(during)}",
+                f"{outcome.at - operation.invoked_at:.1f} s, tried {tried}, during {dict(during)}",
             )
 
 
@@ -168,11 +199,11 @@ def _lost_shared(runs: Iterable[Run], unended: Counter[str]) -> int:
 
 def poison_is_stopped(history: History) -> Found:
     """A request kills so many workers and no more; sent again to a new balancer, as many again."""
-    faults, runs = Faults(history.faults), history.runs_of()
+    faults, runs = Faults(history), history.runs_of()
     for operation, outcome in history.endings():
         if operation.kind not in ("crash", "hang"):
             continue
-        cuts = faults.cuts(operation, outcome.at)
+        cuts = faults.cuts(operation, outcome)
         victims = len(_executions(runs.get(operation.op, ())))
         if victims > _victims_max(history, faults, operation, outcome) * (1 + cuts):
             yield operation.op, f"{_name(operation)} took {victims} workers"
@@ -186,8 +217,7 @@ def poison_is_stopped(history: History) -> Found:
 def _victims_max(history: History, faults: Faults, operation: Operation, outcome: Outcome) -> int:
     """A worker that is lost with several requests is no strike for any of them."""
     if history.concurrency > 1:
-        kinds = faults.during(operation.invoked_at, outcome.at)
-        takers = sum(kind in TAKE_WORKERS_AWAY for kind in kinds)  # its own fault is one
+        takers = faults.count(TAKE_WORKERS_AWAY, operation, outcome)  # its own fault is one
         return STRIKES_MAX + SHARED_DEATHS_MAX + takers
     return STRIKES_MAX + 1 if history.has_batches else STRIKES_MAX
 
@@ -196,10 +226,10 @@ def _blamed_for_shared_deaths(history: History) -> Found:
     """No request is called poisoned for a worker that died or froze with another request under
     way. Only a hang has its timeouts to blame on itself."""
     unended = _unended_in_lanes(history)
-    faults = Faults(history.faults)
+    faults = Faults(history)
     runs = history.runs_of()
     for operation, outcome in history.endings():
-        if outcome.reason != "poisoned" or faults.cuts(operation, outcome.at):
+        if outcome.reason != "poisoned" or faults.cuts(operation, outcome):
             continue
         ends = Counter(why for _, why in outcome.tried)
         excused = ("died",) if operation.kind == "hang" else STRIKES
@@ -227,31 +257,6 @@ CHECKS: dict[str, Callable[[History], Found]] = {
 def violations(history: History) -> list[Violation]:
     """All that is wrong, check by check."""
     return [Violation(name, *found) for name, check in CHECKS.items() for found in check(history)]
-
-
-def violations_at_any_speed(history: History) -> list[Violation]:
-    """Return the violations that a slow or stalled machine cannot cause.
-
-    C7 and C8 are left out. A fault excuses failures until the end of the run, and a stall may have
-    frozen a worker or cut a connection at any time. C9 judges only the requests that ended before
-    any timeout could.
-    """
-    faults = [replace(fault, ended_at=math.inf) for fault in history.faults]
-    faults += [Fault(kind, 0.0, math.inf) for kind in ("stop", "kill-balancer")]
-    history = replace(history, faults=faults)
-    quick = {
-        operation.op: operation
-        for operation, outcome in history.endings()
-        if operation.kind != "hurried" and outcome.at < operation.invoked_at + TRY_TIMEOUT_S
-    }
-    return [
-        Violation(name, *found)
-        for name, check in CHECKS.items()
-        if check not in (in_time, not_begun_late)
-        for found in check(
-            replace(history, operations=quick) if check is failed_for_a_reason else history
-        )
-    ]
 
 
 def _executions(runs: Iterator[Run] | list[Run] | tuple[Run, ...]) -> list[str]:

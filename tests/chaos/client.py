@@ -7,7 +7,6 @@ ends with code 0; it ends, too, with whoever started it.
 
 import asyncio
 import itertools
-import math
 import os
 import random
 import signal
@@ -15,6 +14,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import msgpack
@@ -24,18 +24,18 @@ from balancer.client import AsyncClient, Client
 from balancer.wire.reply import Reply, Try
 from tests.chaos import request_kinds
 from tests.chaos.history import Journal, Operation, Outcome, digest
-from tests.chaos.pauses import pause_left_s
+from tests.chaos.pauses import CHECK_INTERVAL_S, Pauses
+from tests.chaos.raw_connection import RawConnection
 from tests.chaos.request_kinds import Request
+from tests.support.waiting import PATIENCE_S
 
 THREADS = 2
 TASKS = 4
 WINDOW = 3
 THINK_S = (0.002, 0.03)
-GIVE_UP_AFTER_S = 0.5
+GIVE_UP_AFTER_S = PATIENCE_S
 """How long past its deadline a client that was written by hand waits for a reply."""
-LAST_REPLY_TIMEOUT_S = 3.0
-"""How long such a client waits at the end, when nothing is broken any more."""
-STOP_CHECK_MS = 100
+POLL_MS = 20
 BACK_OFF_S = (0.05, 0.1)
 """How long to wait where the next request would fare no better."""
 
@@ -63,6 +63,7 @@ class Recorder:
                 once=request.once,
                 timeout_s=request.timeout_s,
                 invoked_at=time.monotonic(),
+                is_patient=request.is_patient,
             )
         )
         return op, request.payload(op)
@@ -84,34 +85,30 @@ class Recorder:
         self.complete(op, reply)
         return reply
 
-    def give_up(self, op: str) -> None:
-        self._journal.complete(Outcome(op, time.monotonic(), None))
+    def give_up(self, op: str, *, is_disconnected: bool) -> None:
+        reason = "disconnected" if is_disconnected else ""
+        self._journal.complete(Outcome(op, time.monotonic(), None, reason))
 
 
 class Stop:
     """Whether it is time to end, or to pause."""
 
-    def __init__(self, *, has_pauses: bool) -> None:
-        self._has_pauses = has_pauses
+    def __init__(self, pauses: Pauses) -> None:
+        self._pauses = pauses
         self._parent = os.getppid()
-        self._asked_at = math.inf
+        self._is_asked = False
         signal.signal(signal.SIGTERM, self._ask)
 
     def _ask(self, *_: object) -> None:
-        self._asked_at = time.monotonic()
+        self._is_asked = True
 
     @property
     def is_due(self) -> bool:
-        return self._asked_at < math.inf or os.getppid() != self._parent
+        return self._is_asked or os.getppid() != self._parent
 
     @property
-    def pause_s(self) -> float:
-        return pause_left_s() if self._has_pauses else 0.0
-
-    @property
-    def gives_up_at(self) -> float:
-        """By then a reply has come, or it was lost together with its balancer."""
-        return self._asked_at + LAST_REPLY_TIMEOUT_S
+    def is_paused(self) -> bool:
+        return self._pauses.is_on
 
 
 def think_s(dice: random.Random, reply: Reply | None = None) -> float:
@@ -131,11 +128,14 @@ def ask_in_threads(address: str, recorder: Recorder, dice: random.Random, stop: 
 
         def ask(dice: random.Random) -> None:
             while not stop.is_due:
+                if stop.is_paused:
+                    time.sleep(CHECK_INTERVAL_S)
+                    continue
                 request = request_kinds.ordinary(dice)
                 op, payload = recorder.invoke(request)
                 reply = client.send(payload, timeout=request.timeout_s, once=request.once)
                 recorder.complete(op, reply)
-                time.sleep(think_s(dice, reply) + stop.pause_s)
+                time.sleep(think_s(dice, reply))
 
         seeds = [random.Random(dice.random()) for _ in range(THREADS)]
         threads = [threading.Thread(target=ask, args=(seed,)) for seed in seeds]
@@ -158,8 +158,11 @@ async def ask_in_tasks(address: str, recorder: Recorder, dice: random.Random, st
 
         async def ask() -> None:
             while not stop.is_due:
+                if stop.is_paused:
+                    await asyncio.sleep(CHECK_INTERVAL_S)
+                    continue
                 reply = await send(client, recorder, request_kinds.ordinary(dice))
-                await asyncio.sleep(think_s(dice, reply) + stop.pause_s)
+                await asyncio.sleep(think_s(dice, reply))
 
         await asyncio.gather(*(ask() for _ in range(TASKS)))
 
@@ -174,58 +177,58 @@ def header_of(request: Request) -> bytes:
 
 def ask_by_req(address: str, recorder: Recorder, dice: random.Random, stop: Stop) -> None:
     """One at a time; what gets no reply costs the socket."""
-    context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-    socket = _connect(context, zmq.REQ, address)
+    connection = RawConnection(zmq.REQ, address)
     while not stop.is_due:
+        if connection.has_ended():
+            connection.renew()
+        if stop.is_paused:
+            time.sleep(CHECK_INTERVAL_S)
+            continue
         request = request_kinds.ordinary(dice)
         op, payload = recorder.invoke(request)
-        socket.send_multipart([header_of(request), msgpack.packb(payload)])
+        connection.socket.send_multipart([header_of(request), msgpack.packb(payload)])
         until = time.monotonic() + request.timeout_s + GIVE_UP_AFTER_S
-        while not socket.poll(STOP_CHECK_MS):
-            if time.monotonic() > min(until, stop.gives_up_at):
-                break
-        reply = None
-        if socket.poll(0):
-            reply = recorder.complete_raw(op, socket.recv())
+        has_ended, reply = False, None
+        while not (connection.socket.poll(POLL_MS) or has_ended or time.monotonic() > until):
+            has_ended = connection.has_ended()
+        if connection.socket.poll(0):
+            reply = recorder.complete_raw(op, connection.socket.recv())
         else:
-            recorder.give_up(op)
-            socket.close()
-            socket = _connect(context, zmq.REQ, address)
-        time.sleep(think_s(dice, reply) + stop.pause_s)
-    context.destroy()
+            recorder.give_up(op, is_disconnected=has_ended)
+        if has_ended or reply is None:
+            connection.renew()
+        time.sleep(think_s(dice, reply))
+    connection.close()
 
 
 def ask_by_dealer(address: str, recorder: Recorder, dice: random.Random, stop: Stop) -> None:
     """Several in flight; whatever arrives is written down, so that no second reply stays unseen."""
-    context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-    socket = _connect(context, zmq.DEALER, address)
+    connection = RawConnection(zmq.DEALER, address)
     open_until: dict[str, float] = {}
     asks_at = 0.0
     while open_until or not stop.is_due:
-        may_ask = not stop.is_due and not stop.pause_s and time.monotonic() >= asks_at
+        may_ask = not stop.is_due and not stop.is_paused and time.monotonic() >= asks_at
         if len(open_until) < WINDOW and may_ask:
             request = request_kinds.ordinary(dice)
             op, payload = recorder.invoke(request)
             open_until[op] = time.monotonic() + request.timeout_s + GIVE_UP_AFTER_S
-            socket.send_multipart([op.encode(), b"", header_of(request), msgpack.packb(payload)])
-        if socket.poll(int(think_s(dice) * 1000)):
-            id, _, frame = socket.recv_multipart()
+            frames = [op.encode(), b"", header_of(request), msgpack.packb(payload)]
+            connection.socket.send_multipart(frames)
+        has_ended = connection.has_ended()
+        wait_ms = int(think_s(dice) * 1000)
+        while connection.socket.poll(wait_ms):
+            id, _, frame = connection.socket.recv_multipart()
             reply = recorder.complete_raw(id.decode(), frame)
             asks_at = time.monotonic() + (think_s(dice, reply) if is_hopeless(reply) else 0.0)
             open_until.pop(id.decode(), None)
+            wait_ms = 0
         now = time.monotonic()
-        for op in [op for op, until in open_until.items() if now > min(until, stop.gives_up_at)]:
+        for op in [op for op, until in open_until.items() if has_ended or now > until]:
             del open_until[op]
-            recorder.give_up(op)
-    context.destroy()
-
-
-def _connect(context: zmq.Context[zmq.Socket[bytes]], kind: int, address: str) -> zmq.Socket[bytes]:
-    socket = context.socket(kind)
-    socket.linger = 0
-    socket.reconnect_ivl = 20
-    socket.connect(address)
-    return socket
+            recorder.give_up(op, is_disconnected=has_ended)
+        if has_ended:
+            connection.renew()
+    connection.close()
 
 
 SHELLS: dict[str, Callable[[str, Recorder, random.Random, Stop], None]] = {
@@ -239,7 +242,8 @@ SHELLS: dict[str, Callable[[str, Recorder, random.Random, Stop], None]] = {
 def main() -> int:
     shell, address, history, name, seed, *words = sys.argv[1:]
     recorder = Recorder(history, name, shell, via_proxy="proxy" in words)
-    SHELLS[shell](address, recorder, random.Random(seed), Stop(has_pauses="pauses" in words))
+    pauses = Pauses(Path(history).parent, has_range="pauses" in words)
+    SHELLS[shell](address, recorder, random.Random(seed), Stop(pauses))
     return 0
 
 

@@ -8,8 +8,17 @@ WORKERS = 4
 """With a range, its upper bound."""
 SCALE_DOWN_AFTER_S = 0.3
 TRY_TIMEOUT_S = 1.0
-REVIVE_GRACE_S = 3.0
-"""Where everybody shares two cores, five interpreters may take more than the usual second."""
+ROUND_S = 12.0
+"""The faults of a round begin within this time."""
+PATIENT_S = 120.0
+"""The timeout of a patient request. It outlasts the faults of a round, and then leaves the cluster
+more than a minute without faults and without new requests."""
+REVIVE_GRACE_S = 2 * PATIENT_S
+"""No request is refused because a worker starts slowly."""
+RETRY_BUDGET = "1000%"
+"""No request is refused because a slow machine lets many attempts time out."""
+BY_HAND = ("garble", "answer")
+"""The deeds of the workers written by hand."""
 
 BAD = {
     "no TOML": "[[pool]\n",

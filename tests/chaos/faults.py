@@ -9,14 +9,14 @@ import time
 from collections.abc import Awaitable, Callable
 
 from tests.chaos import request_kinds
-from tests.chaos.processes import held
+from tests.chaos.processes import arguments_of, held
 from tests.chaos.reloading import reload
 from tests.chaos.request_kinds import Request
 from tests.chaos.world import World, until
+from tests.support.waiting import PATIENCE_S
 
 IDLE_CONNECTIONS = 60
 SPARE_DESCRIPTORS = 8
-GONE_TIMEOUT_S = 10.0
 FORK_S = 0.005
 TEMPLATE_LOAD_S = 1.2
 
@@ -31,10 +31,6 @@ async def inject(world: World, kind: str, seed: int) -> bool:
     if has_happened:
         world.journal.append("fault", kind=kind, began_at=began_at, ended_at=time.monotonic())
     return has_happened
-
-
-def _record_outage(world: World, began_at: float) -> None:
-    world.journal.append("outage", began_at=began_at, ended_at=time.monotonic())
 
 
 # --- signals ------------------------------------------------------------------------------------
@@ -55,34 +51,33 @@ async def kill_balancer(world: World, dice: random.Random) -> bool:
     balancer = world.cluster.balancer()
     if balancer is None:
         return False
-    began_at = time.monotonic()
     with held(balancer) as target:
         has_happened = target.send(signal.SIGKILL)
     if has_happened:
-        _record_outage(world, began_at)
-        await until(lambda: world.cluster.balancer() not in (None, balancer), GONE_TIMEOUT_S)
+        await until(lambda: world.cluster.balancer() not in (None, balancer), PATIENCE_S)
     return has_happened
 
 
 async def stop_worker(world: World, dice: random.Random) -> bool:
     workers = world.cluster.workers()
-    return bool(workers) and await _freeze(dice.choice(workers), dice.uniform(0.1, 4.0))
+    return bool(workers) and await _freeze(world, dice.choice(workers), dice.uniform(0.1, 4.0))
 
 
 async def stop_balancer(world: World, dice: random.Random) -> bool:
-    balancer, began_at = world.cluster.balancer(), time.monotonic()
-    has_happened = balancer is not None and await _freeze(balancer, dice.uniform(0.1, 2.0))
-    if has_happened:
-        _record_outage(world, began_at)
-    return has_happened
+    balancer = world.cluster.balancer()
+    return balancer is not None and await _freeze(world, balancer, dice.uniform(0.1, 2.0))
 
 
-async def _freeze(pid: int, seconds: float) -> bool:
+async def _freeze(world: World, pid: int, seconds: float) -> bool:
     with held(pid) as target:
         has_happened = target.send(signal.SIGSTOP)
         try:
             if has_happened:
+                began_at = time.monotonic()
                 await asyncio.sleep(seconds)
+                world.journal.append(
+                    "freeze", pid=pid, began_at=began_at, ended_at=time.monotonic()
+                )
         finally:
             target.send(signal.SIGCONT)
     return has_happened
@@ -114,7 +109,7 @@ async def stop_template(world: World, dice: random.Random) -> bool:
     """Freeze a template, at times for so long that the launcher replaces it."""
     templates = world.cluster.templates()
     seconds = 7.0 if dice.random() < 0.25 else dice.uniform(0.1, 2.0)
-    return bool(templates) and await _freeze(dice.choice(templates), seconds)
+    return bool(templates) and await _freeze(world, dice.choice(templates), seconds)
 
 
 async def kill_loading(world: World, dice: random.Random) -> bool:
@@ -124,7 +119,7 @@ async def kill_loading(world: World, dice: random.Random) -> bool:
     def new() -> list[int]:
         return [pid for pid in world.cluster.templates() if pid not in old]
 
-    if not _kill_one_of(old, dice) or not await until(lambda: bool(new()), GONE_TIMEOUT_S):
+    if not _kill_one_of(old, dice) or not await until(lambda: bool(new()), PATIENCE_S):
         return False
     await asyncio.sleep(dice.uniform(0.0, 0.1))
     return _kill_one_of(new(), dice)
@@ -150,20 +145,19 @@ async def kill_forking(world: World, dice: random.Random) -> bool:
 
 async def kill_launcher(world: World, dice: random.Random) -> bool:
     async with world.is_changing:
-        began_at = time.monotonic()
+        balancer = world.cluster.balancer()
         world.cluster.launcher.kill()
         world.cluster.launcher.wait()
-        _record_outage(world, began_at)
         world.cluster.start_again()
+        # The old balancer outlives its launcher for a moment, and may still answer.
+        await until(lambda: balancer is None or not any(arguments_of(balancer)), PATIENCE_S)
         await world.wait_until_serving()
     return True
 
 
 async def drain(world: World, dice: random.Random) -> bool:
     async with world.is_changing:
-        began_at = time.monotonic()
         await world.stop_cluster()
-        _record_outage(world, began_at)
         world.cluster.start_again()
         await world.wait_until_serving()
     return True
@@ -257,9 +251,23 @@ TEMPLATE_FAULTS: dict[str, Deed] = {
 """These need a cluster with ``--preload``."""
 LANE_FAULTS: dict[str, Deed] = {"endless-wait": asking(request_kinds.endless_wait)}
 """These need a cluster with ``--concurrency``."""
+REQUEST_FAULTS: dict[str, Deed] = {
+    **LANE_FAULTS,
+    "crash": asking(request_kinds.crash),
+    "hang": asking(request_kinds.hang),
+    "leak": asking(request_kinds.leak),
+    "empty": asking(request_kinds.empty),
+    "garbage": asking(request_kinds.garbage),
+    "large": asking(request_kinds.large),
+    "slow": asking(request_kinds.slow),
+    "long": asking(request_kinds.long),
+    "raise": asking(request_kinds.raising),
+    "chatter": asking(request_kinds.chatter),
+}
+"""These are requests, and last until their outcome."""
 FAULTS: dict[str, Deed] = {
     **TEMPLATE_FAULTS,
-    **LANE_FAULTS,
+    **REQUEST_FAULTS,
     "kill": kill_worker,
     "stop": stop_worker,
     "kill-balancer": kill_balancer,
@@ -274,14 +282,4 @@ FAULTS: dict[str, Deed] = {
     "reset": reset,
     "blackhole": swallow,
     "kill-client": kill_client,
-    "crash": asking(request_kinds.crash),
-    "hang": asking(request_kinds.hang),
-    "leak": asking(request_kinds.leak),
-    "empty": asking(request_kinds.empty),
-    "garbage": asking(request_kinds.garbage),
-    "large": asking(request_kinds.large),
-    "slow": asking(request_kinds.slow),
-    "long": asking(request_kinds.long),
-    "raise": asking(request_kinds.raising),
-    "chatter": asking(request_kinds.chatter),
 }

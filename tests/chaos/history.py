@@ -34,6 +34,8 @@ class Operation:
     once: bool
     timeout_s: float
     invoked_at: float
+    is_patient: bool
+    """Its deadline lies far beyond its round."""
 
     @property
     def deadline(self) -> float:
@@ -60,7 +62,7 @@ class Outcome:
 
     @property
     def label(self) -> str:
-        return "no reply" if self.status is None else f"{self.status} {self.reason}".strip()
+        return f"{self.status or 'no reply'} {self.reason}".strip()
 
 
 @dataclass(slots=True)
@@ -91,10 +93,10 @@ class Fault:
 
 
 @dataclass(frozen=True, slots=True)
-class Outage:
-    """A balancer was killed, frozen or told to stop at ``began_at``. At ``ended_at`` it was gone or
-    was thawed."""
+class Freeze:
+    """A process got SIGSTOP before ``began_at``, and SIGCONT after ``ended_at``."""
 
+    pid: int
     began_at: float
     ended_at: float
 
@@ -107,15 +109,12 @@ class History:
     outcomes: dict[str, list[Outcome]] = field(default_factory=lambda: defaultdict(list))
     runs: dict[str, Run] = field(default_factory=dict)
     faults: list[Fault] = field(default_factory=list)
-    outages: list[Outage] = field(default_factory=list)
-    exits: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
-    """By pid, when a worker process was seen to be gone."""
+    freezes: list[Freeze] = field(default_factory=list)
     killed_clients: set[str] = field(default_factory=set)
     has_batches: bool = False
     """Workers were handed several requests at once, so that one may go down with another's."""
     concurrency: int = 1
     """How many requests each worker of the cluster may hold."""
-    stops_first: bool = False
 
     def runs_of(self) -> dict[str, list[Run]]:
         """The executions of each operation that had any."""
@@ -176,6 +175,28 @@ class Journal:
         self.append("complete", **asdict(outcome))
 
 
+class OpenOperations:
+    """Follows the clients' journal while it is written."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._read_bytes = 0
+        self._clients: dict[str, str] = {}
+
+    def clients(self) -> set[str]:
+        """Return the names of the clients that have an operation without an outcome."""
+        with self._path.open("rb") as file:
+            file.seek(self._read_bytes)
+            lines = [line for line in file.read().splitlines(True) if line.endswith(b"\n")]
+        self._read_bytes += sum(map(len, lines))
+        for fields in map(json.loads, lines):
+            if fields["type"] == "invoke":
+                self._clients[fields["op"]] = fields["client"]
+            else:
+                self._clients.pop(fields["op"], None)
+        return set(self._clients.values())
+
+
 def load(paths: Iterable[Path]) -> History:
     """Read what everybody wrote down, in whatever order the files are given."""
     history = History()
@@ -196,10 +217,8 @@ def load(paths: Iterable[Path]) -> History:
                     ends.append(fields)
                 case "fault":
                     history.faults.append(Fault(**fields))
-                case "outage":
-                    history.outages.append(Outage(**fields))
-                case "exit":
-                    history.exits[fields["pid"]].append(fields["at"])
+                case "freeze":
+                    history.freezes.append(Freeze(**fields))
                 case "client killed":
                     history.killed_clients.add(fields["client"])
     for end in ends:

@@ -1,7 +1,8 @@
 """Build a history for a test of the checker. Its clock starts at 1,000 s."""
 
-from tests.chaos.checks import violations, violations_at_any_speed
-from tests.chaos.history import Fault, History, Operation, Outage, Outcome, Run
+from tests.chaos.checks import violations
+from tests.chaos.configuration import PATIENT_S
+from tests.chaos.history import Fault, Freeze, History, Operation, Outcome, Run
 
 START = 1_000.0
 
@@ -19,12 +20,12 @@ class HistoryBuilder:
         at: float = 0.0,
         kind: str = "echo",
         once: bool = False,
-        timeout_s: float = 10.0,
+        timeout_s: float = PATIENT_S,
         shell: str = "sync",
         via_proxy: bool = False,
     ) -> None:
         self.history.operations[op] = Operation(
-            op, shell, shell, via_proxy, kind, once, timeout_s, START + at
+            op, shell, shell, via_proxy, kind, once, timeout_s, START + at, timeout_s == PATIENT_S
         )
 
     def ran(
@@ -56,24 +57,30 @@ class HistoryBuilder:
         may_have_run: bool = False,
         tried: tuple[tuple[str, str], ...] = (),
         tried_ms: tuple[float, ...] = (),
+        attempts: int = 1,
     ) -> None:
         body = body if status == 200 else None
-        outcome = Outcome(op, START + at, status, reason, 1, may_have_run, body, tried, tried_ms)
+        tried_ms = tried_ms or (1.0,) * len(tried)
+        outcome = Outcome(
+            op, START + at, status, reason, attempts, may_have_run, body, tried, tried_ms
+        )
         self.history.outcomes[op].append(outcome)
 
     def broke(self, kind: str, begin: float, end: float) -> None:
         self.history.faults.append(Fault(kind, START + begin, START + end))
 
-    def had_outage(self, begin: float, end: float) -> None:
-        self.history.outages.append(Outage(START + begin, START + end))
+    def froze(self, pid: int, begin: float, end: float) -> None:
+        self.history.freezes.append(Freeze(pid, START + begin, START + end))
 
-    def was_gone(self, worker: str, at: float) -> None:
-        self.history.exits[worker].append(START + at)
+    def served(self, op: str, begin: float, end: float, shell: str = "sync") -> None:
+        """Add a request that was sent at ``begin`` and answered at ``end``."""
+        self.asked(op, at=begin, shell=shell)
+        self.ran(op, begin=begin, end=end, worker=f"worker of {op}")
+        self.replied(op, at=end)
 
     def client_was_killed(self, shell: str = "sync") -> None:
         self.history.killed_clients.add(shell)
 
-    def found(self, *, is_timed: bool = True) -> list[str]:
+    def found(self) -> list[str]:
         """The numbers of the checks that are not content, each as often as it found something."""
-        check = violations if is_timed else violations_at_any_speed
-        return [violation.check.split()[0] for violation in check(self.history)]
+        return [violation.check.split()[0] for violation in violations(self.history)]

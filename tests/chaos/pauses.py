@@ -1,11 +1,26 @@
-"""The pauses in the load on a range. All clients read one clock, so they pause together."""
+"""The pauses in the load: between two rounds, and at times on a range."""
 
 import time
+from pathlib import Path
 
 PERIOD_S = 4.0
 PAUSE_S = 1.5
+CHECK_INTERVAL_S = 0.02
 
 
-def pause_left_s() -> float:
-    """Return how long the present pause still lasts, or 0 between two pauses."""
-    return max(0.0, PAUSE_S - time.monotonic() % PERIOD_S)
+class Pauses:
+    """All callers look at one file and one clock, so they pause together."""
+
+    def __init__(self, directory: Path, *, has_range: bool) -> None:
+        self._file = directory / "pause"
+        self._has_range = has_range
+
+    def begin(self) -> None:
+        self._file.touch()
+
+    def end(self) -> None:
+        self._file.unlink()
+
+    @property
+    def is_on(self) -> bool:
+        return (self._has_range and time.monotonic() % PERIOD_S < PAUSE_S) or self._file.exists()

@@ -6,13 +6,12 @@ import signal
 import time
 
 from tests.chaos.checks import Violation
-from tests.chaos.configuration import BAD
+from tests.chaos.configuration import BAD, PATIENT_S
 from tests.chaos.world import World, until
 
 CHECK = "C13 reload"
-FOLLOW_TIMEOUT_S = 20.0
-"""Four processes one after another, while others are killed."""
-REFUSE_TIMEOUT_S = 10.0
+FOLLOW_TIMEOUT_S = PATIENT_S
+REFUSE_TIMEOUT_S = PATIENT_S
 BAD_SHARE = 0.3
 REFUSED, STOPPED = "reload refused", "reload stopped at"
 
@@ -35,15 +34,13 @@ async def _offer_bad(world: World, kind: str) -> None:
     refusals = world.count_log(REFUSED)
     world.configuration.spoil(kind)
     world.cluster.launcher.send_signal(signal.SIGHUP)
-    limit_s = world.limit_s(REFUSE_TIMEOUT_S)
-    if not await until(lambda: world.count_log(REFUSED) > refusals, limit_s):
+    if not await until(lambda: world.count_log(REFUSED) > refusals, REFUSE_TIMEOUT_S):
         world.violations.append(Violation(CHECK, kind, "no line says that it was refused"))
 
 
 async def _wait_until_followed(world: World, edition: int) -> None:
     """Ask again where it was stopped: a successor that is killed before it is ready does that."""
-    limit_s = world.limit_s(FOLLOW_TIMEOUT_S)
-    deadline = time.monotonic() + limit_s
+    deadline = time.monotonic() + FOLLOW_TIMEOUT_S
     stops = world.count_log(STOPPED)
 
     def is_followed() -> bool:
@@ -52,7 +49,7 @@ async def _wait_until_followed(world: World, edition: int) -> None:
 
     while not is_followed():
         if time.monotonic() > deadline:
-            text = f"workers follow editions {world.cluster.editions()} after {limit_s:g} s"
+            text = f"workers follow editions {world.cluster.editions()}"
             world.violations.append(Violation(CHECK, f"edition {edition}", text))
             return
         if world.count_log(STOPPED) > stops:

@@ -1,11 +1,19 @@
-"""What clients ask for: payloads for the handler, and how each is to be sent."""
+"""What clients ask for: payloads for the handler, and how each is to be sent.
+
+A good request that may run again is *patient*: its deadline lies far beyond its round of faults. It
+can miss that deadline only if the cluster has forgotten it. The others have a short deadline.
+"""
 
 import random
 import signal
 from dataclasses import dataclass, field
 from typing import Any
 
-TIMEOUT_S = 10.0
+from tests.chaos.configuration import PATIENT_S
+
+SHORT_TIMEOUT_S = 10.0
+"""For a request that harms workers, and for one with ``once``. With overtime, that one waits for a
+blocked worker until its deadline, and its caller sends nothing meanwhile."""
 LONG_MAX_S = 3.0
 """Of a job that takes longer than a try should, and ends well."""
 WORK_MAX_S = 0.008
@@ -20,8 +28,16 @@ class Request:
     do: str = "echo"
     sleep_s: float = 0.0
     once: bool = False
-    timeout_s: float = TIMEOUT_S
+    hurried_s: float | None = None
     more: dict[str, Any] = field(default_factory=dict)
+
+    @property
+    def is_patient(self) -> bool:
+        return not self.once and self.kind not in ("hurried", "crash", "hang")
+
+    @property
+    def timeout_s(self) -> float:
+        return PATIENT_S if self.is_patient else self.hurried_s or SHORT_TIMEOUT_S
 
     def payload(self, op: str) -> dict[str, Any]:
         return {"op": op, "do": self.do, "sleep_s": self.sleep_s, **self.more}
@@ -34,7 +50,7 @@ def ordinary(dice: random.Random) -> Request:
     if throw < 0.02:
         # It may be late, and then it must be told so in time.
         return Request(
-            "hurried", sleep_s=dice.uniform(0.02, 0.3), timeout_s=dice.choice((0.1, 0.2, 0.3))
+            "hurried", sleep_s=dice.uniform(0.02, 0.3), hurried_s=dice.choice((0.1, 0.2, 0.3))
         )
     return Request("echo", sleep_s=sleep_s, once=throw < 0.14)
 

@@ -1,41 +1,41 @@
-"""One run of chaos: play the schedule, heal the world, and see whether all of it is well again."""
+"""One run of chaos: play the rounds of faults, and see whether all of it is well again."""
 
 import asyncio
+import math
 import random
 import signal
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from balancer.control.runtime_directory import path_of
 from tests.chaos import request_kinds
-from tests.chaos.checks import Violation, violations, violations_at_any_speed
-from tests.chaos.configuration import ONE_AT_A_TIME, WORKERS, Jobs
-from tests.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS, inject
-from tests.chaos.growth import SAMPLE_INTERVAL_S, Growth, watch
+from tests.chaos.checks import Violation, violations
+from tests.chaos.configuration import BY_HAND, ONE_AT_A_TIME, WORKERS, Jobs
+from tests.chaos.faults import FAULTS, LANE_FAULTS, REQUEST_FAULTS, TEMPLATE_FAULTS, inject
 from tests.chaos.history import History, load
-from tests.chaos.pauses import pause_left_s
+from tests.chaos.pauses import CHECK_INTERVAL_S
 from tests.chaos.processes import PreloadCheck, Size, held, is_fork, marked, size_of, zombies_of
 from tests.chaos.request_kinds import Request
-from tests.chaos.schedule import Due, plan
-from tests.chaos.world import BY_HAND, PROBE, PROXIED_SHELLS, SHELLS, World, until
+from tests.chaos.schedule import Due, Round, plan
+from tests.chaos.world import PROBE, PROXIED_SHELLS, SHELLS, World, until
+from tests.support.waiting import PATIENCE_S
 
-HEAL_TIMEOUT_S = 15.0
+HEAL_TIMEOUT_S = PATIENCE_S
+"""How long to wait for a state that must come. Only a failing run waits so long."""
 GOODS = 1000
-UNTIMED_GOODS = 200
 GOODS_IN_FLIGHT = 50
 CALLER_PAUSE_MAX_S = 0.15
 FILLER_S = 0.02
 GROWTH_MAX_BYTES = 96 * 2**20
 """What malloc keeps of some answers of 10 MiB at a time: about 40 MiB."""
-LASTING_GROWTH_MAX_BYTES = 64 * 2**20
-"""The same: 41 MiB were seen, in steps of 10."""
 GROWTH_MAX_DESCRIPTORS = 12
+LEFT_BEHIND = "C12 left behind"
 PRELOAD = "C14 preload"
-ZOMBIE_SAMPLES_MAX = 6
+SAMPLE_INTERVAL_S = 0.5
 
 
 @dataclass(slots=True)
@@ -48,7 +48,10 @@ class Verdict:
     injected: Counter[str] = field(default_factory=Counter)
     baseline: Size | None = None
     final: Size | None = None
-    growth: Growth = field(default_factory=Growth)
+    growth_bytes: int = 0
+    """The most that a balancer without requests took beyond the baseline."""
+    waits_s: list[float] = field(default_factory=list)
+    """For each round, how long the load paused until its last request had ended."""
     healed_within_s: float = 0.0
     is_fork: dict[int, bool] = field(default_factory=dict)
     """By the pid of each worker that was seen in a run with ``--preload``."""
@@ -67,13 +70,9 @@ async def run(
     jobs: Jobs = ONE_AT_A_TIME,
     has_overtime: bool = False,
     has_preload: bool = False,
-    is_timed: bool = True,
     workers_min: int = WORKERS,
 ) -> Verdict:
-    """Play it in this directory, which keeps the histories and the cluster's log.
-
-    Without ``is_timed`` no promise of time is judged, so the verdict holds on any machine.
-    """
+    """Play it in this directory, which keeps the histories and the cluster's log."""
     found: list[Violation] = []
     verdict = Verdict(seed, History(), found)
     world = World(
@@ -83,7 +82,6 @@ async def run(
         jobs=jobs,
         has_overtime=has_overtime,
         has_preload=has_preload,
-        is_timed=is_timed,
         workers_min=workers_min,
     )
     kinds = set(kinds or FAULTS).difference(() if has_preload else TEMPLATE_FAULTS)
@@ -96,16 +94,17 @@ async def run(
         async with _kept_full(world, jobs.concurrency):
             await _prove_well(world, verdict, "at the start")
             verdict.baseline = _balancer_size(world)
-            watching = [asyncio.create_task(watch(verdict.growth, world.cluster.balancer))]
+            watching = []
             if has_preload:
                 preload_check = PreloadCheck(world.cluster.launcher.pid)
-                watching.append(asyncio.create_task(_watch_children(world, verdict)))
+                watching.append(asyncio.create_task(_watch_forks(world, verdict)))
         for shell, via_proxy in (*SHELLS, *PROXIED_SHELLS):
             world.start_client(shell, via_proxy)
         await world.wait_for_clients()
         scaling_before = world.count_scaling()
         async with _filled_lanes(world, jobs.concurrency, seed):
-            verdict.injected = await _play(world, plan(seconds, seed, kinds, pace))
+            for one in plan(seconds, seed, kinds, pace):
+                await _play(world, one, verdict)
         if world.has_range:
             verdict.scaling = world.count_scaling()
             verdict.scaling.subtract(scaling_before)
@@ -114,7 +113,7 @@ async def run(
         async with _kept_full(world, jobs.concurrency):
             await _prove_well(world, verdict, "at the end")
             verdict.healed_within_s = time.monotonic() - began_at
-            verdict.final = _balancer_size(world)
+            verdict.final = await _prove_small(world, verdict, GROWTH_MAX_DESCRIPTORS)
             if has_preload:
                 found += await _prove_preloaded(world, preload_check)
         if world.has_range:
@@ -122,15 +121,14 @@ async def run(
         for task in watching:
             task.cancel()
         exit_code = await world.stop_cluster()
-        found += _left_behind(world, verdict, exit_code)
+        found += await _left_behind(world, exit_code)
         found += world.violations
     for path in directory.glob("*.taken"):
         found.append(Violation("C15 stop first", path.stem, "had two processes"))
     verdict.history = load(sorted(directory.glob("*.jsonl")))
     verdict.history.has_batches = batch_max > 1
     verdict.history.concurrency = jobs.concurrency
-    verdict.history.stops_first = jobs.stops_first
-    found += (violations if is_timed else violations_at_any_speed)(verdict.history)
+    found += violations(verdict.history)
     return verdict
 
 
@@ -142,10 +140,11 @@ async def _filled_lanes(world: World, concurrency: int, seed: int) -> AsyncItera
 
     async def call() -> None:
         while not is_over.is_set():
+            if world.pauses.is_on:
+                await asyncio.sleep(CHECK_INTERVAL_S)
+                continue
             await world.ask(request_kinds.waiting(dice))
             await asyncio.sleep(dice.uniform(0.0, CALLER_PAUSE_MAX_S))
-            if world.has_range:
-                await asyncio.sleep(pause_left_s())
 
     lanes = WORKERS * concurrency if concurrency > 1 else 0
     async with asyncio.TaskGroup() as callers:
@@ -171,35 +170,39 @@ async def _kept_full(world: World, concurrency: int) -> AsyncIterator[None]:
         is_over.set()
 
 
-async def _play(world: World, schedule: Iterable[Due]) -> Counter[str]:
-    """Do every fault at its time, whatever the others do; how many of each there were."""
-    started_at = time.monotonic()
-    injected: Counter[str] = Counter()
+async def _play(world: World, faults: Round, verdict: Verdict) -> None:
+    """Play a round: do every fault at its time, whatever the others do. Then pause the load until
+    every request has ended, so that none meets the faults of a further round."""
 
     async def play(due: Due) -> None:
-        await asyncio.sleep(started_at + due.at_s - time.monotonic())
-        deadline = time.monotonic() + world.limit_s(HEAL_TIMEOUT_S)
+        await asyncio.sleep(due.at_s)
+        deadline = time.monotonic() + HEAL_TIMEOUT_S
         # Another fault may just have ended the process that this one is meant for.
         while not (has_happened := await inject(world, due.kind, due.seed)):
             if time.monotonic() > deadline:
                 break
             await asyncio.sleep(0.05)
-        injected[due.kind] += has_happened
+        verdict.injected[due.kind] += has_happened
 
-    await asyncio.gather(*map(play, schedule))
-    return injected
+    tasks = {asyncio.create_task(play(due)): due.kind for due in faults.faults}
+    under_load = [task for task, kind in tasks.items() if kind not in REQUEST_FAULTS]
+    await asyncio.gather(asyncio.sleep(faults.seconds), *under_load)
+    world.pauses.begin()
+    paused_at = time.monotonic()
+    await asyncio.gather(*tasks)
+    await world.wait_for_outcomes()
+    verdict.waits_s.append(time.monotonic() - paused_at)
+    await _prove_small(world, verdict)
+    if not await until(lambda: not zombies_of(world.cluster.launcher.pid), HEAL_TIMEOUT_S):
+        verdict.violations.append(Violation(LEFT_BEHIND, "after a round", "a zombie stays"))
+    world.pauses.end()
 
 
-async def _watch_children(world: World, verdict: Verdict) -> None:
-    """Note which workers are forks, and find lasting zombies: few launchers live until the end."""
-    zombies: Counter[int] = Counter()
+async def _watch_forks(world: World, verdict: Verdict) -> None:
+    """Note which workers are forks."""
     while True:
         for pid in world.cluster.workers():
             verdict.is_fork[pid] = verdict.is_fork.get(pid) or is_fork(pid)
-        for pid in zombies_of(world.cluster.launcher.pid):
-            zombies[pid] += 1
-            if zombies[pid] == ZOMBIE_SAMPLES_MAX and world.is_timed:
-                verdict.violations.append(Violation(PRELOAD, str(pid), "stays a zombie"))
         await asyncio.sleep(SAMPLE_INTERVAL_S)
 
 
@@ -207,7 +210,7 @@ async def _watch_children(world: World, verdict: Verdict) -> None:
 
 
 async def _prove_well(world: World, verdict: Verdict, when: str) -> None:
-    """C11: the pool is whole soon, and then all is answered, by all of its workers."""
+    """C11: the pool becomes whole, and all of its workers answer. C9 judges the requests."""
 
     def is_whole() -> bool:
         return len(world.cluster.workers()) == WORKERS
@@ -215,28 +218,24 @@ async def _prove_well(world: World, verdict: Verdict, when: str) -> None:
     def complain(text: str) -> None:
         verdict.violations.append(Violation("C11 well again", when, text))
 
-    limit_s = world.limit_s(HEAL_TIMEOUT_S)
-    if not await until(is_whole, limit_s):
+    if not await until(is_whole, HEAL_TIMEOUT_S):
         complain(f"{len(world.cluster.workers())} of {WORKERS} workers")
     if (states := await _states_at_last(world)) is not None:
-        complain(f"not in rotation after {limit_s:g} s: {states}")
+        complain(f"not in rotation after {HEAL_TIMEOUT_S:g} s: {states}")
     if (answering := await _wait_for_all_to_answer(world)) < WORKERS:
-        complain(f"only {answering} of {WORKERS} workers answer after {limit_s:g} s")
-    left = [Request("echo")] * (GOODS if world.is_timed else UNTIMED_GOODS)
-    endings: Counter[int] = Counter()
+        complain(f"only {answering} of {WORKERS} workers answer after {HEAL_TIMEOUT_S:g} s")
+    left = [Request("echo")] * GOODS
 
     async def ask() -> None:
         while left:
-            endings[(await world.ask(left.pop())).status] += 1
+            await world.ask(left.pop())
 
     await asyncio.gather(*(ask() for _ in range(GOODS_IN_FLIGHT)))
-    if world.is_timed and set(endings) != {200}:  # else C9 judges the failures
-        complain(f"{dict(endings)}")
 
 
 async def _states_at_last(world: World) -> dict[str, str] | None:
     """None once every slot is in rotation, those of endpoints, too."""
-    deadline = time.monotonic() + world.limit_s(HEAL_TIMEOUT_S)
+    deadline = time.monotonic() + HEAL_TIMEOUT_S
     while not is_in_rotation(states := await asyncio.to_thread(world.states)):
         if time.monotonic() > deadline:
             return states
@@ -256,7 +255,7 @@ def is_in_rotation(states: Mapping[str, str]) -> bool:
 async def _wait_for_all_to_answer(world: World) -> int:
     """How many do, at last: a worker in rotation has not yet proved that it works."""
     dice = random.Random(0)
-    deadline = time.monotonic() + world.limit_s(HEAL_TIMEOUT_S)
+    deadline = time.monotonic() + HEAL_TIMEOUT_S
     pids: set[str] = set()
     while len(pids) < WORKERS and time.monotonic() < deadline:
         requests = [Request("echo", sleep_s=dice.uniform(0.005, 0.01)) for _ in range(2 * WORKERS)]
@@ -267,10 +266,9 @@ async def _wait_for_all_to_answer(world: World) -> int:
 
 async def _prove_shrinking(world: World) -> list[Violation]:
     """C11: without load a range returns to its lower bound."""
-    limit_s = world.limit_s(HEAL_TIMEOUT_S)
-    if await until(lambda: len(world.cluster.workers()) == world.workers_min, limit_s):
+    if await until(lambda: len(world.cluster.workers()) == world.workers_min, HEAL_TIMEOUT_S):
         return []
-    text = f"{len(world.cluster.workers())} workers after {limit_s:g} s: {world.states()}"
+    text = f"{len(world.cluster.workers())} workers after {HEAL_TIMEOUT_S:g} s: {world.states()}"
     return [Violation("C11 well again", "without load", text)]
 
 
@@ -288,33 +286,50 @@ async def _prove_preloaded(world: World, check: PreloadCheck) -> list[Violation]
         staying = [f"worker {pid} stays" for pid in world.cluster.workers() if pid in old]
         return staying + check.problems(launcher)
 
-    if await until(lambda: not problems(), world.limit_s(HEAL_TIMEOUT_S)):
+    if await until(lambda: not problems(), HEAL_TIMEOUT_S):
         return []
     return [Violation(PRELOAD, "the end", text) for text in problems()]
 
 
 def _balancer_size(world: World) -> Size | None:
-    balancer = world.cluster.balancer()
-    return None if balancer is None else size_of(balancer)
+    with suppress(ProcessLookupError, FileNotFoundError):  # it has just ended
+        if (balancer := world.cluster.balancer()) is not None:
+            return size_of(balancer)
+    return None
 
 
-def _left_behind(world: World, verdict: Verdict, exit_code: int | None) -> list[Violation]:
-    """C12: no process, no file, no memory, no descriptor too many."""
+async def _prove_small(
+    world: World, verdict: Verdict, more_descriptors: float = math.inf
+) -> Size | None:
+    """C12: a balancer without requests comes back to about its first size. Return its size."""
+    before = verdict.baseline
+    assert before is not None
+    size = None
+
+    def is_small() -> bool:
+        nonlocal size
+        size = _balancer_size(world)
+        return (
+            size is not None
+            and size.resident_bytes <= before.resident_bytes + GROWTH_MAX_BYTES
+            and size.descriptors <= before.descriptors + more_descriptors
+        )
+
+    if not await until(is_small, HEAL_TIMEOUT_S):
+        verdict.violations.append(Violation(LEFT_BEHIND, "the balancer", f"{before}, then {size}"))
+    if size is not None:
+        grown_bytes = size.resident_bytes - before.resident_bytes
+        verdict.growth_bytes = max(verdict.growth_bytes, grown_bytes)
+    return size
+
+
+async def _left_behind(world: World, exit_code: int | None) -> list[Violation]:
+    """C12: no process and no file stays after the cluster's stop."""
     found = []
     if exit_code != 0:
         found.append(f"the launcher ended with {exit_code}")
-    if len(orphans := marked(world.mark)) > len(BY_HAND):
-        found.append(f"processes {orphans}")
+    if not await until(lambda: len(marked(world.mark)) <= len(BY_HAND), HEAL_TIMEOUT_S):
+        found.append(f"processes {marked(world.mark)}")
     if path_of(world.cluster.name).exists():
         found.append(f"files {list(path_of(world.cluster.name).iterdir())}")
-    before, after = verdict.baseline, verdict.final
-    assert before is not None
-    if after is None or after.resident_bytes > before.resident_bytes + GROWTH_MAX_BYTES:
-        found.append(f"the balancer's memory: {before} at the start, {after} at the end")
-    for pid, samples in verdict.growth.samples.items():
-        if (grown_bytes := verdict.growth.bytes_of(pid)) > LASTING_GROWTH_MAX_BYTES:
-            lived_s = len(samples) * SAMPLE_INTERVAL_S
-            found.append(f"balancer {pid} grew by {grown_bytes / 2**20:.1f} MiB in {lived_s:g} s")
-    if after is None or after.descriptors > before.descriptors + GROWTH_MAX_DESCRIPTORS:
-        found.append(f"the balancer's descriptors: {before} at the start, {after} at the end")
-    return [Violation("C12 left behind", "the end", text) for text in found]
+    return [Violation(LEFT_BEHIND, "the end", text) for text in found]

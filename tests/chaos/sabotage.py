@@ -36,8 +36,9 @@ class Sabotage:
 
 _HURRY = Edit("tests/chaos/run.py", "\nGOODS = 1000\n", "\nGOODS = 200\n")
 """What is to be found is found before the last good requests, or by a few of them."""
-_IMPATIENT = Edit("tests/chaos/run.py", "HEAL_TIMEOUT_S = 15.0", "HEAL_TIMEOUT_S = 4.0")
+_IMPATIENT = Edit("tests/chaos/run.py", "HEAL_TIMEOUT_S = PATIENCE_S", "HEAL_TIMEOUT_S = 4.0")
 _JOBS = "tests/chaos/jobs.py"
+_RELOADING = "tests/chaos/reloading.py"
 _FAILOVER = "balancer/core/outcomes/failover_and_retry.py"
 _FRONTEND = "balancer/server/clients/frontend.py"
 
@@ -179,6 +180,23 @@ SABOTAGES: dict[str, Sabotage] = {
             ),
         ),
     ),
+    "forgotten-after-death": Sabotage(
+        "C9",
+        "kill",
+        (
+            Edit(
+                _FAILOVER,
+                "            self._fail_over(request, why, now, is_silent)\n",
+                "            if why is not Why.DIED:\n"
+                "                self._fail_over(request, why, now, is_silent)\n",
+            ),
+            # All workers are busy, so each kill hits a request.
+            Edit("tests/chaos/request_kinds.py", "WORK_MAX_S = 0.008", "WORK_MAX_S = 0.2"),
+            # These only shorten the wait for what is forgotten.
+            Edit("tests/chaos/configuration.py", "PATIENT_S = 120.0", "PATIENT_S = 10.0"),
+            Edit("tests/chaos/client.py", "GIVE_UP_AFTER_S = PATIENCE_S", "GIVE_UP_AFTER_S = 1.0"),
+        ),
+    ),
     "poison-for-all": Sabotage(
         "C10",
         "crash",
@@ -219,6 +237,7 @@ SABOTAGES: dict[str, Sabotage] = {
                 "        self.__dict__.setdefault('_kept', []).append(b'x' * 60_000)\n"
                 "            body = reply_encoding.encode_answer(",
             ),
+            _IMPATIENT,
         ),
     ),
     "files-left": Sabotage(
@@ -235,8 +254,12 @@ SABOTAGES: dict[str, Sabotage] = {
                 "            self._reload.request()\n",
                 "            pass\n",
             ),
-            Edit("tests/chaos/reloading.py", "FOLLOW_TIMEOUT_S = 20.0", "FOLLOW_TIMEOUT_S = 5.0"),
-            Edit("tests/chaos/reloading.py", "REFUSE_TIMEOUT_S = 10.0", "REFUSE_TIMEOUT_S = 2.0"),
+            Edit(
+                "tests/chaos/reloading.py", "FOLLOW_TIMEOUT_S = PATIENT_S", "LLOW_TIMEOUT_S = 5.0"
+            ),
+            Edit(
+                "tests/chaos/reloading.py", "REFUSE_TIMEOUT_S = PATIENT_S", "REFUSE_TIMEOUT_S = 2.0"
+            ),
         ),
     ),
 }

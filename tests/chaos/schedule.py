@@ -1,8 +1,12 @@
-"""When to break what: a list of faults that follows from a seed alone. Pure."""
+"""When to break what: rounds of faults that follow from a seed alone. Pure."""
 
+import math
 import random
 from collections.abc import Iterable
 from dataclasses import dataclass
+
+from tests.chaos.allowed_failures import CUT_ALL
+from tests.chaos.configuration import ROUND_S
 
 RATES_PER_S = {
     "kill": 0.45,
@@ -40,7 +44,7 @@ RATES_PER_S = {
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """A fault that is to happen ``at_s`` after the start."""
+    """A fault that is to happen ``at_s`` after the start of its round."""
 
     at_s: float
     kind: str
@@ -48,14 +52,32 @@ class Due:
     """For what else there is to choose."""
 
 
+@dataclass(frozen=True, slots=True)
+class Round:
+    """Faults that begin within ``seconds``, in order of time."""
+
+    seconds: float
+    faults: list[Due]
+
+
 def plan(
     seconds: float, seed: int, kinds: Iterable[str] | None = None, pace: float = 1.0
-) -> list[Due]:
-    """The faults of a run, in order of time; each kind at least once, and ``pace`` times as often
-    as usual."""
+) -> list[Round]:
+    """Return the rounds of a run. Each kind of fault comes at least once, and ``pace`` times as
+    often as usual.
+
+    The second of every three rounds leaves the balancer alone. A client that loses its connection
+    sends its calls again, which would hide a call that the balancer has forgotten.
+    """
     dice = random.Random(seed)
-    faults = []
+    count = math.ceil(seconds / ROUND_S)
+    rounds = [Round(seconds / count, []) for _ in range(count)]
+    with_cuts = [one for number, one in enumerate(rounds) if number % 3 != 1]
     for kind in sorted(kinds or RATES_PER_S):
         for _ in range(max(1, round(RATES_PER_S[kind] * pace * seconds))):
-            faults.append(Due(dice.uniform(0, seconds), kind, dice.randrange(1 << 32)))
-    return sorted(faults, key=lambda due: due.at_s)
+            chosen = dice.choice(with_cuts if kind in CUT_ALL else rounds)
+            due = Due(dice.uniform(0, chosen.seconds), kind, dice.randrange(1 << 32))
+            chosen.faults.append(due)
+    for one in rounds:
+        one.faults.sort(key=lambda due: due.at_s)
+    return rounds

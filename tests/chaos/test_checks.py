@@ -3,7 +3,11 @@
 import pytest
 
 from tests.chaos.checks import CHECKS
+from tests.chaos.configuration import PATIENT_S
+from tests.chaos.faults import FAULTS
 from tests.chaos.history_builder import HistoryBuilder
+
+DIED, TIMEOUT = (("work-1", "died"),), (("work-1", "timeout"),)
 
 
 @pytest.fixture
@@ -148,7 +152,7 @@ def test_a_refusal_that_wrongly_says_it_did_not_run_is_found(history) -> None:
     history.asked(once=True)
     history.broke("kill", 0.15, 0.15)
     history.ran(end=None)
-    history.replied("a", 503, "exhausted", may_have_run=False)
+    history.replied("a", 503, "exhausted", may_have_run=False, tried=DIED)
     assert history.found() == ["C6"]
 
 
@@ -171,7 +175,7 @@ def test_a_refusal_that_says_it_may_have_run_may_be_right_or_wrong(history) -> N
     history.broke("kill", 0.15, 0.15)
     for op in ("ran", "did not"):
         history.asked(op, once=True)
-        history.replied(op, 503, "exhausted", may_have_run=True)
+        history.replied(op, 503, "exhausted", may_have_run=True, tried=DIED)
     history.ran("ran", end=None)
     assert history.found() == []
 
@@ -186,72 +190,53 @@ def test_a_declined_request_did_not_run(history) -> None:
 # --- C7 in time, C8 not begun late --------------------------------------------------------------
 
 
-def test_an_outcome_long_after_the_deadline_is_found(history) -> None:
+@pytest.mark.parametrize(("at", "found"), [(30.0, []), (61.0, ["C7"])])
+def test_a_late_outcome_may_be_a_stall_for_up_to_a_minute(history, at, found) -> None:
     history.asked(kind="hurried", timeout_s=0.2)
-    history.ran()
-    history.replied(at=0.6)
-    assert history.found() == []
-    history.asked(kind="hurried", timeout_s=0.05)
-    assert history.found() == ["C7"]
-
-
-def test_a_frozen_balancer_excuses_a_late_reply_only_for_a_client_without_its_own_timeout(
-    history,
-) -> None:
-    history.broke("stop-balancer", 0.1, 1.5)
-    for op, shell in (("own", "async"), ("plain", "dealer")):
-        history.asked(op, kind="hurried", timeout_s=0.2, shell=shell)
-        history.replied(op, 504, "deadline", at=1.6)
-    assert history.found() == ["C7"]
-
-
-@pytest.mark.parametrize(
-    ("faults", "waited_s", "found"),
-    [
-        (["stop-template", "kill"], 3.1, []),
-        (["stop-template", "kill"], 1.0, ["C9"]),
-        (["stop-template"], 3.1, ["C9"]),
-        (["kill-template", "kill"], 3.1, ["C9"]),
-    ],
-)
-def test_a_frozen_template_excuses_only_a_long_wait_for_lost_workers(
-    history, faults, waited_s, found
-) -> None:
-    for kind in faults:
-        history.broke(kind, 0.1, 5.0)
-    history.asked()
-    history.replied("a", 503, "exhausted", at=waited_s)
+    history.replied("a", 504, "deadline", at=at)
     assert history.found() == found
 
 
-def test_a_reply_long_after_a_frozen_balancer_has_resumed_is_found(history) -> None:
-    history.broke("stop-balancer", 0.1, 1.5)
+@pytest.mark.parametrize(
+    ("arrived_by", "overtaken_at", "found"), [(0.1, 0.6, ["C7"]), (0.1, 1.1, []), (0.4, 0.6, [])]
+)
+def test_a_reply_that_is_overtaken_after_its_deadline_is_found(
+    history, arrived_by, overtaken_at, found
+) -> None:
     history.asked(kind="hurried", timeout_s=0.2, shell="dealer")
-    history.replied("a", 504, "deadline", at=2.1)
-    assert history.found() == ["C7"]
+    history.served("next", 0.05, arrived_by, "dealer")
+    history.served("past the deadline", 0.5, overtaken_at, "dealer")
+    history.replied("a", 504, "deadline", at=1.0)
+    assert history.found() == found
 
 
-def test_an_execution_that_begins_after_its_deadline_is_found(history) -> None:
+@pytest.mark.parametrize(
+    ("freezes", "found"),
+    [
+        ([(7, -0.1, 1.0)], ["C8"]),
+        ([], []),  # a stall after its look at the clock
+        ([(7, 0.01, 1.0)], []),  # it may have looked before it was frozen
+        ([(7, -0.1, 0.15)], []),
+        ([(8, -0.1, 1.0)], []),
+        ([(7, -0.1, 1.0), (7, -0.5, 0.1)], []),
+    ],
+)
+def test_a_late_start_is_found_if_the_worker_was_frozen_for_all_the_time_of_the_request(
+    history, freezes, found
+) -> None:
     history.asked(kind="hurried", timeout_s=0.2)
-    history.replied("a", 504, "deadline", at=0.25, may_have_run=True)
-    history.ran(begin=0.4, end=0.5)
-    assert set(history.found()) == {"C8"}
+    history.replied("a", 504, "deadline", at=0.25, may_have_run=True, tried=TIMEOUT)
+    history.ran(begin=1.1, end=1.2, worker="7.1")
+    for freeze in freezes:
+        history.froze(*freeze)
+    assert history.found() == found
 
 
-def test_an_execution_that_begins_after_the_answer_is_found(history) -> None:
-    history.asked()
-    history.ran(begin=0.1, end=0.2, worker="w1")
-    history.replied(at=0.3)
-    history.ran(begin=2.0, end=2.1, worker="w2")
+def test_an_attempt_after_the_answer_is_found_unless_the_request_was_sent_again(history) -> None:
+    history.served("a", 0.0, 0.3)
+    history.ran(begin=2.0, end=2.1, worker="w2", attempt=2)
     assert history.found() == ["C8"]
-
-
-def test_a_resent_request_may_begin_after_it_was_answered(history) -> None:
-    history.asked()
     history.broke("kill-balancer", 0.1, 0.2)
-    history.ran(begin=0.1, end=0.2, worker="w1")
-    history.replied(at=0.3)
-    history.ran(begin=0.5, end=0.6, worker="w2")
     assert history.found() == []
 
 
@@ -265,7 +250,9 @@ def test_a_resent_request_may_begin_after_it_was_answered(history) -> None:
         ("echo", 504, "deadline"),
         ("echo", 500, "poisoned"),
         ("echo", 503, "no_workers"),
+        ("echo", 503, "draining"),
         ("echo", None, ""),
+        ("echo", None, "disconnected"),
         ("nobody", 200, ""),
         ("crash", 504, "deadline"),
         ("raise", 503, "exhausted"),
@@ -280,69 +267,91 @@ def test_a_failure_while_nothing_is_broken_is_found(
     assert history.found() == ["C9"]
 
 
-def test_a_dead_worker_excuses_the_failure_of_a_once_request_only(
-    history,
-) -> None:
-    history.broke("kill", 0.2, 0.2)
-    for op, once in (("often", False), ("once", True)):
-        history.asked(op, once=once)
-        history.replied(op, 503, "exhausted", may_have_run=True)
-    assert history.found() == ["C9"]
-
-
 @pytest.mark.parametrize(
-    ("kind", "begins", "strikes", "found"),
+    ("status", "reason", "is_out_of_time"),
     [
-        ("kill", (0, 1, 2), 3, []),
-        ("stop", (0, 1, 2), 3, []),
-        ("kill", (0, 1), 3, ["C9"]),
-        ("kill", (0, 1, 2), 4, ["C9"]),
-        ("kill", (0, 1, 2), 2, ["C9"]),
-        ("kill", (-0.3, -0.2, -0.1), 3, ["C9"]),
-        ("kill", (1, 1, 1), 3, ["C9"]),
-        ("latency", (0, 1, 2), 3, ["C9"]),
+        (504, "deadline", True),
+        (503, "queue_full", True),
+        (503, "unreachable", True),
+        (503, "retry_budget", False),
+        (503, "no_workers", False),
+        (None, "", False),
     ],
 )
-def test_a_good_request_may_end_as_poisoned_only_if_a_fault_hit_each_of_its_workers(
-    history, kind: str, begins: tuple[float, ...], strikes: int, found: list[str]
+def test_only_a_short_deadline_may_be_missed_whatever_is_broken(
+    history, status, reason, is_out_of_time
 ) -> None:
+    for kind in FAULTS:
+        history.broke(kind, 0.0, PATIENT_S)
     history.asked(via_proxy=True)
-    tried = (("work-1", "died"),) * strikes
-    history.replied("a", 500, "poisoned", at=3, may_have_run=True, tried=tried)
-    history.ran(end=None)
-    for begin in begins:
-        history.broke(kind, begin, begin)
+    history.replied("a", status, reason, at=PATIENT_S, may_have_run=True, tried=DIED * 3)
+    assert history.found() == ["C9"]
+    history.asked(via_proxy=True, at=PATIENT_S - 10, timeout_s=10.0)
+    assert history.found() == ([] if is_out_of_time else ["C9"])
+
+
+@pytest.mark.parametrize(("status", "reason"), [(504, "deadline"), (503, "unreachable")])
+@pytest.mark.parametrize(("at", "found"), [(0.2, ["C9"]), (0.26, []), (0.35, [])])
+def test_a_deadline_that_had_not_come_is_found(history, status, reason, at, found) -> None:
+    history.asked(kind="hurried", timeout_s=0.3)
+    history.replied("a", status, reason, at=at)
     assert history.found() == found
 
 
-@pytest.mark.parametrize("shell", ["sync", "req", "dealer"])
-@pytest.mark.parametrize("fault", ["kill", "stop", "crash", "hang", "kill-balancer"])
-def test_a_503_after_a_crash_or_freeze_is_found_unless_the_request_is_once(
-    history, fault: str, shell: str
+@pytest.mark.parametrize(
+    ("once", "attempts", "fault", "found"),
+    [
+        (True, "died", "kill", []),
+        (True, "empty died", "kill", []),
+        (True, "died died", "kill", ["C9"]),
+        (True, "empty", "kill", ["C9"]),
+        (True, "", "kill", ["C9"]),
+        (True, "died", "stop-balancer", ["C9"]),
+        (False, "died", "kill", ["C9"]),
+        (False, "timeout empty empty", "stop", ["C9"]),
+        (False, "timeout empty empty empty", "stop", []),
+        (False, "empty empty empty empty", "stop", ["C9"]),
+        (False, "empty", "drain", []),
+    ],
+)
+def test_a_good_request_is_exhausted_only_if_it_has_no_attempt_left(
+    history, once, attempts, fault, found
 ) -> None:
-    history.broke(fault, 0.1, 0.2)
-    history.asked(shell=shell)
-    history.replied("a", 503, "exhausted", may_have_run=True)
-    assert history.found() == ["C9"]
-    history.asked(shell=shell, once=True)
-    assert history.found() == []
+    history.asked(kind="empty", once=once)
+    tried = tuple((f"work-{n}", why) for n, why in enumerate(attempts.split(), 1))
+    history.replied("a", 503, "exhausted", may_have_run=True, tried=tried)
+    history.broke(fault, 0.2, 0.2)
+    assert history.found() == found
 
 
-@pytest.mark.parametrize("fault", ["kill", "kill-balancer"])
-def test_a_killed_balancer_excuses_a_missing_reply_and_a_killed_worker_does_not(
-    history, fault: str
+@pytest.mark.parametrize(("ms", "found"), [(1000.0, []), (500.0, ["C9"])])
+def test_without_a_fault_an_attempt_is_lost_only_after_all_its_time(history, ms, found) -> None:
+    history.asked(once=True)
+    history.replied("a", 503, "exhausted", may_have_run=True, tried=TIMEOUT, tried_ms=(ms,))
+    assert history.found() == found
+
+
+@pytest.mark.parametrize(
+    ("fault", "at", "strikes", "found"),
+    [("kill", 0, 3, []), ("kill", 0, 2, ["C9"]), ("kill", 4, 3, ["C9"]), ("reset", 0, 3, ["C9"])],
+)
+def test_a_good_request_may_end_as_poisoned_only_after_three_lost_workers(
+    history, fault: str, at: float, strikes: int, found: list[str]
 ) -> None:
-    history.asked(kind="hurried", timeout_s=0.1, shell="dealer")
+    history.asked(via_proxy=True)
+    history.replied("a", 500, "poisoned", at=3, may_have_run=True, tried=DIED * strikes)
+    history.broke(fault, at, at)
+    assert history.found() == found
+
+
+@pytest.mark.parametrize(("fault", "found"), [("kill", ["C9"]), ("kill-balancer", [])])
+def test_a_killed_balancer_excuses_a_lost_connection_and_a_killed_worker_does_not(
+    history, fault: str, found: list[str]
+) -> None:
+    history.asked(shell="dealer")
     history.broke(fault, 0.05, 0.1)
-    history.replied("a", None, at=0.6)
-    assert history.found() == (["C9"] if fault == "kill" else [])
-
-
-@pytest.mark.parametrize(("at", "expected"), [(0.2, ["C9"]), (0.26, []), (0.35, [])])
-def test_a_deadline_that_had_not_come_is_found(history, at: float, expected: list[str]) -> None:
-    history.asked(kind="hurried", timeout_s=0.3)
-    history.replied("a", 504, "deadline", at=at)
-    assert history.found() == expected
+    history.replied("a", None, "disconnected", at=0.6)
+    assert history.found() == found
 
 
 @pytest.mark.parametrize("kind", ["crash", "hang", "nobody"])
@@ -358,12 +367,18 @@ def test_a_503_after_only_one_attempt_is_found_unless_the_request_is_once(
     assert history.found() == []
 
 
-def test_an_excuse_ends_some_time_after_the_fault(history) -> None:
+@pytest.mark.parametrize(
+    ("shell", "sent_at", "answered_at", "found"),
+    [("sync", 2, 3, ["C9"]), ("async", 2, 3, []), ("sync", 0.5, 3, []), ("sync", 2, 30.05, [])],
+)
+def test_a_fault_is_over_for_a_client_once_a_later_call_is_answered(
+    history, shell, sent_at, answered_at, found
+) -> None:
     history.broke("drain", 0.0, 1.0)
-    for op, at in (("during", 0.5), ("after", 30.0)):
-        history.asked(op, at=at)
-        history.replied(op, 503, "draining", at=at + 0.1)
-    assert history.found() == ["C9"]
+    history.served("later", sent_at, answered_at, shell)
+    history.asked(at=30.0)
+    history.replied("a", 503, "draining", at=30.1)
+    assert history.found() == found
 
 
 def test_a_fault_of_the_proxy_does_not_excuse_a_direct_connection(history) -> None:
@@ -384,66 +399,6 @@ def test_our_client_gives_a_call_up_after_three_lost_connections_and_not_before(
     assert history.found() == ["C9"]
     history.broke("reset", 0.8, 0.8)
     assert history.found() == []
-
-
-def test_unreachable_is_excused_during_an_outage_only_if_the_timeout_has_passed(history) -> None:
-    history.broke("kill-launcher", 0.1, 0.6)
-    for op, timeout_s in (("over", 0.5), ("not over", 5.0)):
-        history.asked(op, kind="hurried", timeout_s=timeout_s)
-        history.replied(op, 503, "unreachable", at=0.55)
-    assert history.found() == ["C9"]
-
-
-def test_a_mostly_declined_request_may_be_exhausted_only_while_the_cluster_drains(history) -> None:
-    for begin in (0.0, 100.0):
-        history.asked(f"at {begin}", kind="empty", at=begin)
-        history.replied(f"at {begin}", 503, "exhausted", at=begin + 0.5)
-    history.broke("drain", 0.2, 1.0)
-    assert history.found() == ["C9"]
-
-
-def test_a_mostly_declined_request_is_exhausted_only_after_waiting_for_a_killed_worker(
-    history,
-) -> None:
-    for begin, took_s in ((0.0, 3.1), (10.0, 2.9), (100.0, 3.1)):
-        history.asked(f"at {begin}", kind="empty", at=begin)
-        history.replied(f"at {begin}", 503, "exhausted", at=begin + took_s)
-    history.broke("kill", 0.2, 0.2)
-    history.broke("kill", 10.2, 10.2)
-    assert history.found() == ["C9", "C9"]  # it did not wait; nobody was killed
-
-
-@pytest.mark.parametrize(
-    ("once", "attempts", "fault", "found"),
-    [
-        (True, "empty died", "kill", []),
-        (True, "died died", "kill", ["C9"]),
-        (False, "died", "kill", ["C9"]),
-        (True, "empty", "kill", ["C9"]),
-        (True, "died", "stop-balancer", ["C9"]),
-    ],
-)
-def test_a_declined_once_request_ends_with_its_worker(history, once, attempts, fault, found):
-    history.asked(kind="empty", once=once)
-    tried = tuple(zip(("w1", "w2"), attempts.split(), strict=False))
-    history.replied("a", 503, "exhausted", may_have_run=True, tried=tried)
-    history.broke(fault, 0.2, 0.2)
-    assert history.found() == found
-
-
-@pytest.mark.parametrize("fault", ["descriptors", "stop-balancer"])
-def test_unreachable_is_excused_only_for_a_short_timeout_during_the_fault(
-    history, fault: str
-) -> None:
-    for op, kind, at in (
-        ("hurried", "hurried", 0.0),
-        ("echo", "echo", 0.0),
-        ("late", "hurried", 9.0),
-    ):
-        history.asked(op, kind=kind, at=at, timeout_s=0.2)
-        history.replied(op, 503, "unreachable", at=at + 0.25)
-    history.broke(fault, 0.0, 0.3)
-    assert history.found() == ["C9", "C9"]
 
 
 # --- C10 poison ---------------------------------------------------------------------------------
@@ -477,11 +432,3 @@ def test_a_request_that_is_called_poisonous_too_soon_is_found(history) -> None:
 
 def test_the_checks_are_numbered_c1_to_c10() -> None:
     assert [name.split()[0] for name in CHECKS] == [f"C{number}" for number in range(1, 11)]
-
-
-@pytest.mark.parametrize(("at", "found"), [(0.3, ["C9"]), (12.0, [])])
-def test_an_untimed_run_reports_only_failures_that_came_quickly(history, at, found):
-    history.asked()
-    history.replied(status=503, reason="no_workers", at=at)
-    assert "C9" in history.found()
-    assert history.found(is_timed=False) == found

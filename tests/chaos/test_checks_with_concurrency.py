@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.chaos.configuration import PATIENT_S
 from tests.chaos.history_builder import HistoryBuilder
 
 DIED = ("work-1", "died")
@@ -70,15 +71,14 @@ def test_a_strike_for_the_hang_of_a_neighbour_is_found(history, kind: str, is_fo
     assert ("C10" in history.found()) == is_found
 
 
-@pytest.mark.parametrize(("each_s", "found"), [(1.7, []), (1.6, ["C9"])])
-def test_shared_losses_excuse_a_504_only_by_the_time_they_took(history, each_s, found) -> None:
-    history.asked(timeout_s=10.0)
-    history.replied("a", 504, "deadline", at=10.0, may_have_run=True)
+def test_shared_losses_excuse_no_504_of_a_patient_request(history) -> None:
+    history.asked()
+    history.replied("a", 504, "deadline", at=PATIENT_S, may_have_run=True, tried=(DIED,) * 3)
     for number in range(3):
-        history.ran(begin=2.0 * number, end=None, worker=f"w{number}", attempt=number + 1)
+        history.broke("kill", number, number)
+        history.ran(begin=number, end=None, worker=f"w{number}", attempt=number + 1)
         history.ran("neighbour", end=None, worker=f"w{number}")
-        history.was_gone(f"w{number}", 2.0 * number + each_s)
-    assert history.found() == found
+    assert history.found() == ["C9"]
 
 
 @pytest.mark.parametrize(("fault", "found"), [("endless-wait", ["C9"]), ("hang", [])])

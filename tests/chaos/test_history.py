@@ -3,9 +3,19 @@
 from dataclasses import asdict
 from pathlib import Path
 
-from tests.chaos.history import Fault, Journal, Operation, Outage, Outcome, Run, digest, load
+from tests.chaos.history import (
+    Fault,
+    Freeze,
+    Journal,
+    OpenOperations,
+    Operation,
+    Outcome,
+    Run,
+    digest,
+    load,
+)
 
-OPERATION = Operation("a", "client-1", "sync", False, "echo", False, 10.0, 1000.0)
+OPERATION = Operation("a", "client-1", "sync", False, "echo", False, 10.0, 1000.0, False)
 OUTCOME = Outcome("a", 1000.2, 200, digest="x", tried=(("v", "died"),), tried_ms=(12.5,))
 
 
@@ -18,8 +28,7 @@ def test_journals_are_read_back_in_any_order_of_the_files(tmp_path: Path) -> Non
     Journal(runs).append("start", **{**begun, "run": "v/1", "worker": "v"})
     Journal(runs).append("end", run="w/1", at=1000.15, digest="x", is_empty=False)
     Journal(faults).append("fault", **asdict(Fault("kill", 1.0, 2.0)))
-    Journal(faults).append("outage", **asdict(Outage(3.0, 4.0)))
-    Journal(faults).append("exit", pid="v", at=5.0)
+    Journal(faults).append("freeze", **asdict(Freeze(7, 3.0, 4.0)))
     Journal(faults).append("client killed", client="client-2")
     for paths in ([clients, runs, faults], [faults, runs, clients]):
         history = load(paths)
@@ -30,8 +39,7 @@ def test_journals_are_read_back_in_any_order_of_the_files(tmp_path: Path) -> Non
             Run("v/1", "a", "v", 1, 1000.1),
         ]
         assert history.faults == [Fault("kill", 1.0, 2.0)]
-        assert history.outages == [Outage(3.0, 4.0)]
-        assert history.exits == {"v": [5.0]}
+        assert history.freezes == [Freeze(7, 3.0, 4.0)]
         assert history.killed_clients == {"client-2"}
 
 
@@ -43,6 +51,15 @@ def test_the_outcome_of_a_request_is_its_reply_even_if_its_client_had_given_up(
     journal.complete(Outcome("a", 1010.5, None))
     journal.complete(OUTCOME)
     assert list(load([tmp_path / "clients"]).endings()) == [(OPERATION, OUTCOME)]
+
+
+def test_an_operation_is_open_until_its_outcome_is_written(tmp_path: Path) -> None:
+    journal, follower = Journal(tmp_path / "clients"), OpenOperations(tmp_path / "clients")
+    journal.invoke(OPERATION)
+    assert follower.clients() == {"client-1"}
+    assert follower.clients() == {"client-1"}
+    journal.complete(OUTCOME)
+    assert follower.clients() == set()
 
 
 def test_a_digest_tells_bodies_apart() -> None:

@@ -2,7 +2,8 @@
 
 from collections import Counter
 
-from tests.chaos.allowed_failures import EXCUSES, EXPECTED
+from tests.chaos.allowed_failures import CUT_ALL, CUT_PROXIED, EXPECTED, TAKE_WORKERS_AWAY
+from tests.chaos.configuration import ROUND_S
 from tests.chaos.faults import FAULTS
 from tests.chaos.schedule import RATES_PER_S, plan
 
@@ -13,20 +14,28 @@ def test_the_same_seed_gives_the_same_faults() -> None:
 
 
 def test_five_minutes_hold_1_500_faults_and_twenty_of_each_kind() -> None:
-    counts = Counter(due.kind for due in plan(300.0, 1))
+    counts = Counter(due.kind for one in plan(300.0, 1) for due in one.faults)
     assert counts.total() >= 1500
     assert min(counts.values()) >= 20
     assert set(counts) == set(FAULTS)
 
 
 def test_a_short_run_has_one_of_each_kind_that_is_asked_for() -> None:
-    schedule = plan(1.0, 1, ["kill", "hang"])
-    assert [due.kind for due in plan(1.0, 1, ["hang", "kill"])] == [due.kind for due in schedule]
-    assert sorted(due.kind for due in schedule) == ["hang", "kill"]
-    assert all(0 <= due.at_s <= 1.0 for due in schedule)
+    [only] = plan(1.0, 1, ["kill", "drain"])
+    assert plan(1.0, 1, ["drain", "kill"]) == [only]
+    assert sorted(due.kind for due in only.faults) == ["drain", "kill"]
+    assert all(0 <= due.at_s <= 1.0 for due in only.faults)
+
+
+def test_every_third_round_kills_workers_and_leaves_the_balancer_alone() -> None:
+    rounds = plan(300.0, 1)
+    assert all(due.at_s <= one.seconds <= ROUND_S for one in rounds for due in one.faults)
+    kinds = {due.kind for one in rounds[1::3] for due in one.faults}
+    assert "kill" in kinds
+    assert kinds.isdisjoint(CUT_ALL)
 
 
 def test_every_scheduled_or_excused_kind_of_fault_can_be_injected() -> None:
     assert set(FAULTS) == set(RATES_PER_S)
-    assert set(EXCUSES) <= set(FAULTS)
+    assert set(FAULTS) >= CUT_ALL | CUT_PROXIED | TAKE_WORKERS_AWAY
     assert {"crash", "hang", "leak", "garbage", "large", "slow", "raise"} <= set(EXPECTED)

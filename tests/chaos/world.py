@@ -21,6 +21,9 @@ from balancer.wire.reply import Reply
 from tests.chaos.checks import Violation
 from tests.chaos.client import Recorder, send
 from tests.chaos.configuration import (
+    BY_HAND,
+    PATIENT_S,
+    RETRY_BUDGET,
     REVIVE_GRACE_S,
     SCALE_DOWN_AFTER_S,
     TRY_TIMEOUT_S,
@@ -29,8 +32,9 @@ from tests.chaos.configuration import (
     Jobs,
     edition_of,
 )
-from tests.chaos.history import Journal
+from tests.chaos.history import Journal, OpenOperations
 from tests.chaos.jobs import LOCKS_VARIABLE, RUNS_VARIABLE
+from tests.chaos.pauses import Pauses
 from tests.chaos.processes import arguments_of, children_of, templates_of, workers_of
 from tests.chaos.request_kinds import Request
 from tests.support.cluster import Cluster
@@ -39,8 +43,6 @@ from tests.support.processes import PROJECT
 from tests.support.proxy import Proxy
 from tests.support.waiting import PATIENCE_S, wait_until_async
 
-BY_HAND = ("garble", "answer")
-"""The deeds of the workers written by hand."""
 DRAIN_TIMEOUT_S = 1.5
 MAX_REQUESTS = 600
 """A worker is replaced every other second or so."""
@@ -100,18 +102,18 @@ class World:
         jobs: Jobs,
         has_overtime: bool,
         has_preload: bool,
-        is_timed: bool,
         workers_min: int,
     ) -> None:
         self.workers_min = workers_min
         self.has_range = workers_min < WORKERS
-        self.is_timed = is_timed
+        self.pauses = Pauses(directory, has_range=self.has_range)
         self.stops_first = jobs.stops_first
         self.directory = directory
         self.runs = directory / "runs.jsonl"
         self.runs.touch()
         self.mark = f"{RUNS_VARIABLE}={self.runs}"
         self.journal = Journal(directory / "faults.jsonl")
+        self._open = OpenOperations(self.history)
         self.is_changing = asyncio.Lock()
         """Held by whoever takes the whole cluster down and up again."""
         self.is_breaking_template = asyncio.Lock()
@@ -132,6 +134,7 @@ class World:
             "--drain-timeout": f"{DRAIN_TIMEOUT_S}s",
             "--max-requests": str(MAX_REQUESTS),
             "--revive-grace": f"{REVIVE_GRACE_S}s",
+            "--retry-budget": RETRY_BUDGET,
             "--batch-max": str(batch_max),
             "--batch-budget": f"{BATCH_BUDGET_S}s",
         }
@@ -153,7 +156,6 @@ class World:
             self._by_hand.append(self._start("pyzmq_worker", endpoint, deed))
         self.cluster.start()
         self._reader = asyncio.create_task(self._read_log())
-        self._watcher = asyncio.create_task(self._record_exits())
         self.proxy.__enter__()
         self.client = AsyncClient(self.cluster.address)
         self.recorder = Recorder(str(self.history), "chaos", "async", via_proxy=False)
@@ -171,17 +173,12 @@ class World:
             process.kill()
             process.wait()
         self._reader.cancel()
-        self._watcher.cancel()
         self.cluster.read_log()
         shutil.rmtree(path_of(self.cluster.name), ignore_errors=True)
 
     @property
     def history(self) -> Path:
         return self.directory / "clients.jsonl"
-
-    def limit_s(self, promised_s: float) -> float:
-        """Return how long to wait for something that a timed run must see within ``promised_s``."""
-        return promised_s if self.is_timed else PATIENCE_S
 
     async def ask(self, request: Request) -> Reply:
         """Send a request of our own, as our client does."""
@@ -253,6 +250,11 @@ class World:
 
         await wait_until_async(have_asked, what="a request of each client")
 
+    async def wait_for_outcomes(self) -> None:
+        """Wait until no living client has an open operation. C1 reports one that never ends."""
+        living = {"chaos", *(name for name, _ in self.clients.values())}
+        await until(lambda: living.isdisjoint(self._open.clients()), PATIENT_S + 2 * PATIENCE_S)
+
     async def stop_clients(self) -> None:
         """Let them finish what is in flight."""
         await self.wait_for_clients()
@@ -276,23 +278,13 @@ class World:
             self.cluster.read_log()
             await asyncio.sleep(0.05)
 
-    async def _record_exits(self) -> None:
-        """Write down when each worker is gone. One that lives between two looks is missed."""
-        living: set[int] = set()
-        while True:
-            living.update(self.cluster.workers())
-            for pid in [pid for pid in living if not any(arguments_of(pid))]:
-                living.remove(pid)
-                self.journal.append("exit", pid=str(pid), at=time.monotonic())
-            await asyncio.sleep(0.05)
-
 
 PROBE = {"op": "probe", "do": "echo", "sleep_s": 0.0}
 """Not written down by its client: nobody checks what becomes of it."""
 
 
 async def until(condition: Callable[[], bool], timeout_s: float) -> bool:
-    """Wait for a promise of time. Return False if it is broken."""
+    """Wait for the condition. Return False if it does not come true."""
     deadline = time.monotonic() + timeout_s
     while not condition():
         if time.monotonic() > deadline:
