@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 
 from tests.chaos.allowed_failures import LATE, STRIKES_MAX, TAKE_WORKERS_AWAY, Faults, is_allowed
-from tests.chaos.history import STRIKES, Freeze, History, Operation, Outcome, Run
+from tests.chaos.history import STRIKES, History, Operation, Outcome, Run
 from tests.support.waiting import PATIENCE_S
 
 TIMER_MARGIN_S = 0.05
@@ -137,7 +137,7 @@ def not_begun_late(history: History) -> Found:
     is wrong only if the attempt was made after the answer, or if the worker cannot have looked at
     the clock in time.
     """
-    faults, runs, freezes = Faults(history), history.runs_of(), _whole_freezes(history)
+    faults, runs = Faults(history), history.runs_of()
     for operation, outcome in history.endings():
         for run in runs.get(operation.op, ()):
             if run.started_at <= outcome.at or faults.cuts(operation, outcome):
@@ -148,7 +148,7 @@ def not_begun_late(history: History) -> Found:
                 str(freeze.pid) == run.worker.partition(".")[0]
                 and freeze.began_at < operation.invoked_at
                 and outcome.at < freeze.ended_at
-                for freeze in freezes
+                for freeze in history.freezes
             ):
                 yield run.op, f"began after {outcome.label}, in a worker that was frozen until then"
 
@@ -158,18 +158,6 @@ def _has_expired(history: History, outcome: Outcome) -> bool:
     also move on earlier."""
     has_timed_out = any(why == "timeout" for _, why in outcome.tried)
     return has_timed_out and (outcome.label == LATE or history.concurrency == 1)
-
-
-def _whole_freezes(history: History) -> list[Freeze]:
-    """Return the freezes that the SIGCONT of another one has not ended early."""
-    return [
-        freeze
-        for freeze in history.freezes
-        if not any(
-            other.pid == freeze.pid and freeze.began_at <= other.ended_at < freeze.ended_at
-            for other in history.freezes
-        )
-    ]
 
 
 def failed_for_a_reason(history: History) -> Found:

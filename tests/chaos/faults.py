@@ -69,6 +69,9 @@ async def stop_balancer(world: World, dice: random.Random) -> bool:
 
 
 async def _freeze(world: World, pid: int, seconds: float) -> bool:
+    if pid in world.frozen:
+        return False  # the end of one freeze would end the other one, too
+    world.frozen.add(pid)
     with held(pid) as target:
         has_happened = target.send(signal.SIGSTOP)
         try:
@@ -80,6 +83,7 @@ async def _freeze(world: World, pid: int, seconds: float) -> bool:
                 )
         finally:
             target.send(signal.SIGCONT)
+            world.frozen.remove(pid)
     return has_happened
 
 

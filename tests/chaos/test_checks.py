@@ -218,7 +218,6 @@ def test_a_reply_that_is_overtaken_after_its_deadline_is_found(
         ([(7, 0.01, 1.0)], []),  # it may have looked before it was frozen
         ([(7, -0.1, 0.15)], []),
         ([(8, -0.1, 1.0)], []),
-        ([(7, -0.1, 1.0), (7, -0.5, 0.1)], []),
     ],
 )
 def test_a_late_start_is_found_if_the_worker_was_frozen_for_all_the_time_of_the_request(

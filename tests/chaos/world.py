@@ -117,6 +117,7 @@ class World:
         self.is_changing = asyncio.Lock()
         """Held by whoever takes the whole cluster down and up again."""
         self.is_breaking_template = asyncio.Lock()
+        self.frozen: set[int] = set()
         self.clients: dict[tuple[str, bool], tuple[str, subprocess.Popen[bytes]]] = {}
         self._dice = random.Random(seed)
         self._numbers = itertools.count(1)
