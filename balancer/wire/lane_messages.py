@@ -17,6 +17,8 @@ reply to a ping:
     lane 0, from the worker  {"op": "sized", "lane": 7}, before that lane's first chunk: its HTTP
                              response has a known length, so a replacement of the worker waits.
     lane 0, from the worker  {"op": "closing"} or "spoilt": new requests get {"status": 504}, nil.
+    lane 0, from the worker  {"op": "probe"}, while a pulse is overdue. It needs no answer: sending
+                             it shows whether the connection has closed.
     lanes from 1             {"op": "cancel", "why": "late"} or "unneeded". The worker sends one
                              last reply that is no chunk, unless it has sent that already.
 
@@ -43,6 +45,7 @@ PROCESS = bytes(2)
 
 PULSE = [msgpack.packb({"op": "pulse"}), b""]
 """The balancer's question whether the worker's event loop runs, and the answer."""
+PROBE = [msgpack.packb({"op": "probe"}), b""]
 CANCEL_LATE = [msgpack.packb({"op": "cancel", "why": "late"}), b""]
 CANCEL_UNNEEDED = [msgpack.packb({"op": "cancel", "why": "unneeded"}), b""]
 

@@ -1,4 +1,11 @@
-"""Pass an HTTP request to an ASGI application."""
+"""Pass an HTTP request to an ASGI application.
+
+Whatever ends a request early sets ``client_has_left`` in its exchange, and the application gets
+``http.disconnect``. Frameworks then cancel the task that sends. If that task were waiting in
+``send()``, the generator of the body would stay suspended, and its ``finally`` would wait for a
+garbage collection. So ``send()`` waits only if it must, and one that waits returns before
+``http.disconnect`` is given. The cancellation then arrives at an ``await`` of the application.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -8,6 +15,7 @@ from urllib.parse import quote, unquote
 from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange
 from balancer.worker.app.lifespan import AsgiApp, Message
+from balancer.worker.app.loop_hold import LoopHold
 from balancer.worker.app.request_body import body_bytes_of, open_body
 from balancer.worker.app.request_span import span_of
 from balancer.worker.handler import own_request
@@ -28,6 +36,7 @@ class AsgiCall:
     _has_ended_response = False
     _awaits_disconnect = False
     _changed: asyncio.Event | None = None
+    _loop_hold: LoopHold | None = None
 
     def __init__(self, exchange: Exchange, look: Callable[[], None]) -> None:
         """``look`` makes the lane take its messages, which it must do after each reply."""
@@ -59,9 +68,10 @@ class AsgiCall:
             self._end()
 
     def advance(self) -> None:
-        """Take the balancer's message, and wake the application if it waits for that."""
+        """Take the balancer's message or the end of the lane, and wake the application."""
         exchange = self._exchange
         exchange.advance()
+        exchange.check_lane()
         if exchange.client_has_left and exchange.is_stream:
             exchange.end()
         self._wake()
@@ -82,6 +92,8 @@ class AsgiCall:
                 return self._read_body()
             self._awaits_disconnect = True
             await self._wait()
+            if self._exchange.client_has_left:
+                await asyncio.sleep(0)  # a waiting ``send()`` returns first
         return {"type": "http.disconnect"}
 
     def _read_body(self) -> Message:
@@ -119,9 +131,22 @@ class AsgiCall:
             has_looked = exchange.write(part)
         if has_looked:
             self._look()
-            await asyncio.sleep(0)  # an application that never waits must not block the loop
-        while exchange.is_full:
-            await self._wait()
+        if has_looked or exchange.is_full:
+            await self._pause(len(part))
+
+    async def _pause(self, size_bytes: int) -> None:
+        """Wait while the client is too far behind. Also let the event loop run, if the application
+        does not do that itself."""
+        exchange = self._exchange
+        hold = self._loop_hold = self._loop_hold or LoopHold()
+        if exchange.client_has_left:
+            if hold.exceeds_limits_with(size_bytes):
+                await asyncio.sleep(0)
+        elif hold.is_held or exchange.is_full:
+            await asyncio.sleep(0)
+            while exchange.is_full:
+                await self._wait()
+        hold.begin()
 
     def _end(self) -> None:
         with self._exchange.lock:

@@ -2,8 +2,8 @@
 
 **Worker and balancer take turns** (``Turn``). The worker has the first. Each chunk or question that
 it sends gives the turn to the balancer. The balancer gives it back when the client has room for
-more, or has left. The worker's last reply ends the exchange. If the worker stops or a new balancer
-writes, no answer will come, and the exchange ends without a last reply. ::
+more, or has left. The worker's last reply ends the exchange. If the worker stops or has lost its
+balancer, no answer will come, and the exchange ends without a last reply. ::
 
     WORKER --SENT--> BALANCER --ANSWERED--> WORKER
     WORKER --FINISHED--> OVER <--ABANDONED-- BALANCER
@@ -158,7 +158,7 @@ class Sockets(Protocol):
     @property
     def is_stopped(self) -> bool: ...
     @property
-    def has_other_message(self) -> bool: ...
+    def has_lost_balancer(self) -> bool: ...
     def receive_continuation(self, timeout_ms: int) -> Task | None: ...
     def send(self, reply: list[bytes]) -> None: ...
     def finish(self, reply: list[bytes] | None) -> None: ...
@@ -335,6 +335,19 @@ class Exchange:
         self.advance()
         return True
 
+    def check_lane(self) -> None:
+        """Notice a stop or the loss of the balancer while the worker has the turn, and so waits for
+        no message. Either ends a stream. A request without a response can still be answered after a
+        stop. After the loss of the balancer its client has left, but it keeps its lane."""
+        if self._turn is not _WORKER or self.client_has_left:
+            return
+        if self.is_stream and (self._lane.is_stopped or self._lane.has_lost_balancer):
+            self._leave()
+            # Not END_REPLY, with which the client would take the response for complete.
+            self._finish(_FINISHED, worker_messages.RETURNED_NONE_REPLY)
+        elif self._lane.has_lost_balancer:
+            self._leave()
+
     def _send(self, reply: list[bytes]) -> None:
         self._turn, self.turn_changed_at = TURN_TRANSITIONS[self._turn][_SENT], monotonic()
         self._lane.send(reply)
@@ -351,7 +364,7 @@ class Exchange:
         now = monotonic()
         if task is None:
             has_waited = self._body in _IN_STREAM or now > self.turn_changed_at + STOP_WAIT_S
-            if self._lane.has_other_message or (self._lane.is_stopped and has_waited):
+            if self._lane.has_lost_balancer or (self._lane.is_stopped and has_waited):
                 self._leave()
                 self._finish(TurnSignal.ABANDONED, None)
             return False

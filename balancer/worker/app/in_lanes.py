@@ -64,8 +64,6 @@ async def serve_wsgi(app: WSGIApplication, listen: ListenWithLanes, stop_grace_s
 class AppSockets:
     """A lane as an ``Exchange`` uses it. The event loop does the work of the ticker."""
 
-    has_other_message = False
-
     def __init__(self, lane: Lane, max_body_bytes: int) -> None:
         self.max_body_bytes = max_body_bytes
         self.lock = RLock()
@@ -92,6 +90,10 @@ class AppSockets:
     @property
     def is_stopped(self) -> bool:
         return self._lane.is_abandoned
+
+    @property
+    def has_lost_balancer(self) -> bool:
+        return self._lane.has_lost_balancer
 
     def receive_continuation(self, timeout_ms: int) -> Task | None:
         return self._lane.receive(timeout_ms / 1000)
@@ -135,9 +137,10 @@ class AppSockets:
 class LaneCall:
     """Passes the events of a lane to one call of an ASGI application.
 
-    The balancer says when the client has left. So a silent stream only renews its time limit,
-    which the gateway makes long. A response with a known length sends empty chunks at short
-    intervals, which show that it stalls. So does any response for an earlier release.
+    The balancer says when the client has left, and the router when the lane is abandoned. So a
+    silent stream only renews its time limit, which the gateway makes long. A response with a known
+    length sends empty chunks at short intervals, which show that it stalls. So does any response
+    for an earlier release.
     """
 
     def __init__(

@@ -46,7 +46,7 @@ class Lane:
         return self._stop.is_given or self._is_spoilt
 
     @property
-    def has_other_message(self) -> bool:
+    def has_lost_balancer(self) -> bool:
         """True if a new balancer has sent a message, so that the open exchange has no reader."""
         return self._other_message is not None
 

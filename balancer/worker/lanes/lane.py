@@ -26,6 +26,11 @@ class Address(NamedTuple):
     socket: RouterSocket
     envelope: tuple[bytes, ...]
 
+    @property
+    def peer(self) -> tuple[RouterSocket, bytes]:
+        """What all lanes of one connection have in common."""
+        return self.socket, self.envelope[0]
+
 
 class Owner(Protocol):
     """What a lane needs of its router. Only the thread of the event loop may call these."""
@@ -50,7 +55,9 @@ class Lane:
         self.is_finished = False
         self.is_cancelled = False
         self.is_abandoned = False
-        """True if no further message will come, because the worker stops or has a new balancer."""
+        """True if a stream is to end: the worker stops, or has a new balancer or none."""
+        self.has_lost_balancer = False
+        """True if the connection of the request has closed, so that no reply can arrive."""
         self.may_be_endless = True
         """False for an HTTP request, unless its response has begun without a known length."""
         self.on_message: Callable[[], object] = _nothing
@@ -93,6 +100,10 @@ class Lane:
         if not self.is_abandoned:
             self.is_abandoned = True
             self.deliver(None)
+
+    def lose_balancer(self) -> None:
+        self.has_lost_balancer = self.is_abandoned = True
+        self.deliver(None)
 
     def unread_message(self) -> Task | None:
         """Return a message that has come after the work had ended, if there is one."""

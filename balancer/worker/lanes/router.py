@@ -3,8 +3,8 @@
 A lane is an envelope: each peer, and each lane of a balancer, has one request at a time. The event
 loop does all I/O, so it also shows by its answers to the balancer's pulses that it is not blocked.
 
-After a restart of the balancer, the requests of the earlier one keep their lanes until they end or
-their time is over.
+If the balancer is lost or a new one connects, the streams of the earlier one end. Its other
+requests keep their lanes until they end or their time is over.
 """
 
 import asyncio
@@ -34,6 +34,8 @@ from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
 MESSAGES_PER_TURN = 64
 """After so many messages the tasks get their turn."""
 FULL_RETRY_S = 0.05
+PULSE_OVERDUE_S = 0.75
+"""A balancer sends a pulse at least twice a second."""
 _ORDERS = (lane_messages.CANCEL_LATE, lane_messages.CANCEL_UNNEEDED)
 
 
@@ -77,6 +79,8 @@ class Router:
         self._balancer: Address | None = None
         """Lane 0 of the latest balancer, once it has its answer to the ping."""
         self._pinged_by: Address | None = None
+        self._pulsed_at: dict[Address, float] = {}
+        """When each connected balancer has sent its ping or its latest pulse, by its lane 0."""
         self._streams_end_at: float | None = None
         """Set once the worker is closing."""
         self._will_read = False
@@ -106,6 +110,7 @@ class Router:
         self._timer = self._loop.call_later(TICK_S, self._tick)
         self._watchdog.note_turn()
         now = monotonic()
+        self._find_lost_balancers(now)
         for lane in list(self.lanes.values()):
             if now >= lane.silent_at:
                 lane.on_silence(False)
@@ -114,6 +119,20 @@ class Router:
         with self._lock:
             self._setup.sockets.watch(self.lanes.values())
         self._on_readable()
+
+    def _find_lost_balancers(self, now: float) -> None:
+        """Tell the lanes of each balancer whose connection has closed. A missing pulse does not
+        prove that, because the balancer or this loop may only have been slow."""
+        for balancer, pulsed_at in list(self._pulsed_at.items()):
+            if now < pulsed_at + PULSE_OVERDUE_S:
+                continue
+            with self._lock:
+                if balancer.socket.reaches(balancer.envelope, lane_messages.PROBE):
+                    continue
+            del self._pulsed_at[balancer]
+            for address, lane in list(self.lanes.items()):
+                if address.peer == balancer.peer:
+                    lane.lose_balancer()
 
     def _give_up(self, lane: Lane, now: float) -> None:
         """Do what the balancer would do about a late request, because it has left."""
@@ -152,6 +171,7 @@ class Router:
     def _on_message(self, address: Address, frames: Sequence[Blob]) -> None:
         lane = self.lanes.get(address)
         if len(frames) == 2 and frames[0] == lane_messages.PULSE[0]:
+            self._pulsed_at[address] = monotonic()
             self.send(address, lane_messages.PULSE)
             self._tell_ended(address, frames[1])
         elif frames in _ORDERS:
@@ -281,6 +301,8 @@ class Router:
             self._pinged_by = None
             sockets.set_balancer(address.envelope[0])
             self._balancer = address if address.envelope[1] == PROCESS else None
+            if self._balancer is not None:
+                self._pulsed_at[address] = monotonic()
             self.send(address, [self._pong])
 
     def _follow_signals(self) -> None:

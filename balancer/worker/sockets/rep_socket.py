@@ -159,6 +159,19 @@ class RouterSocket(RepSocket):
         if not self._socket.closed:
             super().send([*envelope, *reply])
 
+    def reaches(self, envelope: tuple[bytes, ...], message: list[bytes]) -> bool:
+        """Send a message if there is room. Return False if the peer's connection has closed."""
+        if self._socket.closed:
+            return False
+        self._socket.setsockopt(zmq.ROUTER_MANDATORY, 1)
+        try:
+            self._socket.send_multipart([*envelope, *message], _NOBLOCK)
+        except zmq.ZMQError as error:
+            return error.errno != zmq.EHOSTUNREACH
+        finally:
+            self._socket.setsockopt(zmq.ROUTER_MANDATORY, 0)
+        return True
+
 
 _KEYED_PEER = (
     "a peer was refused: it uses a key or PLAIN: "
