@@ -52,7 +52,6 @@ def test_no_promise_is_broken_while_a_range_grows_and_shrinks(
         seed=1,
         kinds=kinds,
         has_preload=has_preload,
-        is_timed=False,
         workers_min=workers_min,
     )
     verdict = asyncio.run(playing)
