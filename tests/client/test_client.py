@@ -365,12 +365,15 @@ def test_a_balancer_may_restart_while_the_client_is_idle() -> None:
             assert client.call(2) == 2
 
 
-def test_an_answer_that_came_before_the_death_counts() -> None:
-    with balancing() as first, Client(first.address) as client:
-        client.call("connected")
+def test_an_answer_that_came_before_the_death_counts(pool: ThreadPoolExecutor) -> None:
+    with balancing(held) as first, Client(first.address, timeout=NEVER_S) as client:
         answers = client.map(range(2), window=2, once=True)
-        assert next(answers) == 0
-        first.wait_for(3)
+        # The answers are held, because a map yields an early one before it sends the next item.
+        answer = pool.submit(next, answers)
+        first.wait_for(2)
+        first.release(0)
+        assert answer.result(PATIENCE_S) == 0
+        first.release(1)
         first.stop(flush=True)
         assert next(answers) == 1
 
@@ -465,6 +468,7 @@ def test_the_client_has_no_thread_of_its_own() -> None:
         with Client(up.address) as client:
             client.call(1)
             assert set(threading.enumerate()) <= before
+            assert not client._connection._has_background  # threading does not list this thread
 
 
 @pytest.mark.usefixtures("no_periodic_wakeup")
@@ -555,13 +559,19 @@ def test_map_takes_no_more_of_its_iterable_than_it_needs() -> None:
     ],
 )
 @pytest.mark.parametrize("once", [False, True])
-def test_map_does_not_fail_because_it_sends_too_much(refusal: Answer, once: bool) -> None:
-    refusals = iter([refusal] * 2)
+def test_map_does_not_fail_because_it_sends_too_much(
+    refusal: bytes, once: bool, pool: ThreadPoolExecutor
+) -> None:
+    # An item that is refused before the next one is sent was alone, and fails for good.
+    refusals = iter([Later(NEVER_S, refusal), refusal])
     with (
         balancing(lambda asked: next(refusals, None) or echo(asked)) as up,
         Client(up.address) as client,
     ):
-        assert list(client.map(range(100), once=once)) == list(range(100))
+        answers = pool.submit(list, client.map(range(100), once=once))
+        up.wait_for(2)
+        up.release()
+        assert answers.result(PATIENCE_S) == list(range(100))
         assert len(up.asked) == 102
 
 
@@ -593,15 +603,19 @@ def test_map_does_not_repeat_once_items_that_may_have_run() -> None:
         assert sorted(payloads) == sorted(set(payloads))
 
 
-def test_map_waits_as_long_as_the_balancer_asks() -> None:
-    refusals = iter([refused(Reason.QUEUE_FULL, retry_after_s=0.1)])
+def test_map_waits_as_long_as_the_balancer_asks(pool: ThreadPoolExecutor) -> None:
+    refusals = iter([Later(NEVER_S, refused(Reason.QUEUE_FULL, retry_after_s=0.1))])
 
     def answer(asked: Asked) -> Answer:
         return next(refusals, None) or echo(asked)
 
     with balancing(answer) as up, Client(up.address) as client:
-        assert list(client.map(range(2))) == [0, 1]
-        assert up.asked[2].at - up.asked[0].at >= 0.1
+        answers = pool.submit(list, client.map(range(2)))
+        up.wait_for(2)
+        refused_at = monotonic()
+        up.release()
+        assert answers.result(PATIENCE_S) == [0, 1]
+        assert up.asked[2].at - refused_at >= 0.1
 
 
 def test_map_survives_its_balancer() -> None:

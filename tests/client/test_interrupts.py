@@ -3,9 +3,11 @@
 import gc
 import random
 import signal
+import sys
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from itertools import count
 from typing import Any
 
 import pytest
@@ -28,6 +30,7 @@ from tests.client.fake_balancer import (
     held,
     silence,
 )
+from tests.support.ports import free_address
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("both_sockets")
@@ -101,6 +104,34 @@ def test_ctrl_c_at_any_moment_never_mixes_up_the_answers_of_a_single_thread() ->
         assert client.call("after") == "after"
     assert interrupts
     gc.collect()  # here, where what it says is ignored
+
+
+def test_no_interrupt_becomes_another_error_while_the_background_thread_starts() -> None:
+    with Client(free_address()) as client:
+        step = 0
+        while is_start_interrupted(client, step):
+            step += 1
+            wait_until(lambda: not client._connection._has_background)
+    assert step
+
+
+def is_start_interrupted(client: Client, step: int) -> bool:
+    """Start the background thread. A signal would rarely hit a given step, so a profile function
+    raises in its place: at the start of a function, or after the call of a built-in one."""
+    steps = count()
+
+    def interrupt_at_step(_: object, event: str, __: object) -> None:
+        if event in ("call", "c_return") and next(steps) == step:
+            raise Interrupted
+
+    try:
+        sys.setprofile(interrupt_at_step)
+        client._connection._start_background()
+    except Interrupted:
+        return True
+    finally:
+        sys.setprofile(None)
+    return False
 
 
 def test_an_interrupted_call_leaves_the_client_and_the_followers_at_work(pool) -> None:

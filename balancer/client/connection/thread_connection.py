@@ -12,11 +12,11 @@ even then, see ``InterruptibleLock``. A waiting thread checks every second wheth
 leader.
 """
 
+import _thread
 import contextlib
 import math
 import os
 import select
-import threading
 from collections.abc import Sequence
 from queue import Empty, SimpleQueue
 from time import monotonic, sleep
@@ -77,7 +77,9 @@ class SharedConnection:
             raise
         self.streams = self._connection.streams
         self._state_lock = InterruptibleLock()
-        """Protects all attributes here. No thread sleeps while it holds this lock."""
+        """Protects the attributes here. No thread sleeps while it holds this lock. The leader sets
+        ``_leader`` and resets ``_sleeps_until`` without it, so other threads read each only once:
+        without a GIL, it may become None between two reads."""
         self._leader_lock = InterruptibleLock()
         self._leader: Waiter | None = None
         self._followers: dict[Waiter, None] = {}
@@ -201,7 +203,8 @@ class SharedConnection:
         self._connection.advance(now)
         if self._connection.ended:
             self._deliver()
-        if self._sleeps_until is not None and self._must_wake_leader(self._sleeps_until):
+        sleeps_until = self._sleeps_until
+        if sleeps_until is not None and self._must_wake_leader(sleeps_until):
             self._wake_leader()
 
     def _deliver(self) -> None:
@@ -212,8 +215,9 @@ class SharedConnection:
 
     def _must_wake_leader(self, sleeps_until: float) -> bool:
         """Return True if the thread that polls must wake, because what it waits for has changed."""
+        leader = self._leader
         return (
-            (self._leader is not None and not self._leader.inbox.empty())
+            (leader is not None and not leader.inbox.empty())
             or self._polled_generation != self._connection.generation
             or self._connection.next_deadline() < sleeps_until
             or self._connection.has_news()
@@ -245,7 +249,9 @@ class SharedConnection:
             return
         try:
             self._has_background = True
-            threading.Thread(target=self._run_background, name="client", daemon=True).start()
+            # A signal handler that raises within Thread.start() can leave the threading module
+            # locked, so that no thread of the program can start or end. This call is a single step.
+            _thread.start_new_thread(self._run_background, ())
         except BaseException as error:
             self._has_background = False
             # Python starts no thread while it exits. The callers then do all the work.
