@@ -29,6 +29,7 @@ def as_worker(use):
     async def serve(directory):
         files = TemporaryFiles(directory, Limits())
         shared = SharedFiles(directory, files)
+        await asyncio.sleep(0)  # its task begins to listen; the append below need not yield to it
         with closing(shared.begin_request()) as ours:
             ours.upload = BodyFile(files)
             await ours.upload.append(LINES)

@@ -11,12 +11,24 @@ from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
 FAULTS = """
-import resource, sys
+import ctypes, resource, sys, sysconfig
 from balancer.process.memory_allocator import keep_freed_memory
 
-def use():
+libc = ctypes.CDLL(None)
+libc.malloc.restype, libc.free.argtypes = ctypes.c_void_p, [ctypes.c_void_p]
+
+def use_objects():
     return [bytearray(1_000_000) for _ in range(8)]
 
+def use_malloc():
+    blocks = [libc.malloc(ctypes.c_size_t(1_000_000)) for _ in range(8)]
+    for block in blocks:
+        ctypes.memset(block, 1, 1_000_000)
+    for block in blocks:
+        libc.free(block)
+
+# A free-threaded Python takes its objects from mimalloc. Only libraries such as libzmq use malloc.
+use = use_malloc if sysconfig.get_config_var("Py_GIL_DISABLED") else use_objects
 if "keep" in sys.argv:
     keep_freed_memory()
 use()

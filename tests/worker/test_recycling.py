@@ -15,6 +15,13 @@ from tests.support.waiting import PATIENCE_S
 
 MIB = 1 << 20
 
+GROWING = """
+from balancer.worker.lifetime.recycling import rss_bytes
+before = rss_bytes()
+kept = b"x" * (64 << 20)
+print(rss_bytes() - before)
+"""
+
 FORKED = """
 import os
 from balancer.worker.lifetime import recycling
@@ -66,11 +73,12 @@ def test_without_max_rss_memory_is_not_measured(monkeypatch: pytest.MonkeyPatch)
 
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere only the peak is known")
 def test_the_resident_memory_grows_with_what_is_kept() -> None:
-    before = rss_bytes()
-    assert MIB < before <= 2 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
-    kept = b"x" * (64 * MIB)
-    assert rss_bytes() - before > 32 * MIB
-    del kept
+    assert MIB < rss_bytes() <= 2 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
+    # In this process, the allocator may reuse or return the memory that earlier tests have freed.
+    grown_bytes = subprocess.check_output(
+        [sys.executable, "-c", GROWING], cwd=PROJECT, timeout=PATIENCE_S
+    )
+    assert int(grown_bytes) > 32 * MIB
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells own from shared memory")
