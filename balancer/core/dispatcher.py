@@ -72,7 +72,7 @@ class Dispatcher:
         workers = Workers(core, requests, failover)
         replies = Replies(core, requests, scheduler, failover, workers, failing)
         timeouts = Timeouts(core, requests, failover, workers)
-        lane_faults = LaneFaults(core, workers)
+        lane_faults = LaneFaults(core, workers, timeouts)
         cancellation = Cancellation(core, requests, workers)
         streams = Streams(core, requests, attempts, replies)
         self._core = core

@@ -227,6 +227,8 @@ class StreamClosed:
 
     client: ClientId
     stream: StreamId
+    is_delivered: bool = False
+    """True if the client has the whole response, so the reports show the stream as answered."""
 
 
 @record
@@ -708,8 +710,8 @@ class Replace:
 
 @record
 class Spoilt:
-    """Replace a worker whose handler keeps failing where others succeed, if our launcher started
-    it."""
+    """Action: replace a worker whose handler keeps failing where others succeed, or keeps hanging
+    in its lanes, if our launcher started it."""
 
     worker: WorkerId
     errors: int
@@ -717,6 +719,10 @@ class Spoilt:
     is_ours: bool
     is_repeat: bool = False
     """True if the worker is such a replacement and has never succeeded. It is not replaced."""
+    has_hung: bool = False
+    """True if the requests have hung, False if the handler has raised."""
+    will_be_killed: bool = False
+    """True if the remote supervisor of the worker gets a ``Kill`` once its requests have ended."""
 
 
 @record

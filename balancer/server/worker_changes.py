@@ -147,7 +147,7 @@ class WorkerChanges:
     def _report_spoilt(self, action: Spoilt) -> None:
         if action.is_ours and not action.is_repeat:
             slot, incarnation, _ = action.worker
-            why = f"its handler failed {action.errors} requests in a row while others succeeded"
+            why = f"its handler {log_messages.failures_of(action)}"
             self._ask_for_restart(
                 {"op": "recycle", "slot": slot, "incarnation": incarnation, "why": why}
             )

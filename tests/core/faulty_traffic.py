@@ -24,6 +24,8 @@ class Kind(StrEnum):
     HANG = "hangs"
     CRASH = "crashes"
     BLOCK = "blocks the event loop"
+    COMPUTE = "blocks the event loop until it is answered"
+    LEAK = "is answered, and makes all later requests of its process hang"
 
 
 @dataclass(eq=False)
@@ -35,6 +37,7 @@ class Call:
     kind: Kind = Kind.GOOD
     timeout_s: float | None = None
     client: str = "client"
+    once: bool = False
     status: int = 0
     ended_at: float = 0.0
     began_at: list[float] = field(default_factory=list)
@@ -42,7 +45,7 @@ class Call:
     """True if it was in a process that another request crashed or blocked."""
 
     def fresh(self) -> "Call":
-        return Call(self.sent_at, self.takes_s, self.kind, self.timeout_s, self.client)
+        return Call(self.sent_at, self.takes_s, self.kind, self.timeout_s, self.client, self.once)
 
 
 @dataclass(frozen=True)
@@ -56,12 +59,17 @@ class Setup:
     start_s: float = 0.3
     overtime: bool = True
     try_timeout_s: float = 10.0
+    kills: tuple[tuple[float, str], ...] = ()
+    """When the process of which slot is killed from outside."""
 
 
 @dataclass(eq=False)
 class Process:
     runs: dict[ev.WorkerId, ev.Forward] = field(default_factory=dict)
     is_blocked: bool = False
+    has_leaked: bool = False
+    computing: list[ev.Forward] = field(default_factory=list)
+    """The calls of the kind COMPUTE. The first blocks the loop, and the others wait for it."""
 
 
 class FaultyTraffic:
@@ -88,8 +96,10 @@ class FaultyTraffic:
             self._tell(ev.SlotAdded(slot, POOL))
             self._come_up(ev.WorkerId(slot, 1))
         for number, call in enumerate(self.calls):
-            arrival = request(number, call.client, timeout_s=call.timeout_s)
+            arrival = request(number, call.client, timeout_s=call.timeout_s, once=call.once)
             self._after(call.sent_at, self._tell, arrival)
+        for at, slot in setup.kills:
+            self._after(at, lambda slot: self._crash(ev.WorkerId(slot, self.starts[slot])), slot)
         while self._due or self._core.open_requests:
             self._step()
 
@@ -125,7 +135,7 @@ class FaultyTraffic:
                 case ev.Kill(worker):
                     del self._processes[worker]
                     self._start_successor(worker)
-                case ev.Replace(worker):
+                case ev.Replace(worker) | ev.Spoilt(worker):
                     self._start_successor(worker)
 
     def _start_successor(self, worker: ev.WorkerId) -> None:
@@ -144,10 +154,41 @@ class FaultyTraffic:
         process.runs[run.worker] = run
         call.began_at.append(self._now)
         call.was_neighbour |= process.is_blocked
-        if call.kind is Kind.GOOD or (call.kind is Kind.UNLUCKY and run.attempt > 1):
+        if process.has_leaked:
+            return
+        process.has_leaked = call.kind is Kind.LEAK
+        if call.kind in (Kind.GOOD, Kind.LEAK) or (call.kind is Kind.UNLUCKY and run.attempt > 1):
             self._after(call.takes_s, self._reply, run, _ANSWER)
+        elif call.kind is Kind.COMPUTE:
+            process.computing.append(run)
+            if len(process.computing) == 1:
+                self._compute(process)
         elif call.kind in (Kind.CRASH, Kind.BLOCK):
             self._after(call.takes_s, self._do_harm, run, call.kind)
+
+    def _compute(self, process: Process) -> None:
+        """Let the first call that waits for the loop block it. Skip one that has expired."""
+        run = process.computing[0]
+        worker = run.worker._replace(lane=0)
+        is_expired = START + self._now > run.expires_at
+        takes_s = 0.0 if is_expired else self.calls[run.request].takes_s
+
+        def finish() -> None:
+            self._tell(ev.WorkerUnblocked(worker))
+            self._reply(run, _CANCELLED if is_expired else _ANSWER)
+            del process.computing[0]
+            if process.computing:
+                self._compute(process)
+
+        if takes_s > BLOCK_NOTICED_S:
+            blocked = ev.WorkerBlocked(worker, run.worker.lane, BLOCK_NOTICED_S)
+            self._after(BLOCK_NOTICED_S, self._tell, blocked)
+        self._after(takes_s, finish)
+
+    def _crash(self, worker: ev.WorkerId) -> None:
+        del self._processes[worker]
+        self._start_successor(worker)
+        self._tell(ev.WorkerLost(worker))
 
     def _process_that_runs(self, run: ev.Forward) -> Process | None:
         process = self._processes.get(run.worker._replace(lane=0))
@@ -166,9 +207,7 @@ class FaultyTraffic:
         for other in process.runs.values():
             self.calls[other.request].was_neighbour |= other is not run
         if kind is Kind.CRASH:
-            del self._processes[worker]
-            self._start_successor(worker)
-            self._tell(ev.WorkerLost(worker))
+            self._crash(worker)
         elif run.worker.lane:
             process.is_blocked = True
             lane = 0 if self._setup.has_threads else run.worker.lane

@@ -1,16 +1,23 @@
 """A lane has the three instants of a plain worker, and a bad request costs only its neighbours."""
 
+from random import Random
+
 import pytest
 
 from balancer.core.events import (
     ChunkArrived,
+    ChunkAsked,
     ReplyArrived,
+    RequestCancelled,
+    SlotAdded,
     StreamClosed,
     WorkerBlocked,
+    WorkerConnected,
     WorkerUnblocked,
 )
 from tests.core.faulty_traffic import Call, FaultyTraffic, Kind, Setup
-from tests.core.story import Story, answer, connects, dies, expired, ready, request, worker_id
+from tests.core.story import POOL, Story, answer, connects, dies, expired, ready, request, worker_id
+from tests.core.traffic import arrivals
 
 
 def answer_in(worker: str, lane: int) -> ReplyArrived:
@@ -134,3 +141,87 @@ def test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended() -> N
     said = story.at(1001.0, StreamClosed(b"client", "s"), end)
     assert said[-1] == "2 -> a#3 (attempt 3)"
     assert story.at(1011.0) == ["1 -> a#3 (attempt 3)"]
+
+
+def hang(story: Story, number: int, lane: int = 1, **wishes) -> list[str]:
+    """Let a request hang in the worker ``a`` until its end, and return what the core does from then
+    until the worker has cancelled it."""
+    began_at = story.now
+    story.at(began_at, request(number, once=True, timeout_s=5.0, **wishes))
+    cancelled = ReplyArrived(worker_id("a")._replace(lane=lane), expired("a").reply)
+    story.at(began_at + 2.9)
+    return story.at(began_at + (3 if wishes else 12)) + story.at(story.now, cancelled)
+
+
+@pytest.mark.parametrize("overtime", [False, True])
+def test_a_process_is_replaced_when_three_attempts_in_a_row_reach_their_end(overtime) -> None:
+    story = Story("a", lanes=4, overtime=overtime)
+    assert ["a spoilt after 3 errors" in hang(story, one) for one in range(4)] == [0, 0, 1, 0]
+
+
+def test_a_late_answer_shows_that_a_process_is_healthy() -> None:
+    story = Story("a", lanes=4, overtime=True)
+    hang(story, 1), hang(story, 2)
+    story.at(story.now, request(3))
+    assert story.at(story.now + 20, answer_in("a", 1))[-1].startswith("3 <- 200")
+    assert not any("spoilt" in line for line in hang(story, 4) + hang(story, 5))
+
+
+def test_cancels_and_short_attempts_do_not_count_against_a_process() -> None:
+    story = Story("a", lanes=8, overtime=True)
+    said = [line for number in range(4) for line in hang(story, number, try_timeout_s=1.0)]
+    for number in range(4, 8):
+        said += story.at(story.now, request(number), RequestCancelled(number))
+    assert len([line for line in said if line.startswith("cancel")]) == 8
+    assert not any("spoilt" in line for line in said)
+
+
+def test_an_old_stream_does_not_hide_that_all_new_requests_hang() -> None:
+    story = Story("a", lanes=4, overtime=True)
+    chunk = ChunkArrived(worker_id("a")._replace(lane=1), answer("a", 206).reply)
+    story.at(1000.0, request(0, stream="s"), chunk)
+    for number in range(1, 4):
+        sent = story.at(story.now, ChunkAsked(request(10 + number), "s"), chunk)
+        assert sent[-1] == f"{10 + number} <- 206 from a"
+        said = hang(story, number, lane=2)
+    assert "a spoilt after 3 errors" in said
+
+
+def test_the_reply_to_a_cancellation_does_not_make_a_process_the_first_choice() -> None:
+    story = Story("a", "b", lanes=4, overtime=True)
+    story.at(1000.0, request(1, once=True, timeout_s=5.0), request(2), answer_in("b", 1))
+    story.at(1012.0)
+    cancelled = ReplyArrived(worker_id("a")._replace(lane=1), expired("a").reply)
+    assert story.at(1012.0, cancelled, request(3)) == ["3 -> b (attempt 1)"]
+
+
+@pytest.mark.parametrize(("is_killable", "end"), [(True, ["kill a for 2"]), (False, [])])
+def test_a_remote_process_that_hangs_is_killed_by_its_supervisor(is_killable, end) -> None:
+    story = Story(pools={POOL: ""}, overtime=True)
+    connected = WorkerConnected(worker_id("a"), takes_kill_orders=is_killable)
+    story.at(1000.0, SlotAdded("a", POOL, is_ours=False), connected, ready("a", lanes=4))
+    assert "a spoilt after 3 errors" in [hang(story, number) for number in range(3)][-1]
+    assert story.at(story.now + 2) == end
+
+
+def test_a_process_that_hangs_is_ejected_until_it_is_replaced() -> None:
+    story = Story("a", "-b", lanes=4, overtime=True)
+    hang(story, 1), hang(story, 2)
+    story.at(story.now, request(3, once=True, timeout_s=5.0), *successor("b"))
+    story.at(story.now + 12)
+    cancelled = ReplyArrived(worker_id("a")._replace(lane=1), expired("a").reply)
+    assert story.at(story.now, cancelled) == ["a ejected for 5 s"]
+
+
+def test_only_neighbours_that_may_run_twice_leave_a_blocked_loop() -> None:
+    story = Story("a", "-b", lanes=8, overtime=True)
+    story.at(1000.0, request(1), request(2), request(3, once=True), request(4, exclusive=True))
+    assert story.at(1002.0, *successor("b"), blocked("a", 1)) == ["2 -> b (attempt 2)"]
+    assert story.at(1009.9) == []
+
+
+def test_a_handler_that_always_blocks_the_loop_runs_few_requests_twice() -> None:
+    calls = [Call(at, 4, Kind.COMPUTE) for at in arrivals(Random(1), 0.7, 0, 400)]
+    played = FaultyTraffic(Setup(4, lanes=32), calls).calls
+    assert {call.status for call in played} == {200}
+    assert sum(len(call.began_at) for call in played) < 1.05 * len(calls)

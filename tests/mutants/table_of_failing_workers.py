@@ -22,6 +22,12 @@ FAILING_WORKERS: dict[str, Slips] = {
             "if streak.passes_left < 0:",
         ),
         "two spoilt workers excuse each other": (" and not streak.is_test_due:", ":"),
+        "a pause outlasts one ejection": ("min(grown_s, self._ejection_s)", "1e3 * grown_s"),
+        "beside busy workers no error is a test": ("streak.passes_left = 0 ", "pass "),
+        "beside an idle worker each error is a test": (
+            "pool.idle.keys() <= {member.slot} and ",
+            "",
+        ),
         "the first pause is a whole ejection": (
             "doubled_s(FIRST_PAUSE_S,",
             "doubled_s(self._ejection_s,",
@@ -37,7 +43,6 @@ FAILING_WORKERS: dict[str, Slips] = {
             ":",
         ),
         "all rounds are equally long": ("self.rounds = self.rounds + 1", "self.rounds = 1"),
-        "the pauses of a round never end": ("now + ejection_s * self.rounds", "now + 1e9"),
     },
     "pools/policies.py": {
         "a worker on probation is not asked last": ("is_test_due else 1", "is_test_due else 0"),

@@ -108,6 +108,12 @@ LANES: dict[str, Slips] = {
             "        self._core.pools.update_room(member)\n",
             "",
         ),
+        "lanes: the blocker moves on with its neighbours": ("lane is not lanes.blocker and ", ""),
+        "lanes: all move on if the blocker is unknown": (
+            "member.at_work() if lanes.blocker is not None else ():",
+            "member.at_work():",
+        ),
+        "lanes: a request marked once leaves a blocked loop": ("may_run_twice and is_", "is_"),
         "lanes: a thread is killed with its neighbours": (
             "elif any(now < event.streams_end_at or not one.may_never_end for one in others):",
             "elif False:",
@@ -170,6 +176,14 @@ LANES: dict[str, Slips] = {
             "member.state is State.DOWN",
         ),
     },
+    "health/worker_ejection.py": {
+        "lanes: a hang counts against the lane": (
+            "not None\n    member.bad_tries += 1",
+            "not None\n    lane.bad_tries += 1",
+        ),
+        "lanes: a late answer is no sign of health": (" and member.lanes is None\n", "\n"),
+        "lanes: a remote process that hangs is not killed": ("member.lanes.kept or lane", "None"),
+    },
     "outcomes/streams.py": {
         "lanes: a chunk that crosses a cancellation counts": (
             "if member.state is State.CANCELLED:",
@@ -177,6 +191,7 @@ LANES: dict[str, Slips] = {
         ),
     },
     "outcomes/timeouts.py": {
+        "lanes: a short attempt counts as a hang": (" and held.terms.has_full_time:", ":"),
         "lanes: a blocked process is killed at once": (
             "if any(held is None or not held.terms.may_be_silent for held in timed):",
             "if False:",
@@ -188,6 +203,10 @@ LANES: dict[str, Slips] = {
     },
     "scheduling/suspects.py": {
         "lanes: a known cause shares again": ("and not suspicion.is_proven", ""),
-        "lanes: a suspect takes any process with room": (" and pool.has_lanes:", " and False:"),
+        "lanes: a suspect takes any process with room": (
+            "elif pool.has_lanes and",
+            "elif False and",
+        ),
+        "lanes: two deaths give no process of its own": ("now < wait.ends_at or not", "not"),
     },
 }

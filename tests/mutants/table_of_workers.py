@@ -69,10 +69,6 @@ WORKERS: dict[str, Slips] = {
             "elif reply.outcome is _ANSWER:",
             "elif reply.outcome is _ANSWER and request.runs.worker == member.worker:",
         ),
-        "each ejection is as long as the first": (
-            "            member.ejections += 1\n",
-            "            member.ejections += 0\n",
-        ),
     },
     "pools/worker_states.py": {
         "requests wait for an ejected worker that is busy": (
@@ -85,6 +81,7 @@ WORKERS: dict[str, Slips] = {
         ),
     },
     "health/worker_ejection.py": {
+        "each ejection is as long as the first": ("ejections += 1", "ejections += 0"),
         "the last that serves may be ejected": ("and pool.serving > 1", "and pool.serving > 0"),
         "more than half may be ejected": (
             "2 * (pool.ejected + 1) <= len(pool.members)",

@@ -24,8 +24,6 @@ class Probation:
     """Requests that others took in this round, while it was free."""
     ends: list[bool] = field(default_factory=list)
     """For each reply of the others in this round, whether it was a success."""
-    began_at: float = 0.0
-    """When this round began."""
     is_reported: bool = False
 
     @property
@@ -42,8 +40,8 @@ class SpoiltWatch:
         self._probations: defaultdict[ev.WorkerId, Probation] = defaultdict(Probation)
         self._replaced: set[str] = set()
         """The slots without a success since their worker was reported."""
-        self._recovered: set[str] = set()
-        """The pools in which a success has ended a probation."""
+        self._recovered: defaultdict[str, int] = defaultdict(int)
+        """For each pool, the most errors in a row after which a success has ended a probation."""
         self._failed: Worker | None = None
         """The worker whose handler has failed in the latest reply."""
 
@@ -56,7 +54,8 @@ class SpoiltWatch:
             return
         if ends & {(Outcome.ANSWER, 200), (Outcome.DONE, 200)}:
             if worker.errors >= PROBATION_FROM:
-                self._recovered.add(worker.pool)
+                errors = min(worker.errors, PROBATION_FROM + _ROUNDS_MIN)
+                self._recovered[worker.pool] = max(self._recovered[worker.pool], errors)
             worker.errors = 0
             self._probations.pop(id, None)
             self._replaced.discard(id.slot)
@@ -69,19 +68,21 @@ class SpoiltWatch:
         own, self._failed, is_test = self._probations[worker.id], worker, self._is_tested(worker)
         for other in () if is_test else self._others_with_errors(worker):
             self._probations[other.id].ends.append(False)
+        is_unusual = worker.errors > self._recovered[worker.pool] or own.points >= 6
+        if worker.errors >= PROBATION_FROM and is_unusual:
+            is_test |= self._is_only_free_worker(worker)
         if is_test:
             own.points += 3 if all(own.ends) else 2 * sum(own.ends) >= len(own.ends)
         worker.errors += 1
         if is_test or worker.errors == PROBATION_FROM:
             own.rounds, own.passed, own.ends = own.rounds + 1, 0, []
-            own.began_at = self._ledger.now
         is_reported = any(isinstance(action, ev.Spoilt) for action in actions)
         is_spoilt = own.points >= _POINTS and not own.is_reported
         if is_reported != is_spoilt and not self._ledger.has_keys:
             raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
         own.is_reported |= is_reported
         is_first_pause = worker.errors == PROBATION_FROM and not self._others_with_errors(worker)
-        is_first_pause &= worker.pool not in self._recovered
+        is_first_pause &= not self._recovered[worker.pool]
         is_ejected = any(isinstance(action, ev.Ejected) for action in actions)
         if (is_first_pause or own.is_reported) and self._has_peer(worker) and not is_ejected:
             raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")
@@ -131,10 +132,7 @@ class SpoiltWatch:
             raise Violation(_PROMISE, f"{action} of {worker}")
         limits = self._ledger.limits
         longest_s = _FIRST_PAUSE_S * 2 ** min(16, worker.errors - PROBATION_FROM)
-        if self._ledger.has_first_limits and not self._ledger.has_keys:
-            longest_s = min(
-                longest_s, own.began_at + own.rounds * limits.ejection_s - self._ledger.now
-            )
+        longest_s = min(longest_s, limits.ejection_s)
         if not own.is_reported and action.duration_s > longest_s + TINY_S:
             raise Violation(_PROMISE, f"{action} is longer than {longest_s} s")
         if not own.is_reported and all(one.errors for one in self._others(worker)):
@@ -150,6 +148,12 @@ class SpoiltWatch:
 
     def _is_tested(self, worker: Worker) -> bool:
         return worker.errors >= PROBATION_FROM and self._probations[worker.id].is_due
+
+    def _is_only_free_worker(self, worker: Worker) -> bool:
+        """Whether the others are all busy, and the latest reply of one of them was no error."""
+        others = self._others(worker)
+        is_one_healthy = any(one.state is State.BUSY and not one.errors for one in others)
+        return is_one_healthy and not any(one.state is State.IDLE for one in others)
 
     def _rank(self, worker: Worker) -> int:
         return -1 if self._is_tested(worker) else worker.errors >= PROBATION_FROM

@@ -3,13 +3,14 @@
 The protections are load shedding and the replacement of spoilt workers. Every worker here is
 healthy, and every pool can keep up with its load on average. So the protections may cost at most
 one worker, and the requests of one queue. Some loads miss deadlines again and again, also without
-the protections. These may cost one queue each time.
+the protections. These may cost one queue each time. The one worker is the price for finding a
+broken worker beside long jobs: there, a run of bad requests looks the same.
 
 Every fourth load is also played with a range, and with a fixed pool of its upper bound. Each
 request gets the time that it took in the fixed pool, and that of one start more. The range must
 lose none. The queue has no limit there, because it holds all that arrive during a start.
 
-Each seed is also played by the three checks of ``fault_harm.py``.
+Each seed is also played by the checks of ``fault_harm.py``.
 """
 
 import argparse

@@ -35,10 +35,16 @@ class Run:
     cancelled_at: float = NEVER
     ignored_at: float = NEVER
     """From then on, the worker has ignored its cancellation."""
+    streams_end_at: float = NEVER
+    """From then on, its process may be killed although other lanes have streams."""
     is_last_resort: bool = False
     ends_at: float = NEVER
     """It is not replaced or cancelled before, unless its client says so."""
     is_replaced: bool = False
+    has_full_time: bool = True
+    """False if its call has asked for a shorter attempt than the cluster gives."""
+    is_kept: bool = False
+    """It stays taken after the reply to its cancellation, so that its process is killed."""
 
     def is_doubtful(self, now: float) -> bool:
         """Whether it may keep its process out of rotation."""
@@ -57,6 +63,10 @@ class Worker:
     task_timeout_s: float = NEVER
     runs: dict[WorkerId, Run] = field(default_factory=dict)
     errors: int = 0
+    bad_tries: int = 0
+    """How many attempts in a row have reached their end, or have got an invalid reply."""
+    report: ev.Spoilt | None = None
+    """Set from the report that it hangs until the cancellation that is the cause."""
     is_retired: bool = False
     is_ejected: bool = False
     is_closing: bool = False
@@ -125,6 +135,9 @@ class Case:
     is_suspect: bool = False
     """It certainly needs a process of its own."""
     may_be_suspect: bool = False
+    is_suspected_of_block: bool = False
+    alone_until: float = NEVER
+    """From then on, two deaths are no reason for a process of its own."""
 
     @property
     def may_be_proven(self) -> bool:
@@ -217,6 +230,11 @@ class LaneBooks:
         self.event = event
         self.replied = None
         self.lost = {}
+        for case in self.cases.values():
+            is_unlucky = case.deaths_min == 2 and not (
+                case.strikes_min or case.is_suspected_of_block
+            )
+            case.is_suspect &= not is_unlucky or now < case.alone_until - TINY_S
         is_next_chunk = isinstance(event, ev.ChunkAsked)
         for arrived in (event.arrival,) if is_next_chunk else arrivals_of(event):
             self.has_streams |= is_next_chunk or arrived.stream is not None
@@ -335,10 +353,13 @@ class LaneBooks:
     ) -> None:
         run = self.run(event.worker)
         self.replied = run
-        if run is None:
+        if run is None or run.is_kept:
             return
         worker = self.process(event.worker)
-        if isinstance(event, ev.ChunkArrived) and event.reply.status == ev.CHUNK_STATUS:
+        is_chunk = isinstance(event, ev.ChunkArrived)
+        if run.cancelled_at == NEVER and run.worker.lane:
+            self._note_health(worker, run, event)
+        if is_chunk and event.reply.status == ev.CHUNK_STATUS:
             run.is_streaming = True
             run.is_paused = run.cancelled_at == NEVER
             run.is_late = run.cancelled_at < NEVER
@@ -356,11 +377,30 @@ class LaneBooks:
             self.cases_of(run) if is_expired and (run.is_doubtful(now) or worker.is_closing) else ()
         ):
             case.is_suspect &= case.deaths_min >= 2  # it has not blocked the loop
-            case.has_blocked = False
+            case.has_blocked = case.is_suspected_of_block = False
         is_turned_away = worker.is_closing and is_expired
         for case in self.cases_of(run) if not is_turned_away else ():
             case.avoided.add(worker.id.slot)
             case.is_usual &= all(reply.outcome is Outcome.EXPIRED for reply in replies)
+
+    def _note_health(
+        self, worker: Worker, run: Run, event: ev.ReplyArrived | ev.ChunkArrived
+    ) -> None:
+        """A valid reply clears the record of its process. A later chunk of a stream does not, nor
+        does the end of a stream for which no client waits."""
+        outcome, is_chunk = event.reply.outcome, isinstance(event, ev.ChunkArrived)
+        if is_chunk and event.reply.status == ev.CHUNK_STATUS:
+            worker.bad_tries *= run.is_streaming
+        elif is_chunk and not self.cases_of(run):
+            return
+        elif outcome is Outcome.GARBLED:
+            worker.bad_tries += 1
+        elif outcome in (Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE):
+            worker.bad_tries = 0
+
+    def counts_as_hang(self, order: ev.Cancel) -> bool:
+        """Whether the attempt has reached its end after its full time, while the loop runs."""
+        return self.event is None and not order.is_blocked and self.run(order.worker).has_full_time
 
     # --- actions ------------------------------------------------------------------------------
 
@@ -377,14 +417,21 @@ class LaneBooks:
             case ev.Answer() | ev.Refuse() | ev.Forget():
                 self.cases.pop(action.request, None)
             case ev.Cancel():
-                run = self.run(action.worker)
+                run, worker = self.run(action.worker), self.process(action.worker)
+                worker.bad_tries += self.counts_as_hang(action)
+                is_first = not any(one.is_kept for one in worker.runs.values())
+                run.is_kept = is_first and bool(worker.report and worker.report.will_be_killed)
+                worker.report = None
                 run.is_late = True
                 run.cancelled_at = now
-                is_blocked = self.process(action.worker).is_blocked
-                run.ignored_at = now if is_blocked else now + self.limits.hang_kill_after_s
+                run.streams_end_at = now + self.limits.deadline_s
+                run.ignored_at = now if worker.is_blocked else now + self.limits.hang_kill_after_s
                 self._end_overdue(run, may_be_strike=run.task_ends_at < NEVER)
             case ev.CloseStream() if (run := self.run(action.worker)) is not None:
                 run.is_paused = False
+                run.has_full_time = True
+            case ev.Spoilt(has_hung=True):
+                self.workers[action.worker].report = action
             case ev.Kill():
                 self._lose(self.workers[action.worker])
             case ev.Released():
@@ -419,6 +466,8 @@ class LaneBooks:
             case.current.add(id)
             run.is_streaming = case.is_next_chunk
             run.is_isolated = case.is_suspect
+            usual_s = min(self.limits.try_timeout_s, worker.task_timeout_s)
+            run.has_full_time = (case.arrived.try_timeout_s or NEVER) >= usual_s
         if worker.blocker is not None and worker.blocker.worker == id:
             worker.blocker = run  # it is asked for its next chunk
         worker.runs[id] = run
@@ -430,12 +479,15 @@ class LaneBooks:
         case, worker, why = self.cases[action.request], self.process(action.worker), action.why
         case.current.remove(action.worker)
         case.was_shared = False
+        case.alone_until = now + min(self.limits.try_timeout_s, (case.deadline - now) / 2)
         if action.is_overdue:
             case.overdue.add(action.worker)
         if why in (Why.EMPTY, Why.GARBLED):
             case.refused_slots.add(worker.id.slot)
         if why is Why.TIMEOUT:
             case.avoided.add(worker.id.slot)
+            if isinstance(self.event, ev.WorkerBlocked):
+                worker.runs[action.worker].is_late = True
         if not action.worker.lane:
             case.is_usual = False  # it may have to let others go first
         if why not in (Why.TIMEOUT, Why.DIED):
@@ -474,7 +526,7 @@ class LaneBooks:
         elif worker.is_blocked and (is_blocker or worker.blocker is None):
             case.has_blocked |= not case.was_shared
             case.is_usual = False  # it does not get a pool's only process
-            case.is_suspect = self._has_only_lanes
+            case.is_suspect = case.is_suspected_of_block = self._has_only_lanes
             case.may_be_suspect = True
 
     def _note_death(self, case: Case) -> None:
@@ -487,7 +539,7 @@ class LaneBooks:
         """A suspect has failed alone, so those share again against which nothing is known."""
         for case in self.cases.values():
             if case is not culprit and not case.strikes_min and not case.has_blocked:
-                case.is_suspect = False
+                case.is_suspect = case.is_suspected_of_block = False
                 case.deaths_min = min(1, case.deaths_min)
                 if is_certain and not (case.strikes_max or case.current) and case.is_usual:
                     case.may_be_suspect = False

@@ -146,6 +146,10 @@ def _check_try_failed(books: LaneBooks, now: float, action: ev.TryFailed) -> Non
     if worker.id in books.lost:
         is_undelivered = action.worker.lane in getattr(event, "undelivered_lanes", ())
         is_true = action.why is (Why.UNDELIVERED if is_undelivered else Why.DIED)
+    elif action.why is Why.TIMEOUT and isinstance(event, ev.WorkerBlocked):
+        is_neighbour = worker.blocker is not None and worker.blocker.worker != action.worker
+        may_run_twice = not (case.arrived.once or case.arrived.exclusive or case.is_next_chunk)
+        is_true = is_neighbour and may_run_twice and not case.overdue
     elif action.why is Why.TIMEOUT:
         run = worker.runs[action.worker]
         is_true = now >= min(run.expires_at, run.task_ends_at, books.drain_ends_at)
@@ -198,6 +202,11 @@ def _check_cancel(books: LaneBooks, now: float, action: ev.Cancel) -> None:
     for case in books.cases_of(run) if now < run.task_ends_at else ():
         if run.worker in case.current or (run.worker in case.overdue and case.is_usual):
             raise Violation("cancel", f"{action}, and {case} waits for it")
+    worker = books.process(action.worker)
+    is_third = worker.bad_tries + 1 == books.limits.ejection_tries
+    is_third &= books.counts_as_hang(action) and not worker.is_retired
+    if is_third != (worker.report is not None):
+        raise Violation("P12 hung process", f"{action} is the third in a row: {is_third}; {worker}")
 
 
 def _check_kill(books: LaneBooks, now: float, action: ev.Kill) -> None:
@@ -215,7 +224,7 @@ def _check_kill(books: LaneBooks, now: float, action: ev.Kill) -> None:
     ignored = worker.ignored_runs(now + TINY_S)
     if not ignored:
         raise Violation("P9 hang", f"{action}, and it has ignored no cancellation: {worker}")
-    streams_end_at = min(run.cancelled_at for run in ignored) + books.limits.deadline_s
+    streams_end_at = min(run.streams_end_at for run in ignored)
     for run in worker.runs.values():
         if run.cancelled_at == NEVER and not (run.is_streaming and now >= streams_end_at - TINY_S):
             raise Violation("neighbours", f"{action} costs {run} its work")

@@ -80,6 +80,27 @@ HARMFUL_LIMITS = {
     Mutant(
         "the search never gives way", "scheduling/own_process.py", "in halves]", "in halves[:0]]"
     ): fault_harm.lost_to_search,
+    Mutant(
+        "hangs in lanes do not count",
+        "outcomes/timeouts.py",
+        "record_hung_lane(self._core, member)",
+        "pass",
+    ): fault_harm.lost_to_stuck_process,
+    Mutant(
+        "no tests beside busy workers",
+        "health/failing_workers.py",
+        "streak.passes_left = 0 ",
+        "pass ",
+    ): fault_harm.lost_to_failing_worker,
+    Mutant(
+        "neighbours stay",
+        "outcomes/lane_faults.py",
+        "self._timeouts.move_on(lane, lane.held, now)",
+        "pass",
+    ): fault_harm.lost_to_block,
+    Mutant(
+        "unlucky calls stay alone", "scheduling/suspects.py", "not suspicion.may_be_unlucky", "True"
+    ): fault_harm.lost_to_kills,
 }
 
 

@@ -12,7 +12,10 @@ Errors in a row may also come from bad requests, so the worker is tested first:
 A worker that fails quickly would take all requests that wait for the busy others. So while another
 worker is healthy, it is paused after each error, until its next test is due. The first pause lasts
 at most 125 ms, so a few bad requests delay no good one for long. Each further one may last twice
-as long. The pauses of a round end after ``ejection`` for each request that is to pass.
+as long, up to ``ejection``. If the others are still busy then, no request can pass, and the next
+one is a test all the same. So the worker is replaced after nine errors, however long the jobs of
+the others are. A long run of bad requests beside such jobs looks the same, and costs one worker.
+
 A worker is paused only after more errors in a row than any worker of its pool has recovered from,
 or after two failed tests. Otherwise mostly bad requests would keep healthy workers paused.
 
@@ -33,6 +36,9 @@ from balancer.core.pools.worker_states import IN_ROTATION, LEAVING, Signal, Stat
 from balancer.core.requests.request_lifecycle import Request
 
 FIRST_PAUSE_S = 0.125
+HARMLESS_ERRORS_MAX = 9
+"""A pool recovers from any number of errors after an outage. If it took as many for harmless, a
+worker that breaks later could fail that many requests before its first pause."""
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _ANSWER = Outcome.ANSWER
@@ -83,7 +89,9 @@ class FailingWorkers:
             if other is not member and not streak.is_test_due:
                 its_streak.round_errors += 1
         was_spoilt = streak.is_spoilt
-        streak.record_error(now, self._ejection_s)
+        if _is_unusual(streak, pool) and _is_only_free_worker(member):
+            streak.passes_left = 0  # no request can pass it, so each of its own is a test
+        streak.record_error()
         if streak.is_spoilt and not was_spoilt:
             is_repeat = member.slot in pool.replaced_slots
             self._core.actions.append(
@@ -97,15 +105,14 @@ class FailingWorkers:
 
     def _pause(self, member: Member, streak: ErrorStreak, now: float) -> None:
         limits = self._core.limits
-        is_unusual = streak.length > member.pool.harmless_errors or streak.points >= 2 * CLEAN_ROUND
         if streak.is_replaced:
             duration_s = limits.ejection_max_s  # its successor ends that
         elif streak.is_spoilt:
             duration_s = doubled_s(self._ejection_s, streak.ejections, limits)
             streak.ejections += 1
-        elif is_unusual and now < streak.pauses_end_at and _has_healthy_worker(member.pool):
+        elif _is_unusual(streak, member.pool) and _has_healthy_worker(member.pool):
             grown_s = doubled_s(FIRST_PAUSE_S, streak.length - PROBATION_FROM, limits)
-            duration_s = min(grown_s, streak.pauses_end_at - now)
+            duration_s = min(grown_s, self._ejection_s)
         else:
             return
         eject(self._core, member, duration_s, now, after_errors=True)
@@ -126,7 +133,7 @@ def _record_success(member: Member) -> None:
     pool = member.pool
     streak = pool.streaks.pop(member, None)
     if streak is not None and streak.is_on_probation:
-        pool.harmless_errors = max(pool.harmless_errors, streak.length)
+        pool.harmless_errors = max(pool.harmless_errors, min(streak.length, HARMLESS_ERRORS_MAX))
     for other in pool.streaks.values():
         other.round_successes += 1
     pool.replaced_slots.discard(member.slot)
@@ -139,6 +146,19 @@ def _is_success(reply: WorkerReply) -> bool:
 def _has_healthy_worker(pool: Pool) -> bool:
     """Return True if a worker in rotation has not failed its latest request."""
     return pool.serving > len([one for one in pool.streaks if one.state in IN_ROTATION])
+
+
+def _is_unusual(streak: ErrorStreak, pool: Pool) -> bool:
+    """Return True if a worker on probation has had more errors in a row than any worker of its
+    pool has recovered from, or has failed two tests."""
+    is_long = streak.length > pool.harmless_errors or streak.points >= 2 * CLEAN_ROUND
+    return is_long and streak.is_on_probation
+
+
+def _is_only_free_worker(member: Member) -> bool:
+    """Return True if the other workers are all busy, and one of them is healthy."""
+    pool = member.pool
+    return pool.idle.keys() <= {member.slot} and _has_healthy_worker(pool)
 
 
 def _is_tested(member: Member) -> bool:

@@ -2,11 +2,16 @@
 
 A worker is judged by its latest attempts. Each good reply clears its record, and a new process
 starts with a clean one.
+
+A plain worker that hangs is killed. In a process with lanes only the task is cancelled, so a
+process in which every request waits for ever would stay. Such a process is replaced when three
+attempts in a row have reached their *end*, and is ejected meanwhile. Any answer clears its record,
+even a late one, because healthy long jobs are late, too.
 """
 
 from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
-from balancer.core.events import Ejected, EjectionEnded, Outcome
+from balancer.core.events import Ejected, EjectionEnded, Outcome, Spoilt
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
 
@@ -15,7 +20,9 @@ _EJECTIONS_COUNTED_MAX = 16
 
 
 def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> None:
-    """Count an invalid reply against the worker. A valid reply resets the count."""
+    """Count an invalid reply against the worker. A valid reply resets the count. A late reply of
+    a plain worker does neither, because its attempt was judged at the timeout."""
+    is_late = is_late and member.lanes is None
     if Outcome.GARBLED in outcomes and not is_late:
         member.bad_tries += 1
     elif outcomes & _GOOD and not is_late:
@@ -23,12 +30,30 @@ def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> N
         member.ejections = 0
 
 
-def ejection_s(member: Member, limits: Limits) -> float | None:
-    """Return for how long a worker with bad replies gets no requests, or None to keep using it."""
+def record_hung_lane(core: CoreState, lane: Member) -> None:
+    """Count an attempt that has reached its end against the process of its lane. Have the process
+    replaced after three in a row."""
+    member = lane.process
+    assert member.lanes is not None
+    member.bad_tries += 1
+    if member.bad_tries == core.limits.ejection_tries and member.state is not State.DRAINING:
+        # The supervisor of a worker on another machine starts a new process only after a kill.
+        will_be_killed = member.can_be_killed and not member.is_ours
+        if will_be_killed:
+            member.lanes.kept = member.lanes.kept or lane
+        core.actions.append(
+            Spoilt(member.worker, member.bad_tries, member.is_ours, False, True, will_be_killed)
+        )
+
+
+def eject_if_bad(core: CoreState, member: Member, now: float) -> None:
+    """Eject a worker that has failed too many attempts in a row, if its pool can spare it."""
+    limits = core.limits
     is_bad = member.bad_tries >= limits.ejection_tries
-    if limits.ejection_s is None or not is_bad or not may_eject(member):
-        return None
-    return doubled_s(limits.ejection_s, member.ejections, limits)
+    if is_bad and limits.ejection_s is not None and may_eject(member):
+        duration_s = doubled_s(limits.ejection_s, member.ejections, limits)
+        member.ejections += 1
+        eject(core, member, duration_s, now)
 
 
 def doubled_s(first_s: float, ejections: int, limits: Limits) -> float:

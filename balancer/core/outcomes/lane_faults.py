@@ -1,7 +1,8 @@
 """Handle the faults that concern all lanes of a worker, although its process lives.
 
-- Its event loop is **blocked**. It gets no new requests until the loop runs again. Its requests
-  keep their time limits.
+- Its event loop is **blocked**. It gets no new requests until the loop runs again. If the worker
+  names the request that blocks, the others move on at once where a worker has room for them. All
+  runs keep their *replace* and *end*.
 - A request **ignores its cancellation**, as a thread or a blocked loop must. The process is
   replaced, and killed when its other requests have ended. One that cannot be killed goes on with
   the lanes that are left.
@@ -19,32 +20,56 @@ from balancer.core.events import (
     WorkerClosing,
     WorkerUnblocked,
 )
-from balancer.core.outcomes.timeouts import LOOK_AGAIN_S
+from balancer.core.outcomes.timeouts import LOOK_AGAIN_S, Timeouts
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.scheduling.worker_choice import choose
 
 
 class LaneFaults:
     """Takes workers with lanes out of the rotation, and has them replaced or killed."""
 
-    def __init__(self, core: CoreState, workers: Workers) -> None:
+    def __init__(self, core: CoreState, workers: Workers, timeouts: Timeouts) -> None:
         self._core = core
         self._workers = workers
+        self._timeouts = timeouts
 
     def on_blocked(self, event: WorkerBlocked, now: float) -> None:
-        """Send the worker no new requests."""
+        """Send the worker no new requests, and let the neighbours of a known blocker move on."""
         member = self._core.pools.find(event.worker)
         if member is None or member.lanes is None or member.lanes.is_blocked:
             return
         lanes = member.lanes
         lanes.is_blocked = True
+        lanes.was_blocked_at = now
         lanes.blocker = next((one for one in lanes.running if one.worker.lane == event.lane), None)
         self._withdraw(member)
         if member.can_be_killed:  # background work may block a process that has no request
             ends_at = now + self._core.limits.first_ping_timeout_s
             member.alarm = self._core.timers.set(ends_at, HangConfirmed(event.worker))
+        for lane in member.at_work() if lanes.blocker is not None else ():
+            assert lane.held is not None
+            request = self._core.open_requests.get(lane.held.requests[0])
+            if lane is not lanes.blocker and request and self._may_leave(request, lane, now):
+                self._timeouts.move_on(lane, lane.held, now)
+
+    def _may_leave(self, request: Request, lane: Member, now: float) -> bool:
+        """Return True if a request may run twice, runs only in this lane, and a worker would take
+        it now whose loop has not been blocked within the last ``try_timeout``.
+
+        A handler may block the loop for every request. Each would then run twice, and a pool that
+        is two thirds busy would be overloaded.
+        """
+        may_run_twice = not (request.arrival.once or request.arrival.exclusive)
+        is_only_run = request.runs.worker == lane.worker and not request.runs.overdue
+        other = choose(request)
+        if not (may_run_twice and is_only_run and isinstance(other, Member)):
+            return False
+        lately = now - self._core.limits.try_timeout_s
+        return other.lanes is None or other.lanes.was_blocked_at < lately
 
     def on_unblocked(self, event: WorkerUnblocked, now: float) -> None:
         """Let the worker take requests again."""

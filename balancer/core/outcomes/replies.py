@@ -19,7 +19,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.health.failing_workers import FailingWorkers
-from balancer.core.health.worker_ejection import eject, ejection_s, update_record
+from balancer.core.health.worker_ejection import eject_if_bad, update_record
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pool_settings import Policy
@@ -104,12 +104,17 @@ class Replies:
         self._serve_next(member.process, now)
 
     def on_cancelled(self, lane: Member, now: float) -> None:
-        """Free a lane whose request was cancelled. Its reply may be that of unfinished work."""
+        """Free a lane whose request was cancelled. Its reply may be that of unfinished work, and is
+        no sign that the process is healthy."""
+        lanes = lane.process.lanes
+        if lanes is not None and lane is lanes.kept:
+            return
         self._core.timers.cancel(lane.try_alarm)
         lane.try_alarm = None
         lane.held = None
         lane.process.idle_since = now
         self._core.pools.move(lane, _REPLIED)
+        eject_if_bad(self._core, lane.process, now)
         self._serve_next(lane.process, now)
 
     def _handle(
@@ -164,10 +169,7 @@ class Replies:
             record_speed(member, held, replies, now)
         if member.bad_tries or len(replies) > 1 or replies[0].outcome is not _ANSWER:
             update_record(member, {reply.outcome for reply in replies}, is_late=is_late)
-            duration_s = ejection_s(member, self._core.limits)
-            if duration_s is not None:
-                member.ejections += 1
-                eject(self._core, member, duration_s, now)
+            eject_if_bad(self._core, member, now)
         self._failing.judge(member, replies, now)
 
     def _fail_attempt(

@@ -204,8 +204,11 @@ class Streams:
         """Reserve the worker for its stream and stop its timers, until the client asks for more."""
         self._core.timers.cancel(member.try_alarm)
         member.try_alarm = None
+        # An old stream in one lane may go on while every new request of its process hangs. So
+        # there only the first chunk counts as a good reply.
+        if not member.is_streaming:
+            update_record(member.process, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
         member.is_streaming = member.is_lane
-        update_record(member.process, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
         member.pool.longest_job.record(held.terms, now)
         self._core.pools.move(member, Signal.YIELDED)
 

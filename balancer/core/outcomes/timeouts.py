@@ -18,6 +18,7 @@ from dataclasses import replace
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import HangConfirmed, TryTimedOut, Why
+from balancer.core.health.worker_ejection import record_hung_lane
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
@@ -57,10 +58,10 @@ class Timeouts:
         if exceeds_task_limit:
             self._record_overrun(member, held)
         if exceeds_task_limit and member.can_be_killed:
-            self._workers.kill(member, Why.TIMEOUT, now)
+            self._end(member, held, Why.TIMEOUT, now)
             return
         if held.late_s is None:
-            self._move_on(member, held, now)
+            self.move_on(member, held, now)
         if member.can_be_killed and now < held.instants.replace_at:
             member.try_alarm = self._core.timers.set(held.instants.replace_at, event)
         elif member.can_be_killed:
@@ -71,15 +72,15 @@ class Timeouts:
         for request in self._requests.open_of(held):
             request.history = replace(request.history, overrun=overrun)
 
-    def _move_on(self, member: Member, held: Assignment, now: float) -> None:
-        """Fail the attempt as timed out."""
+    def move_on(self, member: Member, held: Assignment, now: float) -> None:
+        """Fail the attempt as timed out. If that happens early, the later instants stay."""
         terms = held.terms
-        held.late_s = now - held.instants.move_on_at
+        held.late_s = max(0.0, now - held.instants.move_on_at)
         held.instants = instants(terms, held.longest_s, paused_s=held.late_s)
         self._core.pools.move(member, Signal.TIMED_OUT)
         # A worker that exceeds only a client's shorter time is not counted as failing.
         had_full_timeout = held.instants.move_on_at >= terms.started_at + terms.limits.try_timeout_s
-        if had_full_timeout and not terms.has_overtime:
+        if had_full_timeout and not terms.has_overtime and not member.is_lane:
             member.bad_tries += 1
         may_answer = terms.has_overtime and not terms.exceeds_task_limit(now)
         for request in self._requests.tried_by(member.worker, held):
@@ -96,7 +97,7 @@ class Timeouts:
             # Other jobs have taken as long, so the log does not call this one a hang.
             is_usual = now - held.terms.started_at <= longest_s and not held.terms.is_of_app
             is_unneeded = held.terms.has_overtime and is_usual
-            self._workers.kill(member, Why.DIED, now, is_unneeded=is_unneeded)
+            self._end(member, held, Why.DIED, now, is_unneeded=is_unneeded)
             return
         due_at = due.replace_at
         if now >= due.replace_at:
@@ -105,6 +106,16 @@ class Timeouts:
             due_at = now + LOOK_AGAIN_S
         due_at = min(due_at, due.end_at) if now < due.end_at else due_at
         member.try_alarm = self._core.timers.set(due_at, TryTimedOut(member.worker))
+
+    def _end(
+        self, member: Member, held: Assignment, why: Why, now: float, *, is_unneeded: bool = False
+    ) -> None:
+        """Kill the worker, or cancel the task of the lane. The end of a lane's attempt counts
+        against its process, unless the client has asked for less than the usual time."""
+        lanes = member.process.lanes
+        if lanes is not None and not lanes.is_blocked and held.terms.has_full_time:
+            record_hung_lane(self._core, member)
+        self._workers.kill(member, why, now, is_unneeded=is_unneeded)
 
     def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
         """Kill a process that does not answer: it is new, or its event loop is blocked. While it

@@ -25,8 +25,6 @@ class ErrorStreak:
         self._tested_hash: bytes | None = None
         self.has_own_session = False
         """True if that key prefers this worker."""
-        self.pauses_end_at = 0.0
-        """From then on it is not paused in this round. The others may all have long jobs."""
         self.is_replaced = False
         self.ejections = 0
         """Since the worker is spoilt."""
@@ -43,7 +41,7 @@ class ErrorStreak:
     def is_spoilt(self) -> bool:
         return self.points >= SPOILT_FROM
 
-    def record_error(self, now: float, ejection_s: float) -> None:
+    def record_error(self) -> None:
         """Count an error of this worker. After a test, begin a longer round."""
         # A worker may get the requests of only one session, and these may all be bad.
         is_same_session = self.key_hash is not None and self.key_hash == self._tested_hash
@@ -53,6 +51,5 @@ class ErrorStreak:
         self.length += 1
         if self.is_test_due:
             self.passes_left = self.rounds = self.rounds + 1
-            self.pauses_end_at = now + ejection_s * self.rounds
             self.round_successes = self.round_errors = 0
             self._tested_hash = self.key_hash

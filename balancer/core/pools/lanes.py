@@ -32,8 +32,13 @@ class Lanes(Generic[Lane]):
         processes would pile up."""
         self.is_blocked = False
         """True while its event loop does not answer."""
+        self.was_blocked_at = -inf
+        """When the latest block of its event loop was noticed."""
         self.blocker: Lane | None = None
         """The lane whose request blocks the loop, if the worker could tell."""
+        self.kept: Lane | None = None
+        """A cancelled lane that stays taken although the worker has replied in it. The process is
+        then killed like one that ignores a cancellation (``health/worker_ejection.py``)."""
 
     def limit_streams(self, ends_at: float) -> None:
         self.streams_end_at = min(self.streams_end_at, ends_at)

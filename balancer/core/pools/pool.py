@@ -92,7 +92,7 @@ class Member:
         """Due at the next instant of the attempt, or earlier. Most attempts end long before, so the
         alarm is kept for the next ones: that costs less than a new one for each."""
         self.bad_tries = 0
-        """Invalid replies and timeouts in a row."""
+        """Invalid replies and timeouts in a row. With lanes, a timeout counts at its *end*."""
         self.ejections = 0
         """Ejections since the last good reply."""
         self.mean_s = 0.0
@@ -475,10 +475,10 @@ class Pools:
             lane.stalls_at = None
             if before is State.CANCELLED:
                 lanes.is_stuck = False
+            elif member.state is _IDLE:  # it has replied last, so it is asked first
+                member.pool.idle[member.slot] = member.pool.idle.pop(member.slot)
             del lanes.running[lane]
             lanes.free.append(lane)
-            if member.state is _IDLE:  # it has replied last
-                member.pool.idle[member.slot] = member.pool.idle.pop(member.slot)
             self.update_room(member)
 
     # --- states -----------------------------------------------------------------------------------

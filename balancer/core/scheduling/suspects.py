@@ -5,8 +5,10 @@ The rule:
 1. A request is a *suspect* once it has hung or blocked a worker, or has lost two.
 2. For one ``try_timeout``, suspects get only idle workers, at most a quarter of a pool, and in the
    first tenth of that time not the last idle worker of a busy pool.
-3. A second run beside a late first one always keeps to the quarter, and in workers with lanes, a
-   suspect that may kill or block a process runs alone.
+3. A second run beside a late first one always keeps to the quarter.
+4. In workers with lanes, a suspect that may kill or block a process runs alone. One that has only
+   lost two shared processes does so for that one ``try_timeout``, because two kills from outside
+   make suspects of all requests.
 
 Without the quarter, a few bad requests take one worker after another, and good ones fail. The last
 idle worker may be free only between two requests, so it is kept at first; but not for long, or the
@@ -16,7 +18,7 @@ that have hung together would run one after another, and miss their deadlines.
 A suspect waits here, but counts towards the limits of the queue. When its turn comes, it is
 scheduled like any retry.
 ``requests/suspicion.py`` is the record behind the first sentence, and ``own_process.py`` carries
-out the third.
+out the fourth.
 """
 
 from collections import Counter
@@ -99,7 +101,7 @@ class Suspects:
                 self._let_go(request, now)
             elif (pool := self._pool_for(request, now)) is None:
                 continue
-            elif request.suspicion.endangers_neighbours and pool.has_lanes:
+            elif pool.has_lanes and _needs_own_process(request, self._waiting[request], now):
                 alone.setdefault(pool, []).append(request)
             else:
                 sharing[request] = pool
@@ -155,6 +157,12 @@ class Suspects:
         self._core.timers.cancel(self._alarm)
         if due_at < inf:
             self._alarm = self._core.timers.set(due_at, SuspectsDue())
+
+
+def _needs_own_process(request: Request, wait: _Wait, now: float) -> bool:
+    """Return True if a suspect may not share a process with lanes yet."""
+    suspicion = request.suspicion
+    return suspicion.endangers_neighbours and (now < wait.ends_at or not suspicion.may_be_unlucky)
 
 
 def _has_turn(request: Request, pool: Pool, taken: int, wait: _Wait, now: float) -> bool:

@@ -29,13 +29,6 @@ from balancer.wire.request_names import number_in
 from balancer.wire.streamed_payload import StreamedPayload
 
 
-class DeliveredStreamId(bytes):
-    """The id of a stream in a ``StreamClosed``, if its client has got the whole response.
-
-    The core closes such a stream like any other. Only the reports show it as answered.
-    """
-
-
 class ControlMessages:
     """Turns clients' cancel and stream messages into events, and answers their greetings."""
 
@@ -77,9 +70,8 @@ class ControlMessages:
             return ChunkAsked(arrival, continued, fields.get("silent") is True), None
         closed = _stream_id(fields, "close")
         if closed is not None:
-            if fields.get("delivered") is True and isinstance(closed, bytes):
-                closed = DeliveredStreamId(closed)
-            self.events.append(StreamClosed(hello.connection.id, closed))
+            is_delivered = fields.get("delivered") is True
+            self.events.append(StreamClosed(hello.connection.id, closed, is_delivered))
         elif (kept := _stream_id(fields, "keep")) is not None:
             self.events.append(StreamKept(hello.connection.id, kept))
         elif (stops_work := fields.get("cancel") is True) or fields.get("withdraw") is True:

@@ -200,13 +200,22 @@ def overloaded() -> LogMessage:
     return LogMessage("warning", text, {"event": "overloaded"})
 
 
+def failures_of(action: Spoilt) -> str:
+    """Return what a worker that is to be replaced has done, as the predicate of a sentence."""
+    if action.has_hung:
+        return f"hung in {action.errors} requests in a row"
+    return f"failed {action.errors} requests in a row while others succeeded"
+
+
 def spoilt(action: Spoilt) -> LogMessage:
     slot = action.worker.slot
-    text = f"worker {slot} failed {action.errors} requests in a row while others succeeded: "
+    text = f"worker {slot} {failures_of(action)}: "
     if action.is_repeat:
         text += "so did the process that it replaced, so it stays; look at its requests and errors"
+    elif action.is_ours or action.will_be_killed:
+        text += "a new process replaces it"
     else:
-        text += "a new process replaces it" if action.is_ours else "restart it on its machine"
+        text += "restart it on its machine"
     return LogMessage("warning", text, {"event": "spoilt", "worker": slot})
 
 

@@ -32,7 +32,6 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReply,
 )
-from balancer.server.clients.control_messages import DeliveredStreamId
 
 _COMPLETE = WorkerReply(Outcome.ANSWER, 200)
 
@@ -63,7 +62,7 @@ class OpenStream:
 
     def left(self, event: Event | None, *, is_cancelled: bool) -> Answer | Forget:
         """Return the record of a stream whose client has left before the worker's last reply."""
-        if isinstance(event, StreamClosed) and isinstance(event.stream, DeliveredStreamId):
+        if isinstance(event, StreamClosed) and event.is_delivered:
             return self.answer()
         return Forget(self.first.request, self.first.arrived_at, is_cancelled)
 
