@@ -46,12 +46,6 @@ class Terms:
         return self.limits.overtime and self.own_try_timeout_s is None
 
     @property
-    def has_full_time(self) -> bool:
-        """Return False if the call has shortened the time that the cluster gives this attempt."""
-        usual_s = min(self.limits.try_timeout_s, self.task_timeout_s)
-        return self.own_try_timeout_s is None or self.own_try_timeout_s >= usual_s
-
-    @property
     def is_of_app(self) -> bool:
         """Return True if the worker has as long as a whole request, even if its client leaves."""
         return self.limits.keeps_slow_workers and self.own_try_timeout_s is None

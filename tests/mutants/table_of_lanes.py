@@ -113,7 +113,7 @@ LANES: dict[str, Slips] = {
             "member.at_work() if lanes.blocker is not None else ():",
             "member.at_work():",
         ),
-        "lanes: a request marked once leaves a blocked loop": ("may_run_twice and is_", "is_"),
+        "lanes: a request marked once leaves a blocked loop": ("may_run_twice and req", "req"),
         "lanes: a thread is killed with its neighbours": (
             "elif any(now < event.streams_end_at or not one.may_never_end for one in others):",
             "elif False:",
@@ -178,11 +178,12 @@ LANES: dict[str, Slips] = {
     },
     "health/worker_ejection.py": {
         "lanes: a hang counts against the lane": (
-            "not None\n    member.bad_tries += 1",
-            "not None\n    lane.bad_tries += 1",
+            "return\n    member.bad_tries += 1",
+            "return\n    holder.bad_tries += 1",
         ),
+        "lanes: a short attempt counts as a hang": (" or is_shortened:", ":"),
         "lanes: a late answer is no sign of health": (" and member.lanes is None\n", "\n"),
-        "lanes: a remote process that hangs is not killed": ("member.lanes.kept or lane", "None"),
+        "lanes: a remote process that hangs is not killed": ("member.lanes.kept or holder", "None"),
     },
     "outcomes/streams.py": {
         "lanes: a chunk that crosses a cancellation counts": (
@@ -191,7 +192,6 @@ LANES: dict[str, Slips] = {
         ),
     },
     "outcomes/timeouts.py": {
-        "lanes: a short attempt counts as a hang": (" and held.terms.has_full_time:", ":"),
         "lanes: a blocked process is killed at once": (
             "if any(held is None or not held.terms.may_be_silent for held in timed):",
             "if False:",
@@ -207,6 +207,6 @@ LANES: dict[str, Slips] = {
             "elif pool.has_lanes and",
             "elif False and",
         ),
-        "lanes: two deaths give no process of its own": ("now < wait.ends_at or not", "not"),
+        "lanes: two deaths give no process of its own": ("now < wait.ends_at or bool", "bool"),
     },
 }

@@ -149,7 +149,7 @@ def _check_try_failed(books: LaneBooks, now: float, action: ev.TryFailed) -> Non
     elif action.why is Why.TIMEOUT and isinstance(event, ev.WorkerBlocked):
         is_neighbour = worker.blocker is not None and worker.blocker.worker != action.worker
         may_run_twice = not (case.arrived.once or case.arrived.exclusive or case.is_next_chunk)
-        is_true = is_neighbour and may_run_twice and not case.overdue
+        is_true = is_neighbour and may_run_twice
     elif action.why is Why.TIMEOUT:
         run = worker.runs[action.worker]
         is_true = now >= min(run.expires_at, run.task_ends_at, books.drain_ends_at)

@@ -82,9 +82,9 @@ HARMFUL_LIMITS = {
     ): fault_harm.lost_to_search,
     Mutant(
         "hangs in lanes do not count",
-        "outcomes/timeouts.py",
-        "record_hung_lane(self._core, member)",
-        "pass",
+        "health/worker_ejection.py",
+        "or is_shortened:",
+        "or True:",
     ): fault_harm.lost_to_stuck_process,
     Mutant(
         "no tests beside busy workers",
@@ -99,7 +99,7 @@ HARMFUL_LIMITS = {
         "pass",
     ): fault_harm.lost_to_block,
     Mutant(
-        "unlucky calls stay alone", "scheduling/suspects.py", "not suspicion.may_be_unlucky", "True"
+        "unlucky calls stay alone", "scheduling/suspects.py", "bool(is_likely)", "True"
     ): fault_harm.lost_to_kills,
 }
 

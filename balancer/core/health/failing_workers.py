@@ -37,8 +37,7 @@ from balancer.core.requests.request_lifecycle import Request
 
 FIRST_PAUSE_S = 0.125
 HARMLESS_ERRORS_MAX = 9
-"""A pool recovers from any number of errors after an outage. If it took as many for harmless, a
-worker that breaks later could fail that many requests before its first pause."""
+"""Without this bound, a worker that breaks after an outage could fail as many requests as that."""
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _ANSWER = Outcome.ANSWER

@@ -14,6 +14,7 @@ from balancer.core.default_limits import Limits
 from balancer.core.events import Ejected, EjectionEnded, Outcome, Spoilt
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import Signal, State
+from balancer.core.time_limits import Terms
 
 _GOOD = {Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE}
 _EJECTIONS_COUNTED_MAX = 16
@@ -30,20 +31,21 @@ def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> N
         member.ejections = 0
 
 
-def record_hung_lane(core: CoreState, lane: Member) -> None:
-    """Count an attempt that has reached its end against the process of its lane. Have the process
-    replaced after three in a row."""
-    member = lane.process
-    assert member.lanes is not None
+def record_end(core: CoreState, holder: Member, terms: Terms) -> None:
+    """Count an attempt that has reached its end in a lane against the process, unless its call has
+    asked for less than the usual time. Have the process replaced after three in a row."""
+    member = holder.process
+    usual_s = min(terms.limits.try_timeout_s, terms.task_timeout_s)
+    is_shortened = (terms.own_try_timeout_s or usual_s) < usual_s
+    if member.lanes is None or member.lanes.is_blocked or is_shortened:
+        return
     member.bad_tries += 1
     if member.bad_tries == core.limits.ejection_tries and member.state is not State.DRAINING:
         # The supervisor of a worker on another machine starts a new process only after a kill.
-        will_be_killed = member.can_be_killed and not member.is_ours
-        if will_be_killed:
-            member.lanes.kept = member.lanes.kept or lane
-        core.actions.append(
-            Spoilt(member.worker, member.bad_tries, member.is_ours, False, True, will_be_killed)
-        )
+        if must_kill := member.can_be_killed and not member.is_ours:
+            member.lanes.kept = member.lanes.kept or holder
+        worker, hangs, is_ours = member.worker, member.bad_tries, member.is_ours
+        core.actions.append(Spoilt(worker, hangs, is_ours, has_hung=True, will_be_killed=must_kill))
 
 
 def eject_if_bad(core: CoreState, member: Member, now: float) -> None:

@@ -90,6 +90,8 @@ class Failover:
         concerns_all = why is Why.DIED or is_blocked
         is_shared = concerns_all and len(lanes.running) > 1 and lane is not lanes.blocker
         request.runs.was_shared = is_shared
+        if is_blocked and is_shared:
+            request.runs.limit += 1  # two blocked loops must not keep it from a third worker
         suspicion = request.suspicion
         is_found = concerns_all and not is_shared and suspicion.endangers_neighbours
         if is_found and not suspicion.strikes:

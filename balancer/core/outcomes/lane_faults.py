@@ -57,16 +57,12 @@ class LaneFaults:
                 self._timeouts.move_on(lane, lane.held, now)
 
     def _may_leave(self, request: Request, lane: Member, now: float) -> bool:
-        """Return True if a request may run twice, runs only in this lane, and a worker would take
-        it now whose loop has not been blocked within the last ``try_timeout``.
-
-        A handler may block the loop for every request. Each would then run twice, and a pool that
-        is two thirds busy would be overloaded.
-        """
+        """Return True if the lane's request may run twice, and a worker would take it now whose
+        loop has not been blocked within the last ``try_timeout``. If a handler blocks for every
+        request, each would otherwise run twice, which overloads a pool that is two thirds busy."""
         may_run_twice = not (request.arrival.once or request.arrival.exclusive)
-        is_only_run = request.runs.worker == lane.worker and not request.runs.overdue
         other = choose(request)
-        if not (may_run_twice and is_only_run and isinstance(other, Member)):
+        if not (may_run_twice and request.runs.worker == lane.worker and isinstance(other, Member)):
             return False
         lately = now - self._core.limits.try_timeout_s
         return other.lanes is None or other.lanes.was_blocked_at < lately

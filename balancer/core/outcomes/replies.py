@@ -104,10 +104,8 @@ class Replies:
         self._serve_next(member.process, now)
 
     def on_cancelled(self, lane: Member, now: float) -> None:
-        """Free a lane whose request was cancelled. Its reply may be that of unfinished work, and is
-        no sign that the process is healthy."""
-        lanes = lane.process.lanes
-        if lanes is not None and lane is lanes.kept:
+        """Free a lane whose request was cancelled. Its reply may be that of unfinished work."""
+        if lane.process.lanes is not None and lane is lane.process.lanes.kept:
             return
         self._core.timers.cancel(lane.try_alarm)
         lane.try_alarm = None

@@ -18,7 +18,7 @@ from dataclasses import replace
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import HangConfirmed, TryTimedOut, Why
-from balancer.core.health.worker_ejection import record_hung_lane
+from balancer.core.health.worker_ejection import record_end
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
@@ -58,7 +58,8 @@ class Timeouts:
         if exceeds_task_limit:
             self._record_overrun(member, held)
         if exceeds_task_limit and member.can_be_killed:
-            self._end(member, held, Why.TIMEOUT, now)
+            record_end(self._core, member, held.terms)
+            self._workers.kill(member, Why.TIMEOUT, now)
             return
         if held.late_s is None:
             self.move_on(member, held, now)
@@ -97,7 +98,8 @@ class Timeouts:
             # Other jobs have taken as long, so the log does not call this one a hang.
             is_usual = now - held.terms.started_at <= longest_s and not held.terms.is_of_app
             is_unneeded = held.terms.has_overtime and is_usual
-            self._end(member, held, Why.DIED, now, is_unneeded=is_unneeded)
+            record_end(self._core, member, held.terms)
+            self._workers.kill(member, Why.DIED, now, is_unneeded=is_unneeded)
             return
         due_at = due.replace_at
         if now >= due.replace_at:
@@ -106,16 +108,6 @@ class Timeouts:
             due_at = now + LOOK_AGAIN_S
         due_at = min(due_at, due.end_at) if now < due.end_at else due_at
         member.try_alarm = self._core.timers.set(due_at, TryTimedOut(member.worker))
-
-    def _end(
-        self, member: Member, held: Assignment, why: Why, now: float, *, is_unneeded: bool = False
-    ) -> None:
-        """Kill the worker, or cancel the task of the lane. The end of a lane's attempt counts
-        against its process, unless the client has asked for less than the usual time."""
-        lanes = member.process.lanes
-        if lanes is not None and not lanes.is_blocked and held.terms.has_full_time:
-            record_hung_lane(self._core, member)
-        self._workers.kill(member, why, now, is_unneeded=is_unneeded)
 
     def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
         """Kill a process that does not answer: it is new, or its event loop is blocked. While it

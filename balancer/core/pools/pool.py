@@ -475,7 +475,7 @@ class Pools:
             lane.stalls_at = None
             if before is State.CANCELLED:
                 lanes.is_stuck = False
-            elif member.state is _IDLE:  # it has replied last, so it is asked first
+            elif before is _BUSY and member.state is _IDLE:  # the latest to reply in time is first
                 member.pool.idle[member.slot] = member.pool.idle.pop(member.slot)
             del lanes.running[lane]
             lanes.free.append(lane)

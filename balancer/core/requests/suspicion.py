@@ -33,11 +33,6 @@ class Suspicion:
         return self.deaths >= SUSPECT_FROM or self.may_have_blocked
 
     @property
-    def may_be_unlucky(self) -> bool:
-        """Return True if two deaths of processes that the request shared are all that is known."""
-        return self.deaths == SUSPECT_FROM and not (self.strikes or self.may_have_blocked)
-
-    @property
     def is_proven(self) -> bool:
         """Return True if the request is known to have cost a process."""
         return self.strikes > 0 or (self.has_hung and self.may_have_blocked)

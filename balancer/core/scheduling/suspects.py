@@ -31,6 +31,7 @@ from balancer.core.events import Reason, SuspectsDue
 from balancer.core.pools.pool import Member, Pool
 from balancer.core.requests.request_lifecycle import Phase, Request
 from balancer.core.requests.requests import Requests
+from balancer.core.requests.suspicion import SUSPECT_FROM
 from balancer.core.scheduling.own_process import OwnProcess
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.wait_timers import set_wait_timers
@@ -162,7 +163,8 @@ class Suspects:
 def _needs_own_process(request: Request, wait: _Wait, now: float) -> bool:
     """Return True if a suspect may not share a process with lanes yet."""
     suspicion = request.suspicion
-    return suspicion.endangers_neighbours and (now < wait.ends_at or not suspicion.may_be_unlucky)
+    is_likely = suspicion.deaths > SUSPECT_FROM or suspicion.strikes or suspicion.may_have_blocked
+    return suspicion.endangers_neighbours and (now < wait.ends_at or bool(is_likely))
 
 
 def _has_turn(request: Request, pool: Pool, taken: int, wait: _Wait, now: float) -> bool:
