@@ -39,7 +39,7 @@ def test_a_worker_that_keeps_failing_is_replaced_and_bad_requests_replace_none(t
         failed = [reply for _ in range(200) if (reply := client.ask("good")).status != 200]
         assert len(failed) <= 10
         assert {(reply.worker, len(reply.tried)) for reply in failed} == {(slot, 0)}
-        cluster.wait_for_log("requests in a row while others succeeded: a new process replaces")
+        cluster.wait_for_log("while others succeeded or were busy: a new process replaces")
         wait_until(lambda: cluster.worker(slot)["pid"] != pid, what="a new process")
 
 

@@ -1,6 +1,7 @@
 """Workers with lanes that the cluster has not started, with and without a key."""
 
 import signal
+import time
 from contextlib import contextmanager
 
 import msgpack
@@ -46,6 +47,19 @@ def test_a_task_is_cancelled_beside_others(tmp_path, secrets):
         first.cancel()
         calls.wait_for("cancelled", 1)
         assert [one["attempt"] for one in calls.finish(others)] == [1, 1, 1]
+
+
+def test_a_worker_with_a_key_in_which_all_requests_hang_is_killed_under_load(tmp_path):
+    limits = "--try-timeout", "0.5s", "--hang-kill-after", "0.5s", "--ejection", "off"
+    with linked(tmp_path, (SECRET,), *limits) as (_, cluster, calls):
+
+        def has_second_process():
+            calls.submit("wait", timeout=1)
+            time.sleep(0.3)
+            return len({pid for _, pid in calls.noted("begun")}) > 1
+
+        wait_until(has_second_process, what="a request in a new process")
+        assert cluster.log().count("hung in 3 requests in a row: a new process replaces it") == 1
 
 
 @WITH_AND_WITHOUT_KEY

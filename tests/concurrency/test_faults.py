@@ -143,3 +143,13 @@ def test_a_request_of_an_earlier_balancer_keeps_only_its_own_lane(tmp_path):
         (tmp_path / "second gate").touch()
         assert len(pids([first.result(PATIENCE_S), second.result(PATIENCE_S)])) == 1
         calls.finish([])
+
+
+def test_a_worker_in_which_all_requests_hang_is_replaced(tmp_path):
+    limits = "--try-timeout", "1s", "--hang-kill-after", "1s"
+    with lane_cluster(tmp_path, *limits, workers=1) as (cluster, calls):
+        calls.hold("wait", 3)
+        cluster.wait_for_log("hung in 3 requests in a row: a new process replaces it")
+        [(_, stuck), *_] = calls.noted("begun")
+        wait_until(lambda: not is_alive(int(stuck)), what="the end of the stuck process")
+        assert calls.finish([calls.submit("wait")])[0]["pid"] != int(stuck)

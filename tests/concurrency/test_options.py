@@ -201,7 +201,7 @@ def test_a_spoilt_worker_is_replaced(tmp_path):
         spoilt = worker_pids(cluster)["wait-1"]
         (tmp_path / str(spoilt)).touch()
         with Load(lambda _: client.send({"sleep_s": 0.01})):
-            cluster.wait_for_log("while others succeeded: a new process replaces it")
+            cluster.wait_for_log("succeeded or were busy: a new process replaces it")
             wait_until(lambda: not is_alive(spoilt))
         assert cluster.worker("wait-2")["restarts"] == 0
 

@@ -236,3 +236,13 @@ def test_a_request_in_two_loops_that_others_block_goes_to_a_third_worker(blocker
     story.at(1010.0, request(3, once=True, timeout_s=300.0))
     story.at(1012.0, blocked("b", blocker), *successor("c"), *successor("a#2"))
     assert story.at(1021.0)[0].endswith("(attempt 3)")
+
+
+@pytest.mark.parametrize(("after_s", "counts"), [(30.5, True), (11.0, False)])
+def test_an_application_that_gives_up_at_the_deadline_has_hung(after_s, counts) -> None:
+    story = Story("a", lanes=4, overtime=True, keeps_slow_workers=True)
+    end = ChunkArrived(worker_id("a")._replace(lane=1), answer("a", 204).reply)
+    for number in range(3):
+        story.at(story.now, request(number, stream=str(number), exclusive=True))
+        said = story.at(story.now + after_s, StreamClosed(b"client", str(number)), end)
+    assert ("a spoilt after 3 errors" in said) is counts

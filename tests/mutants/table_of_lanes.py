@@ -16,7 +16,7 @@ LANES: dict[str, Slips] = {
     "pools/pool.py": {
         "lanes: two lanes have one number": ("len(lanes.running) + 1)", "1)"),
         "lanes: a process stays out when its thread returns": (
-            "                lanes.is_stuck = False\n",
+            "                lanes.is_stuck &= lanes.kept is not None\n",
             "                pass\n",
         ),
         "lanes: a retired process is released with its first reply": (

@@ -43,6 +43,8 @@ class Run:
     is_replaced: bool = False
     has_full_time: bool = True
     """False if its call has asked for a shorter attempt than the cluster gives."""
+    hangs_from: float = NEVER
+    """From then on, an end without any chunk counts like the end of the attempt."""
     is_kept: bool = False
     """It stays taken after the reply to its cancellation, so that its process is killed."""
 
@@ -358,7 +360,7 @@ class LaneBooks:
         worker = self.process(event.worker)
         is_chunk = isinstance(event, ev.ChunkArrived)
         if run.cancelled_at == NEVER and run.worker.lane:
-            self._note_health(worker, run, event)
+            self._note_health(now, worker, run, event)
         if is_chunk and event.reply.status == ev.CHUNK_STATUS:
             run.is_streaming = True
             run.is_paused = run.cancelled_at == NEVER
@@ -384,7 +386,7 @@ class LaneBooks:
             case.is_usual &= all(reply.outcome is Outcome.EXPIRED for reply in replies)
 
     def _note_health(
-        self, worker: Worker, run: Run, event: ev.ReplyArrived | ev.ChunkArrived
+        self, now: float, worker: Worker, run: Run, event: ev.ReplyArrived | ev.ChunkArrived
     ) -> None:
         """A valid reply clears the record of its process. A later chunk of a stream does not, nor
         does the end of a stream for which no client waits."""
@@ -392,7 +394,9 @@ class LaneBooks:
         if is_chunk and event.reply.status == ev.CHUNK_STATUS:
             worker.bad_tries *= run.is_streaming
         elif is_chunk and not self.cases_of(run):
-            return
+            is_hang = now >= run.hangs_from and run.has_full_time and not run.is_streaming
+            is_ours = worker.id.slot not in self._static
+            worker.bad_tries += is_hang and is_ours and not worker.is_blocked
         elif outcome is Outcome.GARBLED:
             worker.bad_tries += 1
         elif outcome in (Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE):
@@ -430,7 +434,7 @@ class LaneBooks:
             case ev.CloseStream() if (run := self.run(action.worker)) is not None:
                 run.is_paused = False
                 run.has_full_time = True
-            case ev.Spoilt(has_hung=True):
+            case ev.Spoilt(has_hung=True) if self.event is None:
                 self.workers[action.worker].report = action
             case ev.Kill():
                 self._lose(self.workers[action.worker])
@@ -466,6 +470,7 @@ class LaneBooks:
             case.current.add(id)
             run.is_streaming = case.is_next_chunk
             run.is_isolated = case.is_suspect
+            run.hangs_from = max(case.deadline, now + self.limits.try_timeout_s)
             usual_s = min(self.limits.try_timeout_s, worker.task_timeout_s)
             run.has_full_time = (case.arrived.try_timeout_s or NEVER) >= usual_s
         if worker.blocker is not None and worker.blocker.worker == id:

@@ -19,7 +19,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.health.failing_workers import FailingWorkers
-from balancer.core.health.worker_ejection import eject_if_bad, update_record
+from balancer.core.health.worker_ejection import eject_if_bad, record_end, update_record
 from balancer.core.outcomes.failover_and_retry import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pool_settings import Policy
@@ -99,6 +99,11 @@ class Replies:
         """Handle the reply of a worker that has closed a stream for which no client waits."""
         held = member.held
         assert held is not None
+        # Django gives up a view at the deadline, so a hanging one never reaches its end.
+        usual_at = held.terms.started_at + held.terms.limits.try_timeout_s
+        is_over = now >= max(held.terms.deadline, usual_at)
+        if is_over and not member.is_streaming and member.process.is_ours:
+            record_end(self._core, member, held.terms)
         self._free(member, held, None, now)
         self._failing.judge(member.process, (_SUCCESS,), now)
         self._serve_next(member.process, now)

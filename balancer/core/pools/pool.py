@@ -474,7 +474,7 @@ class Pools:
             lane.is_streaming = False
             lane.stalls_at = None
             if before is State.CANCELLED:
-                lanes.is_stuck = False
+                lanes.is_stuck &= lanes.kept is not None
             elif before is _BUSY and member.state is _IDLE:  # the latest to reply in time is first
                 member.pool.idle[member.slot] = member.pool.idle.pop(member.slot)
             del lanes.running[lane]

@@ -71,7 +71,7 @@ class KeyedWorker:
         self.ready_at: float | None = None
         self.error = ""
         """Why it has not started, as it has reported that."""
-        self.is_aborted = self.is_unreachable = False
+        self.is_given_up = self.is_aborted = self.is_unreachable = False
         self.frozen_checks = 0
         self.held_request = False
         """True if the process has ended in the middle of a request."""
@@ -188,6 +188,11 @@ class Supervisor:
     def on_kill_order(self, token: bytes) -> None:
         """Have the worker killed if it runs a request of the link with this token. Thread-safe."""
         self._kill_orders.append(token)
+        # A worker with lanes may accept the balancer's next link before the next check, and no
+        # longer shows this token then.
+        with suppress(ValueError):  # the worker has just ended, and its shared memory is closed
+            if (worker := self._worker) and worker.request.sender == token:
+                worker.is_given_up = True
 
     def _stop(self) -> None:
         """Let the worker answer its current request and end."""
@@ -237,7 +242,8 @@ class Supervisor:
     def _why_to_abort(self, worker: KeyedWorker) -> str:
         if monotonic() > worker.request.deadline:
             return "hangs: the time of its request is over"
-        if worker.request.sender in self._kill_orders.copy():  # other threads add to it
+        orders = self._kill_orders.copy()  # other threads add to it
+        if worker.is_given_up or worker.request.sender in orders:
             return "is busy with a request that the cluster has given up"
         return ""
 

@@ -204,7 +204,7 @@ def failures_of(action: Spoilt) -> str:
     """Return what a worker that is to be replaced has done, as the predicate of a sentence."""
     if action.has_hung:
         return f"hung in {action.errors} requests in a row"
-    return f"failed {action.errors} requests in a row while others succeeded"
+    return f"failed {action.errors} requests in a row while others succeeded or were busy"
 
 
 def spoilt(action: Spoilt) -> LogMessage:
