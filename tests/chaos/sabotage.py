@@ -255,7 +255,7 @@ SABOTAGES: dict[str, Sabotage] = {
                 "            pass\n",
             ),
             Edit(
-                "tests/chaos/reloading.py", "FOLLOW_TIMEOUT_S = PATIENT_S", "LLOW_TIMEOUT_S = 5.0"
+                "tests/chaos/reloading.py", "FOLLOW_TIMEOUT_S = PATIENT_S", "FOLLOW_TIMEOUT_S = 5.0"
             ),
             Edit(
                 "tests/chaos/reloading.py", "REFUSE_TIMEOUT_S = PATIENT_S", "REFUSE_TIMEOUT_S = 2.0"
