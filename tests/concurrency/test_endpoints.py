@@ -50,7 +50,7 @@ def test_a_task_is_cancelled_beside_others(tmp_path, secrets):
 
 
 def test_a_worker_with_a_key_in_which_all_requests_hang_is_killed_under_load(tmp_path):
-    limits = "--try-timeout", "0.5s", "--hang-kill-after", "0.5s", "--ejection", "off"
+    limits = "--try-timeout", "0.5s", "--hang-kill-after", "0.5s"
     with linked(tmp_path, (SECRET,), *limits) as (_, cluster, calls):
 
         def has_second_process():

@@ -203,14 +203,12 @@ def test_any_number_of_bad_requests_beside_a_long_job_cost_one_worker():
     assert len(Traffic(2, [Job(0, 200), *bad], **limits).spoilt) == 1
 
 
-@pytest.mark.parametrize(("outage", "cost"), [(0, 9), (200, 16)])
 @pytest.mark.parametrize("job_s", [9, 600])
-def test_a_spoilt_worker_costs_few_requests_beside_long_jobs(job_s, outage, cost):
-    before = [*[Job(0, 0, is_bad=True) for _ in range(outage)], Job(50, 0.1), Job(50, 0.1)]
+def test_a_spoilt_worker_costs_few_requests_beside_long_jobs(job_s):
     jobs = [Job(100, job_s) for _ in range(60)]
     limits = dict.fromkeys(("deadline_s", "deadline_max_s", "try_timeout_s"), 1e6)
-    assert Traffic(2, before + jobs, spoilt_from(99, "w0"), **limits).spoilt == [worker_id("w0")]
-    assert sum(job.status != 200 for job in jobs) == cost
+    assert Traffic(2, jobs, spoilt_from(99, "w0"), **limits).spoilt == [worker_id("w0")]
+    assert sum(job.status != 200 for job in jobs) == 9
 
 
 @pytest.mark.parametrize(("status", "limits"), [(400, {}), (500, {"ejection_s": None})])

@@ -246,3 +246,11 @@ def test_an_application_that_gives_up_at_the_deadline_has_hung(after_s, counts) 
         story.at(story.now, request(number, stream=str(number), exclusive=True))
         said = story.at(story.now + after_s, StreamClosed(b"client", str(number)), end)
     assert ("a spoilt after 3 errors" in said) is counts
+
+
+def test_requests_that_hang_together_beside_an_answer_cost_no_process() -> None:
+    story = Story("a", lanes=4, overtime=True)
+    story.at(1000.0, *[request(number, timeout_s=5.0) for number in range(3)])
+    story.at(1001.0, request(3), answer_in("a", 4))
+    story.at(1011.0)
+    assert story.at(1012.0) == [f"cancel {number} in a" for number in range(3)]

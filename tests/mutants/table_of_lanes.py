@@ -182,6 +182,10 @@ LANES: dict[str, Slips] = {
             "return\n    holder.bad_tries += 1",
         ),
         "lanes: a short attempt counts as a hang": (" or is_shortened:", ":"),
+        "lanes: hangs beside answers count": (
+            "member.lanes.answered_at > terms.started_at or ",
+            "",
+        ),
         "lanes: a late answer is no sign of health": (" and member.lanes is None\n", "\n"),
         "lanes: a remote process that hangs is not killed": ("member.lanes.kept or holder", "None"),
     },

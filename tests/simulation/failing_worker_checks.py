@@ -24,6 +24,7 @@ class Probation:
     """Requests that others took in this round, while it was free."""
     ends: list[bool] = field(default_factory=list)
     """For each reply of the others in this round, whether it was a success."""
+    was_paused: bool = False
     is_reported: bool = False
 
     @property
@@ -40,8 +41,8 @@ class SpoiltWatch:
         self._probations: defaultdict[ev.WorkerId, Probation] = defaultdict(Probation)
         self._replaced: set[str] = set()
         """The slots without a success since their worker was reported."""
-        self._recovered: defaultdict[str, int] = defaultdict(int)
-        """For each pool, the most errors in a row after which a success has ended a probation."""
+        self._recovered: set[str] = set()
+        """The pools in which a success has ended a probation."""
         self._failed: Worker | None = None
         """The worker whose handler has failed in the latest reply."""
 
@@ -54,8 +55,7 @@ class SpoiltWatch:
             return
         if ends & {(Outcome.ANSWER, 200), (Outcome.DONE, 200)}:
             if worker.errors >= PROBATION_FROM:
-                errors = min(worker.errors, PROBATION_FROM + _ROUNDS_MIN)
-                self._recovered[worker.pool] = max(self._recovered[worker.pool], errors)
+                self._recovered.add(worker.pool)
             worker.errors = 0
             self._probations.pop(id, None)
             self._replaced.discard(id.slot)
@@ -68,9 +68,7 @@ class SpoiltWatch:
         own, self._failed, is_test = self._probations[worker.id], worker, self._is_tested(worker)
         for other in () if is_test else self._others_with_errors(worker):
             self._probations[other.id].ends.append(False)
-        is_unusual = worker.errors > self._recovered[worker.pool] or own.points >= 6
-        if worker.errors >= PROBATION_FROM and is_unusual:
-            is_test |= self._is_only_free_worker(worker)
+        is_test |= own.was_paused and self._is_only_free_worker(worker)
         if is_test:
             own.points += 3 if all(own.ends) else 2 * sum(own.ends) >= len(own.ends)
         worker.errors += 1
@@ -82,8 +80,8 @@ class SpoiltWatch:
             raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
         own.is_reported |= is_reported
         is_first_pause = worker.errors == PROBATION_FROM and not self._others_with_errors(worker)
-        is_first_pause &= not self._recovered[worker.pool]
-        is_ejected = any(isinstance(action, ev.Ejected) for action in actions)
+        is_first_pause &= worker.pool not in self._recovered
+        is_ejected = own.was_paused = any(isinstance(action, ev.Ejected) for action in actions)
         if (is_first_pause or own.is_reported) and self._has_peer(worker) and not is_ejected:
             raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")
 

@@ -67,6 +67,8 @@ class Worker:
     errors: int = 0
     bad_tries: int = 0
     """How many attempts in a row have reached their end, or have got an invalid reply."""
+    replied_at: float = -NEVER
+    """When it last gave a valid reply."""
     report: ev.Spoilt | None = None
     """Set from the report that it hangs until the cancellation that is the cause."""
     is_retired: bool = False
@@ -392,19 +394,25 @@ class LaneBooks:
         does the end of a stream for which no client waits."""
         outcome, is_chunk = event.reply.outcome, isinstance(event, ev.ChunkArrived)
         if is_chunk and event.reply.status == ev.CHUNK_STATUS:
-            worker.bad_tries *= run.is_streaming
+            if not run.is_streaming:
+                worker.bad_tries, worker.replied_at = 0, now
         elif is_chunk and not self.cases_of(run):
-            is_hang = now >= run.hangs_from and run.has_full_time and not run.is_streaming
+            is_hang = now >= run.hangs_from and not run.is_streaming
             is_ours = worker.id.slot not in self._static
-            worker.bad_tries += is_hang and is_ours and not worker.is_blocked
+            worker.bad_tries += is_hang and is_ours and self._shows_hang(worker, run)
         elif outcome is Outcome.GARBLED:
             worker.bad_tries += 1
         elif outcome in (Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE):
-            worker.bad_tries = 0
+            worker.bad_tries, worker.replied_at = 0, now
 
     def counts_as_hang(self, order: ev.Cancel) -> bool:
         """Whether the attempt has reached its end after its full time, while the loop runs."""
-        return self.event is None and not order.is_blocked and self.run(order.worker).has_full_time
+        worker, run = self.process(order.worker), self.run(order.worker)
+        return self.event is None and self._shows_hang(worker, run)
+
+    def _shows_hang(self, worker: Worker, run: Run) -> bool:
+        is_silent = worker.replied_at <= run.began_at and not worker.is_blocked
+        return is_silent and run.has_full_time and self.limits.ejection_s is not None
 
     # --- actions ------------------------------------------------------------------------------
 
@@ -434,6 +442,7 @@ class LaneBooks:
             case ev.CloseStream() if (run := self.run(action.worker)) is not None:
                 run.is_paused = False
                 run.has_full_time = True
+                run.began_at = now
             case ev.Spoilt(has_hung=True) if self.event is None:
                 self.workers[action.worker].report = action
             case ev.Kill():

@@ -36,8 +36,6 @@ from balancer.core.pools.worker_states import IN_ROTATION, LEAVING, Signal, Stat
 from balancer.core.requests.request_lifecycle import Request
 
 FIRST_PAUSE_S = 0.125
-HARMLESS_ERRORS_MAX = 9
-"""Without this bound, a worker that breaks after an outage could fail as many requests as that."""
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
 _ANSWER = Outcome.ANSWER
@@ -88,8 +86,8 @@ class FailingWorkers:
             if other is not member and not streak.is_test_due:
                 its_streak.round_errors += 1
         was_spoilt = streak.is_spoilt
-        if _is_unusual(streak, pool) and _is_only_free_worker(member):
-            streak.passes_left = 0  # no request can pass it, so each of its own is a test
+        if streak.was_paused and _is_only_free_worker(member):
+            streak.passes_left = 0  # no request could pass it during the pause
         streak.record_error()
         if streak.is_spoilt and not was_spoilt:
             is_repeat = member.slot in pool.replaced_slots
@@ -101,15 +99,17 @@ class FailingWorkers:
                 streak.is_replaced = True
         if member.state is State.IDLE and pool.serving > 1:
             self._pause(member, streak, now)
+        streak.was_paused = member.state is State.EJECTED
 
     def _pause(self, member: Member, streak: ErrorStreak, now: float) -> None:
         limits = self._core.limits
+        is_unusual = streak.length > member.pool.harmless_errors or streak.points >= 2 * CLEAN_ROUND
         if streak.is_replaced:
             duration_s = limits.ejection_max_s  # its successor ends that
         elif streak.is_spoilt:
             duration_s = doubled_s(self._ejection_s, streak.ejections, limits)
             streak.ejections += 1
-        elif _is_unusual(streak, member.pool) and _has_healthy_worker(member.pool):
+        elif is_unusual and streak.is_on_probation and _has_healthy_worker(member.pool):
             grown_s = doubled_s(FIRST_PAUSE_S, streak.length - PROBATION_FROM, limits)
             duration_s = min(grown_s, self._ejection_s)
         else:
@@ -132,7 +132,7 @@ def _record_success(member: Member) -> None:
     pool = member.pool
     streak = pool.streaks.pop(member, None)
     if streak is not None and streak.is_on_probation:
-        pool.harmless_errors = max(pool.harmless_errors, min(streak.length, HARMLESS_ERRORS_MAX))
+        pool.harmless_errors = max(pool.harmless_errors, streak.length)
     for other in pool.streaks.values():
         other.round_successes += 1
     pool.replaced_slots.discard(member.slot)
@@ -145,13 +145,6 @@ def _is_success(reply: WorkerReply) -> bool:
 def _has_healthy_worker(pool: Pool) -> bool:
     """Return True if a worker in rotation has not failed its latest request."""
     return pool.serving > len([one for one in pool.streaks if one.state in IN_ROTATION])
-
-
-def _is_unusual(streak: ErrorStreak, pool: Pool) -> bool:
-    """Return True if a worker on probation has had more errors in a row than any worker of its
-    pool has recovered from, or has failed two tests."""
-    is_long = streak.length > pool.harmless_errors or streak.points >= 2 * CLEAN_ROUND
-    return is_long and streak.is_on_probation
 
 
 def _is_only_free_worker(member: Member) -> bool:

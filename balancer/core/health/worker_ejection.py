@@ -3,10 +3,8 @@
 A worker is judged by its latest attempts. Each good reply clears its record, and a new process
 starts with a clean one.
 
-A plain worker that hangs is killed. In a process with lanes only the task is cancelled, so a
-process in which every request waits for ever would stay. Such a process is replaced when three
-attempts in a row have reached their *end*, and is ejected meanwhile. Any answer clears its record,
-even a late one, because healthy long jobs are late, too.
+In a lane only the task is cancelled, so a process in which every request hangs would stay. It is
+replaced when three attempts have reached their *end*, with no answer since the first of them began.
 """
 
 from balancer.core.core_state import CoreState
@@ -20,7 +18,7 @@ _GOOD = {Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE}
 _EJECTIONS_COUNTED_MAX = 16
 
 
-def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> None:
+def update_record(member: Member, outcomes: set[Outcome], now: float, *, is_late: bool) -> None:
     """Count an invalid reply against the worker. A valid reply resets the count. A late reply of
     a plain worker does neither, because its attempt was judged at the timeout."""
     is_late = is_late and member.lanes is None
@@ -29,15 +27,18 @@ def update_record(member: Member, outcomes: set[Outcome], *, is_late: bool) -> N
     elif outcomes & _GOOD and not is_late:
         member.bad_tries = 0
         member.ejections = 0
+        if member.lanes is not None:
+            member.lanes.answered_at = now
 
 
 def record_end(core: CoreState, holder: Member, terms: Terms) -> None:
-    """Count an attempt that has reached its end in a lane against the process, unless its call has
-    asked for less than the usual time. Have the process replaced after three in a row."""
+    """Count the end of an attempt in a lane against the process, unless the call shortened it."""
     member = holder.process
     usual_s = min(terms.limits.try_timeout_s, terms.task_timeout_s)
     is_shortened = (terms.own_try_timeout_s or usual_s) < usual_s
     if member.lanes is None or member.lanes.is_blocked or is_shortened:
+        return
+    if member.lanes.answered_at > terms.started_at or core.limits.ejection_s is None:
         return
     member.bad_tries += 1
     if member.bad_tries == core.limits.ejection_tries and member.state is not State.DRAINING:

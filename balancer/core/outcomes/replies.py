@@ -170,8 +170,13 @@ class Replies:
         """Count the worker's speed, its invalid replies and the errors of its handler."""
         if member.pool.settings.policy is _FASTEST:
             record_speed(member, held, replies, now)
-        if member.bad_tries or len(replies) > 1 or replies[0].outcome is not _ANSWER:
-            update_record(member, {reply.outcome for reply in replies}, is_late=is_late)
+        if (
+            member.lanes
+            or member.bad_tries
+            or len(replies) > 1
+            or replies[0].outcome is not _ANSWER
+        ):
+            update_record(member, {reply.outcome for reply in replies}, now, is_late=is_late)
             eject_if_bad(self._core, member, now)
         self._failing.judge(member, replies, now)
 

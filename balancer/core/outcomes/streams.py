@@ -207,7 +207,8 @@ class Streams:
         # An old stream in one lane may go on while every new request of its process hangs. So
         # there only the first chunk counts as a good reply.
         if not member.is_streaming:
-            update_record(member.process, {Outcome.ANSWER}, is_late=member.state is State.OVERDUE)
+            is_late = member.state is State.OVERDUE
+            update_record(member.process, {Outcome.ANSWER}, now, is_late=is_late)
         member.is_streaming = member.is_lane
         member.pool.longest_job.record(held.terms, now)
         self._core.pools.move(member, Signal.YIELDED)

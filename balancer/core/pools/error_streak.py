@@ -25,6 +25,8 @@ class ErrorStreak:
         self._tested_hash: bytes | None = None
         self.has_own_session = False
         """True if that key prefers this worker."""
+        self.was_paused = False
+        """True if the worker got no requests for a while after its latest error."""
         self.is_replaced = False
         self.ejections = 0
         """Since the worker is spoilt."""

@@ -32,8 +32,8 @@ class Lanes(Generic[Lane]):
         processes would pile up."""
         self.is_blocked = False
         """True while its event loop does not answer."""
-        self.was_blocked_at = -inf
-        """When the latest block of its event loop was noticed."""
+        self.answered_at = self.was_blocked_at = -inf
+        """When it last gave a valid reply, and when a block of its event loop was last noticed."""
         self.blocker: Lane | None = None
         """The lane whose request blocks the loop, if the worker could tell."""
         self.kept: Lane | None = None
