@@ -12,8 +12,9 @@ from typing import Any
 from tests.chaos.configuration import PATIENT_S
 
 SHORT_TIMEOUT_S = 10.0
-"""For a request that harms workers, and for one with ``once``. With overtime, that one waits for a
-blocked worker until its deadline, and its caller sends nothing meanwhile."""
+"""For a request that harms workers, one with ``once``, and one that every worker declines. With
+overtime, the last two wait for the late answer of a blocked worker until their deadline, because no
+other worker is left for them."""
 LONG_MAX_S = 3.0
 """Of a job that takes longer than a try should, and ends well."""
 WORK_MAX_S = 0.008
@@ -33,7 +34,7 @@ class Request:
 
     @property
     def is_patient(self) -> bool:
-        return not self.once and self.kind not in ("hurried", "crash", "hang")
+        return not self.once and self.kind not in ("hurried", "crash", "hang", "nobody")
 
     @property
     def timeout_s(self) -> float:
