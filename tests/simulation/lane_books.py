@@ -234,11 +234,6 @@ class LaneBooks:
         self.event = event
         self.replied = None
         self.lost = {}
-        for case in self.cases.values():
-            is_unlucky = case.deaths_min == 2 and not (
-                case.strikes_min or case.is_suspected_of_block
-            )
-            case.is_suspect &= not is_unlucky or now < case.alone_until - TINY_S
         is_next_chunk = isinstance(event, ev.ChunkAsked)
         for arrived in (event.arrival,) if is_next_chunk else arrivals_of(event):
             self.has_streams |= is_next_chunk or arrived.stream is not None
@@ -266,6 +261,11 @@ class LaneBooks:
                 self._note_reply(now, event)
             case _ if (worker := self.workers.get(getattr(event, "worker", None))) is not None:
                 self._note_news(now, worker, event)
+        for case in self.cases.values():
+            is_unlucky = case.deaths_min == 2 and not (
+                case.strikes_min or case.is_suspected_of_block
+            )
+            case.is_suspect &= not is_unlucky or now < case.alone_until - TINY_S
 
     def _in_slot(self, slot: str) -> list[Worker]:
         """Its process, and those that are to succeed it."""
