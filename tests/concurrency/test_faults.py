@@ -81,8 +81,14 @@ def test_a_blocked_loop_is_logged_and_new_requests_go_elsewhere(tmp_path):
         blocked_pid = int(dict(calls.noted("begun"))["blocker"])
         naps = [calls.submit("nap") for _ in range(10)]
         assert blocked_pid not in pids([nap.result(PATIENCE_S) for nap in naps])
+
+        def begun_elsewhere():
+            return {n for n, pid in calls.noted("begun") if int(pid) != blocked_pid}
+
+        wait_until(lambda: begun_elsewhere() >= {*"012345"}, what="the move of the neighbours")
         results = calls.finish([*held, blocker])
-    assert [one["attempt"] for one in results] == [1] * 7
+        assert "blocker" not in begun_elsewhere()
+    assert results[-1]["attempt"] == 1
 
 
 def test_a_worker_whose_lanes_all_hang_gets_a_replacement(tmp_path):

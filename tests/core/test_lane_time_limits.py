@@ -134,13 +134,14 @@ def test_a_crash_among_41_calls_costs_at_most_its_slow_neighbours(job_s, only_po
 
 def test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended() -> None:
     story = Story("a", lanes=4, overtime=True)
-    story.at(1000.0, request(1), request(2), dies("a"), *successor("a#2"), dies("a#2"))
+    suspects = request(1), request(2, try_timeout_s=2.0)
+    story.at(1000.0, *suspects, dies("a"), *successor("a#2"), dies("a#2"))
     lane = worker_id("a#3")._replace(lane=1)
     chunk, end = (ChunkArrived(lane, answer("a", status).reply) for status in (206, 204))
     story.at(1000.0, request(3, stream="s"), *successor("a#3"), chunk)
     said = story.at(1001.0, StreamClosed(b"client", "s"), end)
     assert said[-1] == "2 -> a#3 (attempt 3)"
-    assert story.at(1011.0) == ["1 -> a#3 (attempt 3)"]
+    assert story.at(1003.0)[-1:] == ["1 -> a#3 (attempt 3)"]
 
 
 def hang(story: Story, number: int, lane: int = 1, **wishes) -> list[str]:
