@@ -82,7 +82,8 @@ def lost_to_stuck_process(seed: int, core: type[Dispatcher] = Dispatcher) -> lis
     times = arrivals(dice, dice.choice((0.05, 0.3, 1)), 0, 300)
     calls = [Call(at, job_s, timeout_s=timeout_s, once=True) for at in times]
     played = FaultyTraffic(setup, [*calls, Call(5, job_s, Kind.LEAK)], core).calls[:-1]
-    failed = [one for one in played if one.status != 200]
+    # An attempt counts only if it began after the last answer, which is that of the leaking call.
+    failed = [one for one in played if one.status != 200 and one.sent_at > 5 + job_s]
     run_s = max(timeout_s, 1.2 * setup.try_timeout_s) + setup.start_s
     return [one for one in failed[3:] if one.sent_at > failed[2].sent_at + run_s]
 
