@@ -126,10 +126,17 @@ class PoolConfig:
         return self.handler is None and is_incomplete
 
     @property
+    def handler_name(self) -> str | None:
+        """The name of the handler's function or class, by which a request can choose the pool. None
+        for endpoints, and with a weight, which says that other pools do the same work."""
+        return _name_of(self.handler) if self.handler and self.weight is None else None
+
+    @property
     def settings(self) -> PoolSettings:
         """The pool's routing options, as the object that the balancer's routing code takes."""
         return PoolSettings(
             routes=self.routes,
+            handler_name=self.handler_name,
             weight=self.weight,
             policy=self.policy,
             overflow=self.overflow,
@@ -308,10 +315,13 @@ def _names(drafts: Sequence[Mapping[str, Any]]) -> Iterator[str]:
         yield name
 
 
+def _name_of(handler: str) -> str:
+    return handler.rpartition(":")[2].rpartition(".")[2]
+
+
 def _free_name(handler: str, taken: set[str]) -> str:
-    attribute = handler.rpartition(":")[2].rpartition(".")[2]
     # Python allows more letters and longer names than a pool's name may have.
-    base = "".join(c if c.isascii() else "_" for c in attribute)[:27]
+    base = "".join(c if c.isascii() else "_" for c in _name_of(handler))[:27]
     numbered = (f"{base}_{number}" for number in range(2, WORKERS_MAX))
     return base if base not in taken else next(name for name in numbered if name not in taken)
 

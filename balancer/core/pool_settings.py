@@ -37,6 +37,9 @@ class PoolSettings:
 
     routes: tuple[str, ...] = ()
     """The patterns of the routes that the pool serves. Empty: requests without a route."""
+    handler_name: str | None = None
+    """While no pool has patterns, a request whose route is another pool's ``handler_name`` skips
+    this pool. None: no request skips it."""
     weight: int | None = None
     """The pool's share of the requests that other pools with a weight could serve, too. None: the
     pool is asked in its place."""

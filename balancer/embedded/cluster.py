@@ -45,13 +45,16 @@ class Cluster(Client):
     """True once the cluster is known to have routes."""
 
     def _check_name(self, name: str) -> None:
-        """Raise AttributeError if a function is called by name on a cluster without routes. The
-        first handler would get the request, whatever the name."""
+        """Raise AttributeError if the cluster would ignore this name, so that any of its handlers
+        could get the request."""
+        if name in self._handler_names:
+            return
         if not self._has_routes and self._local is None:
             self._has_routes = any(pool["routes"] for pool in self.status()["pools"])
         if not self._has_routes:
             raise AttributeError(
-                f"no function of this cluster can be called by its name: write @task above {name!r}"
+                f"this cluster has no function {name!r} to call by its name: make it a handler, "
+                f"and if its pool has a weight, write @task above {name!r}"
             )
 
     call = CallableByName(Client.call, _check_name)
@@ -107,6 +110,7 @@ class Cluster(Client):
         for name in options.keys() & _FILE_OPTIONS:
             options[name] = "off" if options[name] is None else fspath(options[name])
         config = from_options(pools, {**options, "log_format": "json"})
+        self._handler_names = {pool.handler_name for pool in config.pools}
         self._own_pools = [pool.name for pool in config.pools if pool.handler]
         if is_local:
             # It imports the core, which would slow the start of each worker of the user's script.

@@ -104,6 +104,7 @@ class Server:
             method_and_path=self._transport.frontend.recent.method_and_path if config.app else None,
             find_worker=self._dispatcher.pools.find,
         )
+        self._monitoring.ignored_routes.configure(settings)
         self._lost: LostAttempts | None = None
         if config.otel:
             self._lost = LostAttempts(
@@ -260,6 +261,7 @@ class Server:
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
         self._transport.links.try_timeout_s = config.limits.try_timeout_s
         settings = config.pool_settings()
+        self._monitoring.ignored_routes.configure(settings)
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
         self._endpoint_slots.follow(config)
 

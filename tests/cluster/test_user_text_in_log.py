@@ -30,6 +30,10 @@ def test_the_access_log_has_one_line_for_a_request() -> None:
         cluster.wait_for_log("ms: ValueError: the last")
         cluster.wait_for_log("| ValueError: the last")
         lines = [line for line in cluster.log().splitlines() if FORGED in line]
+    (about_route,) = [line for line in lines if "is ignored" in line]
+    assert re.match(r"\S+ balancer +the route 'x", about_route)
+    assert about_route.isprintable()
+    lines.remove(about_route)
     own = [line for line in lines if line.split()[1] == "balancer"]
     assert len(own) == len(TEXTS)
     assert all(re.match(r"\S+ balancer +request \S+ answered 500", line) for line in own)

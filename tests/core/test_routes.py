@@ -62,6 +62,31 @@ def test_without_patterns_a_route_is_ignored():
     assert pools_for("anything", a=(), b=()) == "a b"
 
 
+def named(**handlers):
+    return {pool: PoolSettings(handler_name=name) for pool, name in handlers.items()}
+
+
+@pytest.mark.parametrize(
+    ("route", "expected"),
+    [
+        ("preview", "endpoints first second"),
+        ("delete", "delete endpoints"),
+        ("first", "delete endpoints first second"),
+        ("img/preview", "delete endpoints first second"),
+        (None, "delete endpoints first second"),
+    ],
+)
+def test_the_name_of_a_handler_skips_the_pools_of_other_handlers(route, expected):
+    pools = named(delete="delete", endpoints=None, first="preview", second="preview")
+    found = Routes(Pools(pools, pools).order).assign(route)
+    assert " ".join(pool.name for pool in found) == expected
+
+
+def test_the_name_of_a_handler_is_no_route_beside_patterns():
+    pools = named(plain="preview") | settings({"images": ("img/*",)})
+    assert Routes(Pools(pools, pools).order).assign("preview") == ()
+
+
 def test_a_route_gets_exactly_the_pools_whose_patterns_match():
     source = random.Random(7)
 

@@ -27,7 +27,8 @@ class Routes:
     """Maps each route to the pools that serve it.
 
     A pattern is a whole route, or has one ``*`` for any text, ``/`` included. A request without a
-    route goes to the pools without patterns. While no pool has patterns, routes are ignored.
+    route goes to the pools without patterns. While no pool has patterns, a route that is the name
+    of a handler skips the pools of the other handlers, and any other route is ignored.
     """
 
     def __init__(self, pools: tuple[Pool, ...]) -> None:
@@ -41,8 +42,9 @@ class Routes:
         patterns = [pattern for pool in pools for pattern in pool.settings.routes]
         self.patterns = [one for one in dict.fromkeys(patterns) if one != NO_ROUTE]
         """The patterns of all pools, in the order of the pools."""
+        self._handler_names = {pool.settings.handler_name for pool in pools} - {None}
         has_weights = any(pool.settings.weight is not None for pool in pools)
-        self.are_all_equal = not self.patterns and not has_weights
+        self.are_all_equal = not self.patterns and not has_weights and len(self._handler_names) < 2
         """True if every request goes to all pools in their order, so that none need be assigned."""
         self._found.clear()
 
@@ -84,14 +86,20 @@ class Routes:
         return f"{named}; the pools have {', '.join(self.patterns)[:NAMED_MAX]}: {fix}"
 
     def _match(self, route: str | None) -> Match:
-        if not self.patterns:
+        if not self.patterns and route not in self._handler_names:
             route = None
         match = self._found.get(route)
         if match is None:
             if len(self._found) >= ROUTES_KEPT_MAX:
                 self._found.clear()
-            match = self._found[route] = _find_match(route, self.pools)
+            match = self._found[route] = self._find(route)
         return match
+
+    def _find(self, route: str | None) -> Match:
+        if self.patterns or route is None:
+            return _find_match(route, self.pools)
+        named = [pool for pool in self.pools if pool.settings.handler_name in (route, None)]
+        return _find_match(None, named)
 
 
 def _starting_with(first: Pool, match: Match) -> tuple[Pool, ...]:

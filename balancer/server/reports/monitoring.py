@@ -46,6 +46,7 @@ from balancer.core.pools.worker_states import State
 from balancer.server.reports import log_messages
 from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
 from balancer.server.reports.background_work import BackgroundWork
+from balancer.server.reports.ignored_routes import IgnoredRoutes
 from balancer.server.reports.inner_calls import InnerCalls
 from balancer.server.reports.lane_reports import LaneReports
 from balancer.server.reports.log_messages import LogMessage, has_trouble
@@ -96,6 +97,7 @@ class Monitoring:
             attempts=self._attempts,
             counters=self._counters,
         )
+        self.ignored_routes = IgnoredRoutes()
         self.inner_calls = InnerCalls(self._streams.id_of)
         self.log = ActionLog(
             request_name=request_name,
@@ -139,6 +141,8 @@ class Monitoring:
                 worker = action.worker
                 since = action.arrived_at
                 uncounted.append((request, worker, since, action.started_at, now, action.route))
+                if action.route is not None and self.ignored_routes.is_watching:
+                    messages += self.ignored_routes.messages(action.route)
                 if self.log.has_access_log:
                     messages.append(self.log.reply_message(now, action, is_logged=True))
             elif type(action) is Forward and action.attempt == 1:
@@ -187,6 +191,8 @@ class Monitoring:
             return []
         self._count_action(now, action)
         messages = self.log.messages(now, action, following)
+        if type(action) is Answer:
+            messages += self.ignored_routes.messages(action.route)
         if type(action) is Answer or type(action) is Refuse or type(action) is Forget:
             self._attempts.forget(action.request)
         return messages
