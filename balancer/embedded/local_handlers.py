@@ -32,8 +32,12 @@ from balancer.worker.handler import Handler, current_request, load
 class LocalReply(Reply):
     """A reply from a handler that ran in this process, with its traceback if it failed."""
 
-    traceback: TracebackType | None = field(default=None, repr=False, compare=False)
-    """The traceback of the handler's exception, if it raised one."""
+    frames: TracebackType | None = field(default=None, repr=False, compare=False)
+    """The traceback object of the handler's exception, if it raised one."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Python can neither pickle nor copy a traceback object.
+        return Reply, tuple(getattr(self, name) for name in Reply.__dataclass_fields__)
 
 
 _NIL = WorkerReply(Outcome.ANSWER, 200, worker_messages.encode_value(None)[0])
@@ -168,7 +172,7 @@ class LocalHandlers:
         if traceback is None:
             return reply
         fields = {name: getattr(reply, name) for name in Reply.__dataclass_fields__}
-        return LocalReply(**fields, traceback=traceback)
+        return LocalReply(**fields, frames=traceback)
 
     def close(self) -> None:
         for handler in self._handlers.values():

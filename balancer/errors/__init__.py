@@ -41,6 +41,10 @@ class ClusterError(Exception):
         super().__init__(reply.error or f"status {reply.status}")
         self.reply = reply
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        # Python would pass ``args`` to the class, which holds the text and not the reply.
+        return type(self), (self.reply,), self.__dict__
+
     @property
     def status(self) -> int:
         """Return the status code of the reply."""
@@ -91,8 +95,29 @@ class Overloaded(ClusterError):
     ``queue_timeout``). Send it again later: after ``error.reply.retry_after_ms`` if that is set."""
 
 
+class _WorkerTraceback(Exception):
+    """The cause of a ``HandlerError``, by which Python prints the worker's traceback."""
+
+
 class HandlerError(ClusterError):
     """The handler raised an exception (500). ``str(error)`` is its type and message."""
+
+    def __init__(self, reply: Reply) -> None:
+        super().__init__(reply)
+        if reply.traceback:
+            self.__cause__ = _WorkerTraceback(f'\n"""\n{reply.traceback}\n"""')
+
+    @property
+    def error_type(self) -> str:
+        """Return the class of the handler's exception, such as ``"IndexError"`` or
+        ``"jobs.Corrupt"``; empty if the worker has named none."""
+        return self.reply.error_type
+
+    @property
+    def traceback(self) -> str:
+        """Return the traceback of the handler's exception as text; empty if the worker has sent
+        none."""
+        return self.reply.traceback
 
 
 class Poisoned(ClusterError):
@@ -134,7 +159,7 @@ def error_for(reply: Reply) -> ClusterError:
     """Return the exception for a reply with a status other than 200. If the handler has failed in
     this process, its traceback ends in the handler, where debuggers then stop."""
     kind = _BY_REASON.get(reply.reason) or _BY_STATUS.get(reply.status, ClusterError)
-    return kind(reply).with_traceback(getattr(reply, "traceback", None))
+    return kind(reply).with_traceback(getattr(reply, "frames", None))
 
 
 def outcome(reply: Reply | Exception, return_exceptions: bool) -> Any:

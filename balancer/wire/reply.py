@@ -36,6 +36,10 @@ class Reply:
     """Set if the request has a key: ``hit`` if the key's own worker answered, else ``moved``."""
     request: str = field(default="", compare=False, repr=False)
     """In an error from the cluster: the request's id in the log and for ``trace``."""
+    error_type: str = field(default="", compare=False, repr=False)
+    """If the handler raised an exception: the name of its class, as in ``HandlerError``."""
+    traceback: str = field(default="", compare=False, repr=False)
+    """If the handler raised an exception: its traceback, as in ``HandlerError``."""
 
 
 class _UsualReply:
@@ -46,6 +50,7 @@ class _UsualReply:
     def __init__(self, status: int, body: Any, worker: str, attempts: int) -> None:
         self.status, self.body, self.worker, self.attempts = status, body, worker, attempts
         self.error = self.reason = self.sticky = self.request = ""
+        self.error_type = self.traceback = ""
         self.retry_after_ms = self.id = None
         self.tried, self.may_have_run = (), False
         self.__class__ = Reply  # type: ignore[assignment]
@@ -53,6 +58,7 @@ class _UsualReply:
 
 _FIELDS = Reply.__dataclass_fields__.keys()
 _USUAL_FIELDS = {"status", "body", "worker", "attempts"}
+_TEXTS = ("error", "reason", "error_type", "traceback")
 
 
 ReadTyped = Callable[[bytes, memoryview], Any]
@@ -79,9 +85,11 @@ def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
         known = fields
         if not fields.keys() <= _FIELDS:  # a later version of the balancer may send more
             known = {name: fields[name] for name in _FIELDS if name in fields}
-        if type(known["status"]) is not int or type(known.get("reason", "")) is not str:
+        if type(known["status"]) is not int:
             raise WireError("not a reply of a balancer")
-        if "error" in known and type(known["error"]) is not str:
+        if not known.keys().isdisjoint(_TEXTS) and any(
+            type(known.get(name, "")) is not str for name in _TEXTS
+        ):
             raise WireError("not a reply of a balancer")
         return Reply(**known, tried=tried)
     except (AttributeError, KeyError, TypeError) as error:

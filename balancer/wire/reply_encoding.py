@@ -11,6 +11,7 @@ from balancer.core.events import STATUS, FailedTry, Reason, Refuse, Sticky, Work
 from balancer.core.requests.error_texts import ERRORS, UNREAD_ERROR
 from balancer.wire.client_request import ClientRequestId
 from balancer.wire.typed_payload import MARK
+from balancer.wire.worker_reply import HandlerRaised
 
 UNREAD_STATUS = 507
 
@@ -36,6 +37,8 @@ def encode_answer(
         reason = "handler_error" if reply.status == 500 else Reason.MALFORMED.value
         fields = {"status": reply.status, "error": reply.error, "reason": reason}
         fields["may_have_run"] = reply.status == 500  # it has run: the handler raised
+        if isinstance(reply, HandlerRaised):
+            fields |= {"error_type": reply.error_type, "traceback": reply.traceback}
     fields |= {"worker": worker, "attempts": attempts} | _tried(tried) | _sticky(sticky)
     if id is not None:
         fields["id"] = id

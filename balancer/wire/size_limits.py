@@ -9,6 +9,8 @@ BATCH_MAX = 1024
 """Most requests in one message between balancer and worker."""
 BATCH_ENTRY_BYTES_MAX = 1024
 """By how much the header of a batch may grow for each request."""
+EXCEPTION_BYTES_MAX = 64 * 1024
+"""The limit for the class and the traceback of a handler's exception, in place of max_body."""
 
 ROUTE_CHARACTERS_MAX = 200
 """Workers do not get longer routes. No method has such a name, and the header of a batch must not

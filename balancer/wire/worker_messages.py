@@ -325,6 +325,14 @@ def encode_error(status: int, error: str) -> list[bytes]:
     return [msgpack.packb({"status": status, "error": error}), _NIL]
 
 
+def encode_exception(error: str, error_type: str, traceback: str) -> list[bytes]:
+    """Encode the reply for a handler's exception. Its class and traceback take the place of the
+    value, which older balancers ignore. The header has no room for them, least of all in a
+    batch."""
+    details = {"error_type": error_type, "traceback": traceback}
+    return [encode_error(500, error)[0], msgpack.packb(details, unicode_errors="replace")]
+
+
 def encode_retry(error: str, delay_s: float) -> list[bytes]:
     """Encode a worker's reply that asks for a retry after ``delay_s``; 0 means the default."""
     fields = {"status": RETRY_STATUS, "error": error, "retry_after_ms": math.ceil(delay_s * 1000)}

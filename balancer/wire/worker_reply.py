@@ -16,9 +16,10 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
+from balancer.core.fast_dataclass import record
 from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import Blob, WireError, decode_map, read_field
-from balancer.wire.size_limits import batch_header_bytes_max
+from balancer.wire.size_limits import EXCEPTION_BYTES_MAX, batch_header_bytes_max
 from balancer.wire.typed_payload import split, view_of
 from balancer.wire.worker_messages import BACKGROUND_WORK_CHARACTERS_MAX, RETRY_STATUS
 
@@ -33,6 +34,14 @@ _WITHOUT_VALUE = {
 }
 """Replies without a value and without an error, by status."""
 UNKNOWN_WORK = "unknown, because the worker does not report it: upgrade failover-cluster there"
+
+
+@record
+class HandlerRaised(WorkerReply):
+    """The reply of a worker that tells the class and the traceback of its handler's exception."""
+
+    error_type: str = ""
+    traceback: str = ""
 
 
 def decode_pong(worker: WorkerId, frames: Sequence[Blob]) -> WorkerReady:
@@ -72,8 +81,11 @@ def decode_worker_reply(
     of other programs is validated, because one invalid value would make the client's reply
     unreadable."""
     value = frames[-1]
-    if len(frames) > 2 or len(value) > max_body_bytes:
+    if len(frames) > 2:
         return _GARBLED
+    if len(value) > max_body_bytes:
+        reply = decode_worker_reply(frames, len(value), is_trusted)
+        return reply if _fits(reply, value, max_body_bytes) else _GARBLED
     if is_trusted and len(frames) == 1 and value and type(value) is bytes:
         return WorkerReply(_ANSWER, 200, value)
     try:
@@ -82,7 +94,9 @@ def decode_worker_reply(
         fields = decode_map(frames[0])
         if "took_us" in fields:
             return _read_value(value, is_trusted)
-        return _read_chunk(fields, value, is_trusted) if "stream" in fields else _read_error(fields)
+        if "stream" in fields:
+            return _read_chunk(fields, value, is_trusted)
+        return _read_error(fields, value)
     except WireError:
         return _GARBLED
 
@@ -93,13 +107,24 @@ def decode_batch_reply(
     """Decode a worker's reply to a batch into one reply for each of ``count`` requests, and the
     total duration if it is reported. If one reply is invalid, all count as invalid."""
     header, values = frames[0], frames[1:]
-    if len(values) != count or max(map(len, values)) > max_body_bytes:
+    if len(values) != count:
         return (_GARBLED,) * count, None
     try:
         fields = decode_map(header, batch_header_bytes_max(count))
-        return tuple(_read_batch(fields, values, is_trusted)), _took_s(fields)
+        replies = _read_batch(fields, values, is_trusted)
     except WireError:
         return (_GARBLED,) * count, None
+    if max(map(len, values)) > max_body_bytes and not all(
+        _fits(reply, value, max_body_bytes) for reply, value in zip(replies, values, strict=True)
+    ):
+        return (_GARBLED,) * count, None
+    return tuple(replies), _took_s(fields)
+
+
+def _fits(reply: WorkerReply, value: Blob, max_body_bytes: int) -> bool:
+    """Return True if a reply is within ``max_body``. A traceback does not count: its reply would
+    be invalid, and the handler would run again on another worker."""
+    return len(value) <= max_body_bytes or type(reply) is HandlerRaised
 
 
 def decode_took_s(frames: Sequence[Blob]) -> float | None:
@@ -143,7 +168,7 @@ def _read_batch(
     if type(entries) is not list or len(entries) != count:
         raise WireError("batch must be the number of replies, or an array with an entry for each")
     return [
-        _read_value(value, is_trusted) if entry is None else _read_error(entry)
+        _read_value(value, is_trusted) if entry is None else _read_error(entry, value)
         for entry, value in zip(entries, values, strict=True)
     ]
 
@@ -171,7 +196,7 @@ def _read_chunk(fields: Mapping[str, Any], blob: Blob, is_trusted: bool) -> Work
 _STREAM_STATUS = {"piece": CHUNK_STATUS, "end": END_STATUS}
 
 
-def _read_error(fields: Any) -> WorkerReply:
+def _read_error(fields: Any, value: Blob) -> WorkerReply:
     if type(fields) is not dict:
         raise WireError("not a map")
     status, error = read_field(fields, "status", int, 0), read_field(fields, "error", str, "")
@@ -180,9 +205,22 @@ def _read_error(fields: Any) -> WorkerReply:
     delay_ms = read_field(fields, "retry_after_ms", int, -1)
     if status == RETRY_STATUS and delay_ms >= 0:
         return RetryLater(Outcome.RETRY, RETRY_STATUS, error=error, delay_s=delay_ms / 1000)
-    if status in (400, 500):
+    if status == 400:
         return WorkerReply(_ANSWER, status, error=error)
+    if status == 500:
+        return _read_exception(error, value)
     raise WireError(f"status {status}")
+
+
+def _read_exception(error: str, value: Blob) -> WorkerReply:
+    """Read a handler's error. Older workers send nil as its value, and others may send anything."""
+    try:
+        fields = decode_map(value, EXCEPTION_BYTES_MAX)
+        error_type = read_field(fields, "error_type", str, "")
+        traceback = read_field(fields, "traceback", str, "")
+    except WireError:
+        return WorkerReply(_ANSWER, 500, error=error)
+    return HandlerRaised(_ANSWER, 500, error=error, error_type=error_type, traceback=traceback)
 
 
 def _is_msgpack(value: bytes | memoryview) -> bool:

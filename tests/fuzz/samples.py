@@ -78,6 +78,7 @@ def worker_reply(dice):
     """Return the frames of a worker's message. A batch has two replies."""
     value = [dice.choice(payloads())]
     errors = [worker_messages.encode_error(500, "error"), worker_messages.encode_retry("busy", 1)]
+    errors.append(worker_messages.encode_exception("Corrupt: no", "jobs.Corrupt", "Traceback"))
     single = [value, value, *errors, worker_messages.DONE_REPLY, worker_messages.EMPTY_REPLY]
     return dice.choice(
         [

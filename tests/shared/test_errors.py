@@ -1,5 +1,7 @@
 """One class for each thing that a caller can do about a request that got no answer."""
 
+import pickle
+
 import pytest
 
 from balancer import errors
@@ -32,6 +34,8 @@ def test_every_refusal_is_the_exception_that_says_what_to_do(reason: Reason) -> 
     error = error_for(reply)
     assert type(error) is CLASSES[reason]
     assert (error.status, error.reason) == (STATUS[reason], reason.value)
+    twin = pickle.loads(pickle.dumps(error))  # noqa: S301
+    assert (type(twin), str(twin), twin.reply) == (type(error), str(error), reply)
 
 
 def test_a_handler_error_reply_becomes_a_plain_handler_error() -> None:

@@ -13,6 +13,7 @@ from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import Handler, load
 from tests.worker import jobs
+from tests.worker.worker_process import without_traceback
 
 MAX_BODY_BYTES = 2_000_000
 EMPTY, EXPIRED = WorkerReply(Outcome.EMPTY), WorkerReply(Outcome.EXPIRED)
@@ -47,7 +48,8 @@ def replies_of(
 ) -> list[WorkerReply]:
     """What becomes of each."""
     reply, count = reply_to(handler, *requests, expires_in_s=expires_in_s), len(requests)
-    return list(decode_batch_reply(reply, count, MAX_BODY_BYTES, is_trusted=False)[0])
+    replies, _ = decode_batch_reply(reply, count, MAX_BODY_BYTES, is_trusted=False)
+    return [without_traceback(one) for one in replies]
 
 
 def statuses_of(reply: list[bytes]) -> list[int | None]:
@@ -60,7 +62,7 @@ def alone(handler: str, request: Any, expires_in_s: float = HOUR_S) -> WorkerRep
     expires_at = time.monotonic() + expires_in_s
     frames = worker_messages.encode_task("r0", 2, 5.0, expires_at, msgpack.packb(request))
     reply = answer(frames, load(f"tests.worker.jobs:{handler}"), MAX_BODY_BYTES)
-    return decode_worker_reply(reply, MAX_BODY_BYTES, is_trusted=False)
+    return without_traceback(decode_worker_reply(reply, MAX_BODY_BYTES, is_trusted=False))
 
 
 # --- a plain handler ------------------------------------------------------------------------------

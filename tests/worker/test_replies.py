@@ -10,11 +10,11 @@ import pytest
 
 from balancer.core.events import Outcome, WorkerReply
 from balancer.wire import worker_messages
-from balancer.wire.worker_reply import decode_worker_reply
+from balancer.wire.worker_reply import HandlerRaised, decode_worker_reply
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import load
 from tests.support.waiting import NEVER_S
-from tests.worker.worker_process import ask, receive, serving
+from tests.worker.worker_process import ask, receive, serving, without_traceback
 
 EMPTY = WorkerReply(Outcome.EMPTY)
 MAX_BODY_BYTES = 2_000_000
@@ -35,7 +35,7 @@ def frames_of(
 
 def reply_of(handler: str, request: Any, **options: Any) -> WorkerReply:
     frames = frames_of(handler, request, **options)
-    return decode_worker_reply(frames, MAX_BODY_BYTES, is_trusted=False)
+    return without_traceback(decode_worker_reply(frames, MAX_BODY_BYTES, is_trusted=False))
 
 
 def test_none_and_empty_strings_are_distinguished_from_other_falsy_results() -> None:
@@ -64,13 +64,15 @@ def test_a_request_that_the_handler_finds_wrong_is_answered_400(
     assert reply_of("check_size", "ask another cluster") == error(500, "BadRequest: not yours")
 
 
-def test_an_error_is_answered_with_type_and_message_and_its_traceback_stays_in_the_log(
+def test_an_error_is_answered_with_type_and_message_and_the_traceback_of_the_log(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     frames = frames_of("fail", "x")
-    assert decode_worker_reply(frames, 1000, False) == error(500, "ValueError: no good")
-    assert b"Traceback" not in b"".join(frames)
+    reply = decode_worker_reply(frames, 1000, False)
+    assert without_traceback(reply) == error(500, "ValueError: no good")
+    assert isinstance(reply, HandlerRaised)
     log = capsys.readouterr().err
+    assert log.endswith(f"(try 2): {reply.traceback}\n")
     assert "request 'r1' failed (try 2): Traceback" in log
     assert 'raise ValueError("no good")' in log
     assert "handler_calls.py" not in log

@@ -20,7 +20,7 @@ import zmq
 
 from balancer.core.events import WorkerReply
 from balancer.wire import worker_messages
-from balancer.wire.worker_reply import decode_worker_reply
+from balancer.wire.worker_reply import HandlerRaised, decode_worker_reply
 from tests.support.processes import is_alive, is_sleeping, running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
@@ -125,9 +125,17 @@ def send(req: zmq.SyncSocket, request: Any) -> None:
     req.send_multipart(worker_messages.encode_task("r1", 2, 5.0, None, msgpack.packb(request)))
 
 
+def without_traceback(reply: WorkerReply) -> WorkerReply:
+    """The reply without the class and the traceback of an exception, to compare it as a whole."""
+    if type(reply) is not HandlerRaised:
+        return reply
+    return WorkerReply(reply.outcome, reply.status, reply.value, reply.error)
+
+
 def receive(req: zmq.SyncSocket) -> WorkerReply:
     """The worker's reply, read as the balancer reads that of a stranger."""
-    return decode_worker_reply(req.recv_multipart(), 64 * 1024 * 1024, is_trusted=False)
+    reply = decode_worker_reply(req.recv_multipart(), 64 * 1024 * 1024, is_trusted=False)
+    return without_traceback(reply)
 
 
 def ask(req: zmq.SyncSocket, request: Any) -> WorkerReply:

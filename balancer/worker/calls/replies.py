@@ -24,6 +24,7 @@ from balancer.worker.handler import (
 from balancer.worker.lifetime import handler_forks
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import (
+    class_name_of,
     comes_from_user_code,
     describe,
     format_traceback,
@@ -68,7 +69,11 @@ def reply_to_unpackable(task: Task, result: Any, error: BaseException) -> list[b
     _let_child_exit(error)
     problem = packing_problem(result, error)
     cause = error.__cause__ if isinstance(error, Unsendable) else error
-    log_failure(task, problem, cause if cause and comes_from_user_code(cause) else None)
+    if cause is not None and comes_from_user_code(cause):
+        error_type, stack = _class_and_traceback(cause)
+        log_failure(task, problem, cause, stack=stack)
+        return worker_messages.encode_exception(problem, error_type, stack)
+    log_failure(task, problem)
     return worker_messages.encode_error(500, problem)
 
 
@@ -93,13 +98,22 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
     if _is_bad_request(error):
         return worker_messages.encode_error(400, message_of(error) or describe(error))
     text = describe(error)
-    if logged and format_traceback(error) in logged:
+    error_type, stack = _class_and_traceback(error)
+    if logged and stack in logged:
         log_failure(task, text, level="warning")
     else:
-        log_failure(task, error=error)
+        log_failure(task, error=error, stack=stack)
         if logged is not None:
-            logged.add(format_traceback(error))
-    return worker_messages.encode_error(500, text)
+            logged.add(stack)
+    return worker_messages.encode_exception(text, error_type, stack)
+
+
+def _class_and_traceback(error: BaseException) -> tuple[str, str]:
+    """Return the name of the exception's class and its traceback, or empty texts."""
+    try:
+        return class_name_of(error), format_traceback(error)
+    except BaseException:  # User code again: the error or its class may compute any attribute.
+        return "", ""
 
 
 def _is_bad_request(error: BaseException) -> bool:
@@ -115,25 +129,31 @@ def _let_child_exit(error: BaseException) -> None:
 
 
 def log_failure(
-    task: Task, problem: str = "", error: BaseException | None = None, level: str = "error"
+    task: Task,
+    problem: str = "",
+    error: BaseException | None = None,
+    level: str = "error",
+    stack: str = "",
 ) -> None:
-    """Log that a request has failed, with a line of text, an exception, or both."""
+    """Log that a request has failed, with a line of text, an exception, or both. ``stack`` is the
+    exception's traceback, if it is already formatted."""
     what = f"request {task.id!r} failed (try {task.attempt})"
-    log_in_request(task, f"{what}: {printable_line(problem)}" if problem else what, error, level)
+    line = f"{what}: {printable_line(problem)}" if problem else what
+    log_in_request(task, line, error, level, stack)
     if current_request.spans is not None and error is not None:
-        details = type(error).__qualname__, message_of(error), format_traceback(error)
+        details = type(error).__qualname__, message_of(error), stack or format_traceback(error)
         current_request.spans.record_exception(task, *details)
 
 
 def log_in_request(
-    task: Task, what: str, error: BaseException | None, level: str = "error"
+    task: Task, what: str, error: BaseException | None, level: str = "error", stack: str = ""
 ) -> None:
     """Log an error of a call that has ended. ``current()`` still gives its request, with no time
     left, because the user's filters and Sentry's hooks may ask for it."""
     ended = current_for(task, 0.0)._replace(deadline=time.monotonic())
     token = own_request.set(lambda: ended)
     try:
-        log_error(what, error, task.id, level=level)
+        log_error(what, error, task.id, level=level, stack=stack)
     finally:
         own_request.reset(token)
 

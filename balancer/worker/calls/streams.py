@@ -93,7 +93,8 @@ def reply_with_chunk(task: Task, chunk: Any, max_body_bytes: int) -> tuple[list[
 def reply_to_late_error(task: Task, error: BaseException) -> list[bytes]:
     """Return the reply to an exception after the first chunk, when no worker can take over."""
     if isinstance(error, Decline | Retry):
-        error = RuntimeError(f"{describe(error)} (raised after the first chunk)")
+        text = f"{describe(error)} (raised after the first chunk)"
+        error = RuntimeError(text).with_traceback(error.__traceback__)
     return reply_to_error(task, error)
 
 

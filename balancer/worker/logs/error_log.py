@@ -25,12 +25,14 @@ def log_error(
     *,
     level: str = "error",
     is_printed_elsewhere: bool = False,
+    stack: str = "",
 ) -> None:
     """Log ``what`` went wrong, with the exception and the id of its request. Never raise: user
-    code may have closed stderr or set up a handler that fails, and the reply must still be sent."""
+    code may have closed stderr or set up a handler that fails, and the reply must still be sent.
+    ``stack`` is the traceback as text, if the caller has it, because formatting is slow."""
     if not is_printed_elsewhere:
         with suppress(Exception):
-            text = what if error is None else f"{what}: {format_traceback(error)}"
+            text = what if error is None else f"{what}: {stack or format_traceback(error)}"
             _print(OutputRecord(printable_block(text), level, request))
     if "logging" in sys.modules:  # else nothing listens, and the import would only take time
         with suppress(Exception):

@@ -1,6 +1,8 @@
 """Format the exceptions of user code, as clients and the log get them."""
 
+import os
 import re
+import sys
 from types import TracebackType
 
 ERROR_CHARS_MAX = 1000
@@ -14,6 +16,23 @@ def describe(error: BaseException) -> str:
     name = type(error).__name__
     message = message_of(error)
     return _bounded(f"{name}: {message}" if message else name)
+
+
+def class_name_of(error: BaseException) -> str:
+    """Return the name of the exception's class, with its module unless it is built in."""
+    kind = type(error)
+    module = _script_name() if kind.__module__ == "__main__" else kind.__module__
+    is_bare = module in ("builtins", "")
+    return _bounded(kind.__qualname__ if is_bare else f"{module}.{kind.__qualname__}")
+
+
+def _script_name() -> str:
+    """Return the name by which a worker would import the running script. So a class has the same
+    name if the handler runs in the script's own process."""
+    main = sys.modules["__main__"]
+    if main.__spec__ is not None:
+        return main.__spec__.name
+    return os.path.splitext(os.path.basename(getattr(main, "__file__", None) or ""))[0]
 
 
 def message_of(error: BaseException) -> str:
