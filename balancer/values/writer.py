@@ -30,6 +30,7 @@ from enum import Enum
 from typing import Any
 
 from balancer.values import registry, standard_types
+from balancer.values.models import sendable_dump
 from balancer.values.registry import NOT_PLAIN
 from balancer.values.unsendable import Unsendable, refusal_of
 from balancer.wire.typed_payload import head_for
@@ -81,6 +82,16 @@ class _Writer:
         self._open.remove(id(value))
         return description
 
+    def can_write(self, value: Any) -> bool:
+        """Return True if the value can be sent. This discards all that has been written."""
+        self.packed.clear()
+        self._open.clear()
+        try:
+            self.write(value, 0)
+        except Unsendable:
+            return False
+        return True
+
     def _write_by_type(self, value: Any, depth: int) -> Description:
         entry = _entry_for(type(value))
         if entry is not None:
@@ -117,14 +128,14 @@ class _Writer:
         raise refusal_of(value)
 
     def _write_model(self, model: Any, depth: int) -> Description:
-        """Append a pydantic model. Its mode "json" knows more types, such as URLs, but is only the
-        second choice, because it makes text of bytes and dates, and refuses arrays."""
+        """Append the ``model_dump()`` of a pydantic model. pydantic converts those parts that
+        cannot be sent, such as URLs."""
         size_bytes, opened = len(self.packed), {*self._open}
         try:
             return self.write(_encoded(model, type(model).model_dump), depth)
         except Unsendable as error:
             try:
-                form = model.model_dump(mode="json")
+                form = sendable_dump(model, _Writer().can_write)
             except Exception:
                 raise error from error.__cause__
         del self.packed[size_bytes:]

@@ -1,0 +1,103 @@
+"""Make a pydantic model sendable if its ``model_dump()`` has parts such as URLs or IP addresses.
+
+pydantic's mode "json" converts these parts. But it also makes text of dates and bytes, and refuses
+arrays and bytes that are not UTF-8. So only the parts that cannot be sent are taken from that mode.
+"""
+
+import sys
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Any
+
+Unsent = dict[Any, Any] | bool
+"""Which parts of a value cannot be sent: all or none, or the same for each key or index that has
+such a part. This is also the format of the argument ``include`` of ``model_dump``."""
+
+_SEQUENCES = (list, tuple, deque)
+_NO_JSON = object()
+"""Stands for the JSON form of a value if the model could not give one."""
+
+
+def sendable_dump(model: Any, can_send: Callable[[Any], bool]) -> Any:
+    """Return the model's ``model_dump()``, with the JSON form of each part that cannot be sent.
+    It may raise any exception, because it runs the model's serializers."""
+    try:
+        dump = model.model_dump()
+    except Exception:  # as for a set of models, whose dicts cannot be items of a set
+        return model.model_dump(mode="json")
+    parts = _Parts(can_send)
+    unsent = parts.unsent_in(dump)
+    with suppress(Exception):
+        # ``include`` takes the names of fields, but ``dump`` may have their aliases.
+        include = parts.unsent_in(model.model_dump(by_alias=False))
+        return parts.replaced(dump, unsent, model.model_dump(mode="json", include=include))
+    # A serializer of the user's may ignore ``include``, need all fields, or rearrange them.
+    try:
+        whole = model.model_dump(mode="json")
+    except Exception:
+        return parts.replaced(dump, unsent, _NO_JSON)
+    with suppress(Exception):
+        return parts.replaced(dump, unsent, whole)
+    return whole
+
+
+class _Parts:
+    """Finds and replaces the parts of a model's dump that cannot be sent."""
+
+    def __init__(self, can_send: Callable[[Any], bool]) -> None:
+        self._can_send = can_send
+
+    def unsent_in(self, value: Any) -> Unsent:
+        if self._can_send(value):
+            return False
+        if not isinstance(value, (dict, *_SEQUENCES)):
+            return True
+        pairs = value.items() if isinstance(value, dict) else enumerate(value)
+        found = {key: unsent for key, item in pairs if (unsent := self._unsent_at(key, item))}
+        if isinstance(value, _SEQUENCES) and [*found.values()].count(True) == len(value):
+            return True  # so the JSON form of a list of URLs need not be a list
+        return found
+
+    def _unsent_at(self, key: Any, item: Any) -> Unsent:
+        return self.unsent_in(item) or not self._can_send(key)
+
+    def replaced(self, value: Any, unsent: Unsent, json: Any) -> Any:
+        """Return the value with its unsent parts taken from ``json``, which has only these parts or
+        all of them. Raise an exception if ``json`` has another structure."""
+        if not isinstance(unsent, dict):
+            if self._can_send(value):  # only its key cannot be sent
+                return value
+            return _default_json(value) if json is _NO_JSON else json
+        if isinstance(value, dict):
+            return dict(self._replaced_pairs(value, unsent, json))
+        items = list(value)
+        if json is _NO_JSON:
+            json = [_NO_JSON] * len(items)
+        if not isinstance(json, list):
+            raise TypeError("the JSON form is no list")
+        indexes = range(len(items)) if len(json) == len(items) else unsent
+        for index, part in zip(indexes, json, strict=True):
+            if index in unsent:
+                items[index] = self.replaced(items[index], unsent[index], part)
+        return items
+
+    def _replaced_pairs(
+        self, value: dict[Any, Any], unsent: dict[Any, Any], json: Any
+    ) -> Iterator[tuple[Any, Any]]:
+        for key, item in value.items():
+            if key not in unsent:
+                yield key, item
+                continue
+            text = key if type(key) is str else next(iter(_default_json({key: None})))
+            part = json if json is _NO_JSON else json[text]
+            yield key if self._can_send(key) else text, self.replaced(item, unsent[key], part)
+
+
+def _default_json(value: Any) -> Any:
+    """Return the JSON form that pydantic has for a value outside any model. If it has none, return
+    the value, so that the writer's error names its place."""
+    if not isinstance(value, Iterator):  # an earlier dump may have taken its items
+        with suppress(Exception):
+            return sys.modules["pydantic_core"].to_jsonable_python(value)
+    return value
