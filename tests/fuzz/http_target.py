@@ -2,11 +2,13 @@
 
 from types import SimpleNamespace
 
+from balancer.web.gateway.form_payload import payload_of
 from balancer.web.gateway.function_requests import _pack
 from balancer.web.gateway.http_request import read_options, read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.gateway.streamed_response import accepted_format
+from balancer.web.gateway.upload import Form
 from balancer.web.guards import Guard, _read_token
 from balancer.web.http_exchange import HttpExchange
 from balancer.web.request_parser import _with_repeated
@@ -23,6 +25,7 @@ HEADERS = [
 ]
 BODIES = ['{"a": [1, -2.5e3, null, true], "b": {"c": "\\u00e9 é"}}', "[[1]]", '"text"', "12"]
 BODIES += ['--cut\r\nContent-Disposition: form-data; filename="a"\r\n\r\nfile\r\n--cut--\r\n']
+BODIES += ['--cut\r\nContent-Disposition: form-data; name="a"\r\n\r\né\r\n' * 2 + "--cut--\r\n"]
 WORDS = [
     *(b"NaN", b"inf", b"-", b"e999", b"9" * 30, b"9" * 5000, b"\\ud800", b"\xed\xa0\x80"),
     *(b"[" * 5000, b"[" * 600 + b"]" * 600, b"\xff", b"\xef\xbb\xbf", "²".encode(), b";", b","),
@@ -62,7 +65,10 @@ async def _read_request(exchange, sent):
     try:
         options = read_options(exchange.headers, max_s=300.0)
         timeout_s = options.pop("timeout_s", None) or 30.0
-        packed = _pack(await read_payload(exchange, memory), "", timeout_s, options)
+        payload = await read_payload(exchange, memory)
+        if isinstance(payload, Form):
+            payload = payload_of(payload, {})
+        packed = _pack(payload, "", timeout_s, options)
         assert 0 < packed.timeout_s <= 300, options
     except Refusal as refusal:
         sent.append(refusal.response())

@@ -1,18 +1,21 @@
-"""The type of a body decides whether the handler gets JSON or the bytes of a file."""
+"""The type of a body decides whether the handler gets JSON, a file or the parts of a form."""
 
 import asyncio
 from types import SimpleNamespace
 
 import pytest
 
+from balancer.web.gateway import form_payload
 from balancer.web.gateway.http_request import read_payload
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
+from balancer.web.gateway.upload import PARTS_MAX, Form
 from balancer.web.http_exchange import HttpExchange
 
 FORM = "multipart/form-data; boundary=cut"
 FILE = b'Content-Disposition: form-data; name="file"; filename="a.jpg"\r\n'
 FIELD = b'Content-Disposition: form-data; name="size"\r\n'
+TEXT_IN = b"Content-Type: text/plain; charset=%b\r\n"
 PICTURE = b"\xff\xd8" + bytes(range(256))
 
 
@@ -25,7 +28,8 @@ def payload_of(body, content_type):
     exchange.add_body(body)
     exchange.end_body()
     limits = SimpleNamespace(max_body_bytes=1 << 20, queue_limit_bytes=1 << 20)
-    return asyncio.run(read_payload(exchange, BodyMemory(limits)))
+    payload = asyncio.run(read_payload(exchange, BodyMemory(limits)))
+    return form_payload.payload_of(payload, {}) if isinstance(payload, Form) else payload
 
 
 def form(*parts):
@@ -77,11 +81,32 @@ def test_the_file_is_read_from_every_variant_of_a_form(body, kind):
 
 
 @pytest.mark.parametrize(
+    ("parts", "payload"),
+    [
+        ([(FILE, PICTURE), (FIELD, b"10")], {"file": PICTURE, "size": "10"}),
+        ([(FIELD, "猫\r\n".encode())], {"size": "猫\r\n"}),
+        ([(FILE, b""), (FIELD, b""), (FILE, b"b")], {"file": [b"", b"b"], "size": ""}),
+        ([(FILE.replace(b"a.jpg", b""), b""), (FIELD, b"1")], {"size": "1"}),
+        ([(FIELD.replace(b"size", "größe".encode()), b"1")], {"größe": "1"}),
+        ([(FIELD.replace(b'="size"', b"*=utf-8''%C3%A9"), b"1")], {"é": "1"}),
+        ([(FIELD + TEXT_IN % b"ISO-8859-1", b"\xe9")], {"size": "é"}),
+        ([(FIELD + b"Content-Type: application/json\r\n", b"1")] * 2, {"size": ["1", "1"]}),
+        ([(FIELD + b"Content-Type: image/png\r\n", b"1")] * 2, {"size": [b"1", b"1"]}),
+        ([(FIELD, b"a")] * PARTS_MAX, {"size": ["a"] * PARTS_MAX}),
+    ],
+)
+def test_any_other_form_arrives_as_a_map(parts, payload):
+    assert payload_of(form(*parts), FORM) == payload
+
+
+@pytest.mark.parametrize(
     ("body", "kind", "why"),
     [
-        (form((FILE, b"a"), (FILE, b"b")), FORM, "several parts: .* --app"),
-        (form((FILE, b"a"), (FIELD, b"b")), FORM, "several parts: .* --app"),
-        (form((FIELD, b"a")), FORM, "no file: .* --app"),
+        (form(*[(FIELD, b"a")] * (PARTS_MAX + 1)), FORM, "more than 1000 parts"),
+        (form((FILE, b"a"), (b"", b"b")), FORM, "a part has no name"),
+        (form((FILE, b"a"), (FIELD, b"b"))[:-6], FORM, "closing boundary is missing"),
+        (form((FIELD, b"\xff")), FORM, "'size' cannot be read as 'utf-8'"),
+        (form((FIELD + TEXT_IN % b"punycode", b"a-")), FORM, "send text as UTF-8"),
         (form((FILE.replace(b"a.jpg", b""), b"")), FORM, "no file"),
         (form(), FORM, "no file"),
         (form((FILE, b"a"))[:-6], FORM, "closing boundary is missing"),

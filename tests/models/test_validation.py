@@ -178,7 +178,23 @@ def test_the_schema_shows_no_default_that_may_be_a_password():
 
     fields = pydantic_schema(Settings, is_answer=False)["properties"]
     assert [one.get("default") for one in fields.values()] == [None, None, 3, None]
-    assert fields["data"]["contentEncoding"] == "base64"
+
+
+def test_a_model_that_decodes_base64_itself_says_so():
+    class Page(BaseModel, val_json_bytes="base64"):
+        pdf: bytes
+
+    assert pydantic_schema(Page, is_answer=False)["properties"]["pdf"]["format"] == "base64url"
+
+
+@pytest.mark.parametrize("setting", ["utf8", "base64"])
+def test_bytes_are_base64_only_in_an_answer(setting):
+    class Page(BaseModel, ser_json_bytes=setting):
+        pdf: bytes
+
+    taken, given = (pydantic_schema(Page, is_answer=one)["properties"] for one in (False, True))
+    assert taken["pdf"] == {"type": "string", "format": "binary", "title": "Pdf"}
+    assert given["pdf"] == {"type": "string", "contentEncoding": "base64", "title": "Pdf"}
 
 
 def test_a_model_that_no_request_fills_gets_no_hint():

@@ -88,6 +88,24 @@ class ClusterPaths:
             raise self.refusal(path)
         return max(ends_at - clock(), TIMEOUT_MIN_S)
 
+    async def wait_for_description(self, path: str, timeout_s: float) -> float:
+        """Wait until a pool of this path has had a worker, which describes the handler. Return the
+        time that is left."""
+        clock = asyncio.get_running_loop().time
+        ends_at = clock() + timeout_s
+        while (pools := self.serving(path)) and not any(pool.is_ready for pool in pools):
+            self.refuse_if_draining()
+            if not await is_set_before(self._has_changed, ends_at):
+                raise self._still_starting([pool.name for pool in pools], "try again later")
+        return max(ends_at - clock(), TIMEOUT_MIN_S)
+
+    def serving(self, path: str) -> list[ReportedPool]:
+        """Return the pools whose routes match this path most closely."""
+        ranks = [closeness(pool.routes, path[1:] or None) for pool in self.pools]
+        if not any(ranks):
+            return self.all().get(path, [])
+        return [pool for pool, rank in zip(self.pools, ranks, strict=True) if rank == max(ranks)]
+
     def has(self, path: str) -> bool:
         """Return True if some pool serves this path."""
         return path in self._exact or any(
@@ -97,10 +115,12 @@ class ClusterPaths:
     def refusal(self, path: str) -> Refusal:
         """Return the error for an unknown path: 503 while a pool is still starting, else 404."""
         if starting := self._starting():
-            names = ", ".join(starting)
-            error = f"still starting: {names}; not all paths are known yet, so try again later"
-            return Refusal(503, error, "no_workers", headers=RETRY_SOON)
+            return self._still_starting(starting, "not all paths are known yet, so try again later")
         return self.not_found(path)
+
+    def _still_starting(self, names: list[str], advice: str) -> Refusal:
+        error = f"still starting: {', '.join(names)}; {advice}"
+        return Refusal(503, error, "no_workers", headers=RETRY_SOON)
 
     def _starting(self) -> list[str]:
         """Return the pools that are still starting, so that their URL paths are not known yet."""

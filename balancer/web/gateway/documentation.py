@@ -1,6 +1,7 @@
 """Answer GET requests: the overview of the paths, as HTML or text, and the OpenAPI document."""
 
 import json
+import shlex
 from collections.abc import Iterable
 from dataclasses import dataclass
 from html import escape
@@ -10,7 +11,8 @@ from urllib.parse import quote
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.http_request import BINARY, HEADERS, read_qualities
 from balancer.web.gateway.http_response import USE_AN_APP, Refusal, json_response
-from balancer.web.gateway.openapi import Operation, Schema, content_of, openapi, operations
+from balancer.web.gateway.openapi import Operation, openapi, operations, request_content
+from balancer.web.gateway.request_schemas import Schema, field_of, file_fields, part_of, sole_choice
 from balancer.web.http_exchange import HttpExchange, Response, text_response
 
 STYLE = (Path(__file__).parent / "overview.css").read_bytes()
@@ -88,10 +90,23 @@ def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: b
 def _command(url: str, operation: Operation, needs_token: bool) -> str:
     request = operation.handler.request
     body = "-d '{}'".format(json.dumps(_example(request)).replace("'", "\\u0027"))
-    if BINARY in content_of(request):
+    if BINARY in request_content(request):
         body = "-F file=@FILE"
+    elif file_fields(whole := sole_choice(request)):
+        body = _form_example(whole)
     token = ' -H "Authorization: Bearer $TOKEN"' if needs_token else ""
     return f"curl{token} {body} {url}{quote(operation.path, safe='/*')}"
+
+
+def _form_example(whole: Schema) -> str:
+    """Return curl's options for a form with the required fields, and at least one file."""
+    files, required = file_fields(whole), whole.get("required", [])
+    options = []
+    for name in [*required, *(files[:1] if {*files}.isdisjoint(required) else ())]:
+        value = "@FILE" if name in files else _example(part_of(field_of(whole, name)))
+        text = value if isinstance(value, str) else json.dumps(value)
+        options.append(f"-F {shlex.quote(f'{name}={text}')}")
+    return " ".join(options)
 
 
 def _text(operation: Operation) -> str:

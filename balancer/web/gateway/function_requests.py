@@ -11,10 +11,13 @@ from balancer.web.access import WarningLog
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from balancer.web.gateway.documentation import Documentation
+from balancer.web.gateway.form_payload import payload_of
 from balancer.web.gateway.http_request import read_caller, read_options, read_payload
 from balancer.web.gateway.http_response import Refusal, repeat_request_id, to_response
+from balancer.web.gateway.openapi import request_schema
 from balancer.web.gateway.request_body import BodyMemory, log_if_too_large
 from balancer.web.gateway.streamed_response import accepted_format, send_stream
+from balancer.web.gateway.upload import Form
 from balancer.web.http_exchange import HttpExchange, Response
 from balancer.wire.reply import Reply
 
@@ -62,7 +65,12 @@ class FunctionRequests:
         timeout_s = options.pop("timeout_s", None) or paths.deadline_s
         if not paths.has(path):
             timeout_s = await paths.wait_for(path, timeout_s)
-        packed = _pack(await read_payload(exchange, self._memory), path[1:], timeout_s, options)
+        payload = await read_payload(exchange, self._memory)
+        if type(payload) is Form:
+            timeout_s = await paths.wait_for_description(path, timeout_s)
+            payload = payload_of(payload, request_schema(paths, path))
+        packed = _pack(payload, path[1:], timeout_s, options)
+        del payload  # it may be large, and the call long
         if options or paths.passes_traces:
             packed.extra = read_caller(headers, with_trace=paths.passes_traces)
         format = accepted_format(headers.get(b"accept", b""))

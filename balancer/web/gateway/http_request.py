@@ -14,7 +14,7 @@ from balancer.text.printable_text import quoted
 from balancer.text.units import parse_duration_s
 from balancer.web.gateway.http_response import USE_AN_APP, Refusal
 from balancer.web.gateway.request_body import BodyMemory
-from balancer.web.gateway.upload import only_file
+from balancer.web.gateway.upload import read_form
 from balancer.web.http_exchange import HttpExchange, RawHeaders
 from balancer.wire.request_names import CALLER_ID_CHARACTERS_MAX
 from balancer.wire.trace_context import parent_in
@@ -121,7 +121,8 @@ def _choice(headers: RawHeaders, name: str, choices: dict[str, Any]) -> Any:
 
 
 async def read_payload(exchange: HttpExchange, memory: BodyMemory) -> Any:
-    """Read and decode the request's body. Raise Refusal if it is too large or invalid."""
+    """Read and decode the request's body: a JSON value, bytes or a Form. Raise Refusal if it is too
+    large or invalid."""
     headers = exchange.headers
     is_gzip = not headers.keys().isdisjoint(_CODING_HEADERS) and _is_gzip(headers)
     body = await memory.read(exchange)
@@ -129,9 +130,11 @@ async def read_payload(exchange: HttpExchange, memory: BodyMemory) -> Any:
         body = await _unpacked(body, partial(memory.reserve, exchange))
     content_type = headers.get(b"content-type", b"")
     try:  # clients send JSON under all kinds of types
-        return bytes(body) if _is_for_bytes(content_type) else _decode_json(body)
+        return bytes(body) if _is_for_bytes(content_type) else decode_json(body)
     except Refusal as refusal:
-        return _as_file(body, content_type, refusal)
+        if _media_type(content_type) != FORM:
+            return _as_file(body, content_type, refusal)
+    return await read_form(body, content_type)
 
 
 @lru_cache(maxsize=32)
@@ -142,8 +145,6 @@ def _is_for_bytes(content_type: bytes) -> bool:
 def _as_file(body: bytearray, content_type: bytes, not_json: Refusal) -> bytes:
     """Return the file in a body that is no JSON. Raise Refusal if its type is that of JSON."""
     media_type = _media_type(content_type)
-    if media_type == FORM:
-        return only_file(body, content_type)
     if not _JSON_TYPES.fullmatch(media_type):
         return bytes(body)
     if not body or "json" in media_type:
@@ -152,15 +153,16 @@ def _as_file(body: bytearray, content_type: bytes, not_json: Refusal) -> bytes:
     raise Refusal(400, f"{not_json}; {fix}") from None
 
 
-def _decode_json(body: bytearray) -> Any:
+def decode_json(body: bytes | bytearray, what: str = "the body") -> Any:
+    """Return the JSON value of a body, or of a part of it. Raise Refusal if it has none."""
     if not body:
-        raise Refusal(400, f"the body is empty: send a JSON value, for example null; {USE_AN_APP}")
+        raise Refusal(400, f"{what} is empty: send a JSON value, for example null; {USE_AN_APP}")
     try:
         return _DECODER.decode(body.decode(_encoding_of(bytes(body[:4])), "surrogatepass"))
     except RecursionError:
-        raise Refusal(400, "the body is nested too deeply") from None
+        raise Refusal(400, f"{what} is nested too deeply") from None
     except ValueError as error:
-        raise Refusal(400, f"the body is not valid JSON: {error}") from None
+        raise Refusal(400, f"{what} is not valid JSON: {error}") from None
 
 
 def _is_gzip(headers: RawHeaders) -> bool:

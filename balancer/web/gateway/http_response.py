@@ -16,7 +16,7 @@ from balancer.wire.value_paths import find_problem
 
 NOT_JSON = (TypeError, ValueError, RecursionError)
 """What ``encode_json`` raises if the value has something that JSON lacks."""
-USE_AN_APP = "for forms, queries or several files, serve a web application with --app"
+USE_AN_APP = "for queries or URL-encoded forms, serve a web application with --app"
 DRAINING = Reply(503, error=STOPPING, reason="draining", retry_after_ms=1000)
 _JSON = {b"content-type": b"application/json"}
 RETRY_SOON = {b"retry-after": b"1"}

@@ -6,11 +6,21 @@ function that has several, and shows how to send the token.
 """
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
+from functools import lru_cache
 from typing import Any, NamedTuple
 
-from balancer.web.gateway.cluster_paths import ClusterPaths
+from balancer.web.gateway.cluster_paths import ClusterPaths, ReportedPool
 from balancer.web.gateway.http_request import BINARY, FORM, HEADERS
+from balancer.web.gateway.request_schemas import (
+    ANY_VALUE,
+    Schema,
+    field_of,
+    file_fields,
+    is_file,
+    is_list,
+    sole_choice,
+)
 from balancer.web.gateway.streamed_response import CHUNK_FORMATS
 
 ANY_TEXT = "text"
@@ -27,11 +37,6 @@ _ERRORS = {
     "504": "The time of the request is over.",
 }
 _TOKEN_ERRORS = {"401": "The token is missing, wrong or old."}
-
-
-Schema = Mapping[str, Any]
-"""A JSON schema. An empty one allows any value."""
-ANY_VALUE: Schema = {}
 
 
 class Description(NamedTuple):
@@ -59,9 +64,21 @@ class Operation(NamedTuple):
 def operations(paths: ClusterPaths) -> Iterator[Operation]:
     """Yield every URL path with the description of the first handler that gets its requests."""
     for path, pools in paths.all().items():
-        by_method = json.loads(pools[0].descriptions or "{}")
-        described = Description(**by_method.get(path.rpartition("/")[2], by_method.get("", {})))
-        yield Operation(path, ", ".join(pool.name for pool in pools), described)
+        yield Operation(path, ", ".join(pool.name for pool in pools), _described(pools[0], path))
+
+
+def request_schema(paths: ClusterPaths, path: str) -> Schema:
+    """Return the schema of a request to this path, or ANY_VALUE if its handlers differ in that."""
+    schemas = [_described(one, path).request for one in paths.serving(path) if one.descriptions]
+    return schemas[0] if schemas and all(one == schemas[0] for one in schemas) else ANY_VALUE
+
+
+def _described(pool: ReportedPool, path: str) -> Description:
+    by_method = _decoded(pool.descriptions or "{}")
+    return Description(**by_method.get(path.rpartition("/")[2], by_method.get("", {})))
+
+
+_decoded = lru_cache(maxsize=32)(json.loads)
 
 
 def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dict[str, Any]:
@@ -109,9 +126,7 @@ _ERROR_SCHEMA = {
 
 def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]:
     text, request, answer, has_chunks = operation.handler
-    takes, gives = content_of(request), content_of(answer) | (_CHUNKS if has_chunks else {})
-    if BINARY in takes:
-        takes[FORM] = {"schema": _UPLOAD}
+    takes, gives = request_content(request), _content(answer) | (_CHUNKS if has_chunks else {})
     errors = {
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
         for status, meaning in sorted(meanings.items())
@@ -132,10 +147,41 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
     }
 
 
-def content_of(schema: Schema) -> dict[str, Any]:
-    """Return the media types of a body with their schemas. Bytes are base64 only within JSON."""
+def request_content(schema: Schema) -> dict[str, Any]:
+    """Return the media types of a request with their schemas. Tools offer the first one, so that is
+    a form if the request has files among its fields."""
+    content, whole = _content(schema), sole_choice(schema)
+    if BINARY in content:
+        return content | {FORM: {"schema": _UPLOAD}}
+    return {FORM: _form(whole)} | content if file_fields(whole) else content
+
+
+def _form(whole: Schema) -> dict[str, Any]:
+    fields = {name: _without_null(field_of(whole, name)) for name in whole["properties"]}
+    # Without this, Swagger UI joins the texts of a list with commas.
+    lists = {
+        name: {"style": "form", "explode": True}
+        for name, one in fields.items()
+        if is_list(one) and name not in file_fields(whole)
+    }
+    schema = {"type": "object", "properties": fields, "required": whole.get("required", [])}
+    return {"schema": schema} | ({"encoding": lists} if lists else {})
+
+
+def _without_null(field: Schema) -> Schema:
+    """A form has no null, and Swagger UI offers no file for a union."""
+    if not (choice := sole_choice(field)):
+        return field
+    return {
+        **choice,
+        **{key: one for key, one in field.items() if key != "anyOf" and one is not None},
+    }
+
+
+def _content(schema: Schema) -> dict[str, Any]:
+    """Return the media types of a body with their schemas. Bytes alone are the body itself."""
     choices = schema.get("anyOf", [schema])
-    others = [one for one in choices if "contentEncoding" not in one]
+    others = [one for one in choices if not is_file(one) and "contentEncoding" not in one]
     if len(others) == len(choices):
         return _json(schema)
     return {BINARY: {"schema": _FILE}} | (_json({"anyOf": others}) if others else {})

@@ -105,12 +105,10 @@ def _parameters_schema(parameters: Parameters, call: Any) -> Json:
 
 
 def _argument_schema(parameter: inspect.Parameter, call: Any) -> Json:
-    """Return the schema of one parameter. With ``validate``, it says what pydantic checks. Bytes
-    keep our own schema, by which the gateway offers an upload."""
+    """Return the schema of one parameter. With ``validate``, it says what pydantic checks."""
     names = names_of(call)
     own = _REQUESTS.of(resolve(parameter.annotation, names))
-    has_bytes = "contentEncoding" in json.dumps(own)
-    if has_bytes or not validate_option_of(call) or parameter.annotation is parameter.empty:
+    if not validate_option_of(call) or parameter.annotation is parameter.empty:
         return own
     return _REQUESTS.from_pydantic(evaluate(parameter.annotation, names)) or own
 

@@ -4,6 +4,7 @@ import math
 from typing import Any
 
 from pydantic import TypeAdapter
+from pydantic.json_schema import GenerateJsonSchema
 
 _REFERENCE = "#/$defs/"
 _PARTS_MAX = 50_000
@@ -17,20 +18,32 @@ def pydantic_schema(hint: Any, *, is_answer: bool) -> dict[str, Any] | None:
         adapter = TypeAdapter(hint)
         if is_answer:
             by_alias = bool(getattr(hint, "model_config", {}).get("serialize_by_alias"))
-            schema = adapter.json_schema(mode="serialization", by_alias=by_alias)
+            schema = adapter.json_schema(
+                mode="serialization", by_alias=by_alias, schema_generator=_Generator
+            )
         else:
-            schema = adapter.json_schema()
+            schema = adapter.json_schema(schema_generator=_Generator)
     except Exception:  # it runs user code
         return None
-    whole: dict[str, Any] = _Inliner(schema.pop("$defs", {})).inline(schema, ())
+    whole: dict[str, Any] = _Inliner(schema.pop("$defs", {}), is_answer).inline(schema, ())
     return whole
+
+
+class _Generator(GenerateJsonSchema):
+    """Describes bytes as they travel. pydantic goes by the setting ``ser_json_bytes``, which
+    neither decodes a request nor changes ``model_dump()``."""
+
+    def bytes_schema(self, schema: Any) -> dict[str, Any]:
+        is_decoded = self.mode == "validation" and self._config.val_json_bytes == "base64"
+        return super().bytes_schema(schema) | {"format": "base64url" if is_decoded else "binary"}
 
 
 class _Inliner:
     """Replaces references by their definitions, so that two pools may have models of one name. A
     model within itself allows any value."""
 
-    def __init__(self, definitions: dict[str, Any]) -> None:
+    def __init__(self, definitions: dict[str, Any], is_answer: bool) -> None:
+        self._is_answer = is_answer
         self._definitions = {_REFERENCE + name: one for name, one in definitions.items()}
         self._parts_left = _PARTS_MAX
 
@@ -50,7 +63,7 @@ class _Inliner:
             part = {key: value for key, value in part.items() if key != "discriminator"}
             part["anyOf"] = part.pop("oneOf")
         shown = {key: one for key, one in part.items() if _is_shown(key, one, part)}
-        if shown.get("format") == "binary":
+        if self._is_answer and shown.get("format") == "binary":
             del shown["format"]
             shown["contentEncoding"] = "base64"
         return {key: self._inline_value(key, one, enclosing) for key, one in shown.items()}

@@ -10,6 +10,10 @@ from balancer.worker.loading.annotations import is_model, type_hints
 
 Json = dict[str, Any]
 
+_BYTES_IN_REQUEST = {"format": "binary"}
+"""A file. The HTTP gateway decodes no text of a request as base64."""
+_BYTES_IN_ANSWER = {"contentEncoding": "base64"}
+
 _JSON_TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", NoneType: "null"}
 _DEPTH_MAX = 3
 """Of classes within classes. Deeper ones have no properties, which also ends a recursive type."""
@@ -33,7 +37,7 @@ class Schemas:
         if kind in _JSON_TYPES:
             return {"type": _JSON_TYPES[kind]}
         if kind in (bytes, bytearray, memoryview):
-            return {"type": "string", "contentEncoding": "base64"}
+            return {"type": "string"} | (_BYTES_IN_ANSWER if self.is_answer else _BYTES_IN_REQUEST)
         if kind in (list, set, frozenset, abc.Sequence, abc.Iterable):
             return self.array_of(arguments, depth)
         if issubclass(kind, tuple):
