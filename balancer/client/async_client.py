@@ -4,17 +4,8 @@ import asyncio
 import math
 import weakref
 from collections import deque
-from collections.abc import (
-    AsyncGenerator,
-    AsyncIterable,
-    AsyncIterator,
-    Callable,
-    Iterable,
-    Iterator,
-    Sequence,
-)
+from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Iterable, Sequence
 from contextlib import nullcontext
-from itertools import islice
 from time import monotonic
 from types import TracebackType
 from typing import Any, Unpack
@@ -23,9 +14,10 @@ from balancer.client.call import CallOptions, PackedRequest
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, BaseClient
 from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
 from balancer.client.connection.dial_and_reconnect import KeyPath
-from balancer.client.map_window import WINDOW, MapPlan, Pack, prepare_map
+from balancer.client.map_plan import MapPlan
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import ClientStreamSteps, async_chunks_of
+from balancer.client.window import IN_FLIGHT_MAX
 from balancer.errors import outcome
 from balancer.text.units import checked_seconds
 from balancer.wire.reply import Reply
@@ -134,7 +126,7 @@ class AsyncClient(BaseClient):
         *,
         timeout: float | None = None,
         once: bool = False,
-        window: int = WINDOW,
+        window: int = IN_FLIGHT_MAX,
         return_exceptions: bool = False,
         ordered: bool = True,
         **options: Unpack[CallOptions],
@@ -144,16 +136,10 @@ class AsyncClient(BaseClient):
         The arguments and exceptions are those of ``Client.map``. ``payloads`` may also be an
         asynchronous iterable.
         """
-        plan, pack, unanswered = prepare_map(
-            self._timeout_s if timeout is None else timeout,
-            window=window,
-            once=once,
-            keep_going=return_exceptions,
-            ordered=ordered,
-            **options,
+        plan, span = self._plan_map(
+            timeout, window, return_exceptions, ordered, once=once, **options
         )
-        span, pack = self._start_map_span(pack, options.get("route"))
-        results = _Map(self, plan, payloads, pack).answers(return_exceptions, unanswered)
+        results = _Map(self, plan, payloads).results()
         return results if span is None else span.around_async(results)
 
     @CallableByName
@@ -198,119 +184,73 @@ class AsyncClient(BaseClient):
             await self.close()
 
 
-class _Source:
-    """Reads the payloads that were given to ``AsyncClient.map``, without blocking the loop."""
-
-    def __init__(
-        self, payloads: Iterable[Any] | AsyncIterable[Any], on_fetched: Callable[[], None]
-    ) -> None:
-        self._payloads: Iterator[Any] | None = None
-        self._async_payloads: AsyncIterator[Any] | None = None
-        if isinstance(payloads, AsyncIterable):
-            self._async_payloads = aiter(payloads)
-        else:
-            self._payloads = iter(payloads)
-        self._fetch: asyncio.Task[list[Any]] | None = None
-        self._on_fetched = on_fetched
-
-    def take(self) -> list[Any] | None:
-        """Return a list with the map's next payload, or an empty list if there are no more.
-
-        Return None if the payload is not there yet. ``on_fetched`` is then called when it is.
-        """
-        if self._payloads is not None:
-            return list(islice(self._payloads, 1))
-        if self._fetch is None:
-            self._fetch = asyncio.create_task(self._next())
-            self._fetch.add_done_callback(lambda _: self._on_fetched())
-        if not self._fetch.done():
-            return None
-        fetch, self._fetch = self._fetch, None
-        return fetch.result()
-
-    async def _next(self) -> list[Any]:
-        assert self._async_payloads is not None
-        async for payload in self._async_payloads:
-            return [payload]
-        return []
-
-    async def close(self) -> None:
-        if self._fetch is not None:
-            self._fetch.cancel()
-            await asyncio.gather(self._fetch, return_exceptions=True)
-
-
 class _Map:
     """One running ``AsyncClient.map``: it sends the payloads, and yields their results."""
 
     def __init__(
-        self,
-        client: AsyncClient,
-        plan: MapPlan[PackedRequest],
-        payloads: Iterable[Any] | AsyncIterable[Any],
-        pack: Pack,
+        self, client: AsyncClient, plan: MapPlan, payloads: Iterable[Any] | AsyncIterable[Any]
     ) -> None:
         self._client = client  # a client that is garbage-collected closes its connection
         self._plan = plan
+        self._payloads = aiter(payloads) if isinstance(payloads, AsyncIterable) else iter(payloads)
+        self._fetch: asyncio.Task[list[Any]] | None = None
+        """The task that awaits the next payload of an asynchronous iterator."""
         self._wake_up = asyncio.Event()
-        self._source = _Source(payloads, self._wake_up.set)
-        self._pack = pack
         self._in_flight: dict[AsyncCall, int] = {}
         self._ended: deque[AsyncCall] = deque()
 
-    async def answers(
-        self, return_exceptions: bool, payloads: dict[int, Any] | None = None
-    ) -> AsyncGenerator[Any, None]:
-        """Yield the map's results, each in a pair with its payload if ``payloads`` is given. When
-        the iteration ends, stop waiting for the requests still in flight."""
+    async def results(self) -> AsyncGenerator[Any, None]:
+        """Yield the map's results. When the iteration ends, withdraw the requests in flight."""
+        plan, connection = self._plan, self._client._connection
         try:
-            while not self._plan.is_done:
+            while not plan.is_done:
                 self._wake_up.clear()
-                is_payload_missing = self._send_next()
-                if self._ended:
-                    self._read_ended(self._ended.popleft())
-                for number, reply in self._plan.answers():
-                    result = outcome(reply, return_exceptions)
-                    yield result if payloads is None else (payloads.pop(number), result)
-                if not self._ended and (is_payload_missing or self._plan.must_wait(monotonic())):
-                    await self._wait()
+                # An interrupt may have a call reported twice.
+                if self._ended and (call := self._ended.popleft()) in self._in_flight:
+                    plan.ended(self._in_flight.pop(call), call, monotonic())
+                is_payload_missing = plan.wants_payload(monotonic()) and not self._add_payload()
+                while (item := plan.next_to_send(monotonic())) is not None:
+                    self._in_flight[connection.submit(item[1], self._on_call_ended)] = item[0]
+                for result in plan.results():
+                    yield result
+                now = monotonic()
+                if not self._ended and (is_payload_missing or plan.must_wait(now)):
+                    await self._wait(plan.window.wakes_at(now) - now)
         finally:
-            for call in self._in_flight:
-                self._client._connection.forget(call)
-            await self._source.close()
+            connection.cancel(*self._in_flight)
+            if self._fetch is not None:
+                self._fetch.cancel()
+                await asyncio.gather(self._fetch, return_exceptions=True)
 
-    def _send_next(self) -> bool:
-        """Send as many of the map's requests as may be in flight. Return True if the caller's
-        asynchronous iterator has not produced the next payload yet."""
-        plan, now, is_payload_missing = self._plan, monotonic(), False
-        if plan.wants_item(now):
-            payloads = self._source.take()
-            if payloads:
-                plan.add(self._pack(payloads[0]))
-            elif payloads is None:
-                is_payload_missing = True
-            else:
-                plan.complete()
-        while (item := plan.next_to_send(monotonic())) is not None:
-            submit = self._client._connection.submit
-            call = submit(item[1], self._on_call_ended, is_burst=bool(self._ended))
-            self._in_flight[call] = item[0]
-        return is_payload_missing
+    def _add_payload(self) -> bool:
+        """Give the plan its next payload. Return False if the caller's asynchronous iterator has
+        not produced it yet."""
+        if not isinstance(self._payloads, AsyncIterator):
+            self._plan.add_next(self._payloads)
+            return True
+        if self._fetch is None:
+            self._fetch = asyncio.create_task(_at_most_one(self._payloads))
+            self._fetch.add_done_callback(lambda _: self._wake_up.set())
+        if not self._fetch.done():
+            return False
+        fetch, self._fetch = self._fetch, None
+        self._plan.add_next(iter(fetch.result()))
+        return True
 
     def _on_call_ended(self, call: AsyncCall) -> None:
         self._ended.append(call)
         self._wake_up.set()
 
-    def _read_ended(self, call: AsyncCall) -> None:
-        if call in self._in_flight:  # an interrupt may have it reported twice
-            self._plan.timeout_s = call.timeout_s
-            self._plan.ended(self._in_flight.pop(call), call.reply(), monotonic())
-
-    async def _wait(self) -> None:
-        pause_s = self._plan.wakes_at(monotonic()) - monotonic()
+    async def _wait(self, pause_s: float) -> None:
         timer = None
         if pause_s != math.inf:
-            timer = asyncio.get_running_loop().call_later(max(0.0, pause_s), self._wake_up.set)
+            timer = asyncio.get_running_loop().call_later(pause_s, self._wake_up.set)
         await self._wake_up.wait()
         if timer is not None:
             timer.cancel()
+
+
+async def _at_most_one(payloads: AsyncIterator[Any]) -> list[Any]:
+    async for payload in payloads:
+        return [payload]
+    return []

@@ -6,10 +6,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any, ClassVar, Generic, TypedDict, TypeVar
 
-from balancer.client.error_replies import (
-    LOST,
-    lost_reply,
-)
+from balancer.client.error_replies import LOST, lost_reply
 from balancer.process import running_request
 from balancer.text.printable_text import quoted
 from balancer.text.units import SECONDS_MAX, checked_seconds
@@ -44,11 +41,6 @@ BEGIN_STREAM = {"hello": True, "stream": True}
 
 HELLO_ID = bytes(8)
 """The id of a hello; no call has it."""
-
-IN_FLIGHT_MAX = 64
-"""The most submitted calls in flight. Further ones wait in the client: thousands in flight would
-exceed ``client_limit``, and most of them would spend their time in the cluster's queue."""
-
 
 Owner = TypeVar("Owner")
 
@@ -107,6 +99,10 @@ class PackedRequest:
     exclusive: bool = False
     """True if the request must not run beside itself. It ends when its connection is lost, because
     a worker may still run it."""
+    item_of: bytes | None = None
+    """The name of its ``map``, or of its client's submitted calls. The timeout of such an *item*
+    begins when its work begins. Only the balancer knows that instant, so the client counts only
+    the time in which no balancer has the item."""
     wants_types: ClassVar[bool] = True
     waits_for_next_cluster: ClassVar[bool] = True
     """If a stopping cluster refuses the request, the client reconnects and sends it again."""
@@ -161,10 +157,8 @@ class PackedRequest:
 
     def timeout_with(self, deadline_s: float) -> float:
         """Return the seconds that the request may take in a cluster with this ``deadline``."""
-        if type(self.timeout_s) is not DefaultTimeout or deadline_s <= DEFAULT_TIMEOUT_S:
-            return self.timeout_s
-        # A map may have multiplied the default.
-        return min(self.timeout_s / DEFAULT_TIMEOUT_S * deadline_s, SECONDS_MAX)
+        is_default = type(self.timeout_s) is DefaultTimeout
+        return min(max(self.timeout_s, deadline_s), SECONDS_MAX) if is_default else self.timeout_s
 
     @property
     def only_dealer(self) -> object:
@@ -207,6 +201,8 @@ class Call(Generic[Owner]):
     """With several addresses: the refusal of each one that was asked; None of a stopping one."""
     extension_s: float = 0.0
     """How much time the cluster's ``deadline`` has added to the timeout of the request."""
+    left_s: float = 0.0
+    """The time that was left when the call was sent."""
 
     @property
     def timeout_s(self) -> float:
@@ -227,11 +223,18 @@ class Call(Generic[Owner]):
         """Return the time at which the client stops waiting for a reply."""
         return self.deadline + GRACE_S
 
+    def take_back(self, now: float) -> None:
+        """Record that no balancer has the call any more."""
+        if self.request.item_of is not None and self.is_sent:
+            self.deadline = now + self.left_s
+        self.dealer = None
+
     def frames(self, now: float) -> list[bytes]:
         """Return the ZeroMQ frames of the request, with the timeout that is left at ``now``."""
         request, extra = self.request, self.request.extra
+        self.left_s = self.deadline - now
         options = (
-            round((self.deadline - now) * 1000) or 1,
+            round((self.left_s if request.item_of is None else self.timeout_s) * 1000) or 1,
             request.try_timeout_s,
             request.once,
             request.exclusive,
@@ -239,6 +242,7 @@ class Call(Generic[Owner]):
             request.route,
             request.key,
             request.outer,
+            request.item_of,
         )
         if request.request_id is None and (extra is None or extra is BEGIN_STREAM):
             header = _repeated_header(options, extra is not None)
@@ -246,7 +250,7 @@ class Call(Generic[Owner]):
             header = _header(options, id=request.request_id, **extra or {})
         return [self.id, b"", header, request.payload]
 
-    def was_refused(self, answer: bytes) -> bool:
+    def was_refused(self, answer: bytes, now: float) -> bool:
         """Return True if ``answer`` says that the cluster is stopping, and the request may be sent
         again. In that case, also mark the call as unsent."""
         reply = read_refusal(answer)
@@ -260,7 +264,7 @@ class Call(Generic[Owner]):
         self.refusal = answer
         self.losses += reply.may_have_run
         self.may_have_run = self.losses > 0
-        self.dealer = None
+        self.take_back(now)
         return True
 
     def cancel_frames(self) -> list[bytes]:
@@ -292,7 +296,7 @@ class Call(Generic[Owner]):
 
 
 def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: Any) -> bytes:
-    timeout_ms, try_timeout_s, once, exclusive, priority, route, key, outer = options
+    timeout_ms, try_timeout_s, once, exclusive, priority, route, key, outer, item_of = options
     return client_request.encode_header(
         timeout_ms=timeout_ms,
         try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
@@ -303,6 +307,7 @@ def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: An
         key=key,
         id=id,
         outer=outer,
+        item_of=item_of,
         **extra,
     )
 

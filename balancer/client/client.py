@@ -11,9 +11,10 @@ from balancer.client.call import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
 from balancer.client.call import Call, CallOptions, PackedRequest
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
-from balancer.client.map_window import WINDOW, MapPlan, Pack, prepare_map
+from balancer.client.map_plan import MapPlan
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import ClientStreamSteps, chunks_of
+from balancer.client.window import IN_FLIGHT_MAX
 from balancer.errors import outcome
 from balancer.text.units import checked_seconds
 from balancer.tracing.requirement import missing_api
@@ -51,19 +52,17 @@ class BaseClient:
         request.extra = span.header_fields
         return span
 
-    def _start_map_span(self, pack: Pack, route: str | None) -> "tuple[CallSpan | None, Pack]":
-        """With ``otel``, start the span of a map. Return it, and a ``pack`` that adds its trace."""
+    def _plan_map(
+        self, timeout: float | None, *arguments: Any, **options: Any
+    ) -> "tuple[MapPlan, CallSpan | None]":
+        """Return the plan of a ``map``, and with ``otel`` its span."""
+        timeout_s = self._timeout_s if timeout is None else timeout
+        plan = MapPlan(*arguments, **options, timeout_s=timeout_s)
         if self._new_span is None:
-            return None, pack
-        span = self._new_span("map", route)
-
-        def pack_with_trace(payload: Any) -> PackedRequest | Exception:
-            request = pack(payload)
-            if isinstance(request, PackedRequest):
-                request.extra = span.header_fields
-            return request
-
-        return span, pack_with_trace
+            return plan, None
+        span = self._new_span("map", options.get("route"))
+        plan.extra = span.header_fields
+        return plan, span
 
     def _pack(
         self, payload: Any, timeout: float | None, once: bool, id: Any, options: CallOptions
@@ -180,7 +179,8 @@ class Client(BaseClient):
         it is killed and replaced, and no other worker gets the call.
 
         The client has up to 64 submitted calls in flight. Further ones wait until it sends them,
-        and their timeout begins then.
+        and a timeout that the call or the client has set begins then. The default timeout begins
+        when the work begins.
         """
         request = self._pack(payload, timeout, once, id, options)
         span = self._start_span("call", request)
@@ -229,7 +229,7 @@ class Client(BaseClient):
         *,
         timeout: float | None = None,
         once: bool = False,
-        window: int = WINDOW,
+        window: int = IN_FLIGHT_MAX,
         return_exceptions: bool = False,
         ordered: bool = True,
         **options: Unpack[CallOptions],
@@ -237,8 +237,8 @@ class Client(BaseClient):
         """Return an iterator over the results of many payloads, in their order.
 
         - ``payloads``: an iterable; it is read while the requests run.
-        - ``timeout``: seconds for each request, not for the whole map.
-        - ``once``: never run a request twice. Fewer requests are then in flight.
+        - ``timeout``: seconds for each request, from the start of its work.
+        - ``once``: never run a request twice.
         - ``window``: the most requests in flight. The client starts with fewer and adapts their
           number to the cluster.
         - ``return_exceptions``: yield the exception of a failed request in place of its result.
@@ -246,24 +246,14 @@ class Client(BaseClient):
         - ``ordered``: if False, yield a pair of payload and result as soon as a result is there.
         - ``try_timeout``, ``priority``, ``route``, ``key``: as for ``call``.
 
-        A request that was refused or timed out only because too many were in flight is sent again.
+        A request that was refused for lack of room, and has not run, is sent again.
         Raises TypeError, ValueError or OverflowError as ``call`` does, and ValueError if ``window``
         is below 1.
         """
-        plan, pack, unanswered = prepare_map(
-            self._timeout_s if timeout is None else timeout,
-            window=window,
-            once=once,
-            keep_going=return_exceptions,
-            ordered=ordered,
-            **options,
+        plan, span = self._plan_map(
+            timeout, window, return_exceptions, ordered, once=once, **options
         )
-        span, pack = self._start_map_span(pack, options.get("route"))
-        replies = self._run_plan(plan, map(pack, payloads))
-        if unanswered is None:
-            results = (outcome(reply, return_exceptions) for _, reply in replies)
-        else:
-            results = ((unanswered.pop(n), outcome(one, return_exceptions)) for n, one in replies)
+        results = self._run_plan(plan, iter(payloads))
         return results if span is None else span.around(results)
 
     @CallableByName
@@ -292,30 +282,23 @@ class Client(BaseClient):
     def _chunks_of(self, request: PackedRequest) -> Iterator[Any]:
         return chunks_of(self._connection, ClientStreamSteps(request), self)
 
-    def _run_plan(
-        self, plan: MapPlan[PackedRequest], requests: Iterator[PackedRequest | Exception]
-    ) -> Iterator[tuple[int, Reply | Exception]]:
+    def _run_plan(self, plan: MapPlan, payloads: Iterator[Any]) -> Iterator[Any]:
         connection, waiter = self._connection, Waiter()
         in_flight: dict[Call[Waiter], int] = {}
         try:
             while not plan.is_done:
-                if plan.wants_item(monotonic()):
-                    request = next(requests, None)
-                    if request is None:
-                        plan.complete()
-                    else:
-                        plan.add(request)
+                if plan.wants_payload(monotonic()):
+                    plan.add_next(payloads)
                 while (item := plan.next_to_send(monotonic())) is not None:
                     in_flight[connection.submit(item[1], waiter)] = item[0]
                 call = waiter.take()
-                if call is None and plan.must_wait(monotonic()):
-                    call = connection.wait(waiter, plan.wakes_at(monotonic()))
+                if call is None and plan.must_wait(now := monotonic()):
+                    call = connection.wait(waiter, plan.window.wakes_at(now))
                 if call in in_flight:
-                    plan.timeout_s = call.timeout_s
-                    plan.ended(in_flight.pop(call), call.reply(), monotonic())
-                yield from plan.answers()
+                    plan.ended(in_flight.pop(call), call, monotonic())
+                yield from plan.results()
         finally:
-            connection.forget(waiter)
+            connection.cancel(waiter)  # without a deadline, the items that wait would all run
 
     def close(self) -> None:
         """Close the connection. Calls that other threads still wait for raise ``Unavailable``."""

@@ -34,8 +34,8 @@ _PROMPT = "You: "
 _REPLY_PREFIX = "Load Balancer: "
 _EXIT_WORD = "exit"
 _READ_BYTES = 64 * 1024
-SLOW_S = 2.0
-"""After this time without an answer, a message at the terminal says what may be wrong."""
+SLOW_S = 1.0
+"""After this time without an answer, a message says what the command waits for."""
 
 
 @dataclass(frozen=True)
@@ -167,7 +167,7 @@ def _run_prompt(client: Client, style: Style) -> int:
 def _send_text(client: Client, style: Style, text: str) -> tuple[bool, str]:
     """Send one request. Return whether it succeeded, and the text to print."""
     try:
-        with _message_if_slow():
+        with _message_if_slow(client):
             reply = client.send(style.request(text), route=style.route, key=style.key)
     except (ValueError, OverflowError, RecursionError) as error:
         return False, f"This request cannot be sent: {error}"
@@ -175,13 +175,16 @@ def _send_text(client: Client, style: Style, text: str) -> tuple[bool, str]:
 
 
 @contextlib.contextmanager
-def _message_if_slow() -> Iterator[None]:
-    """Tell a user at a terminal that the answer is still awaited, after SLOW_S seconds."""
-    if not sys.stderr.isatty():
-        yield
-        return
-    text = "Still waiting: the handler is slow, or no cluster is running. Press Ctrl-C to quit."
-    timer = threading.Timer(SLOW_S, print, (text,), {"file": sys.stderr, "flush": True})
+def _message_if_slow(client: Client) -> Iterator[None]:
+    """After SLOW_S seconds, say if no cluster answers. At a terminal, also say if it is slow."""
+
+    def tell() -> None:
+        if not client._connection.is_ready:
+            print("No cluster answers yet: start it, or correct --connect.", file=sys.stderr)
+        elif sys.stderr.isatty():
+            print("Still waiting for the cluster's answer. Press Ctrl-C to quit.", file=sys.stderr)
+
+    timer = threading.Timer(SLOW_S, tell)
     timer.daemon = True
     timer.start()
     try:

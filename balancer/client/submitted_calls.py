@@ -4,25 +4,19 @@ The thread runs while there are such calls, and ends a second after the last one
 client then need no thread switch.
 """
 
-import math
 import threading
-from collections import OrderedDict
 from collections.abc import Callable
 from concurrent.futures import InvalidStateError, wait
 from functools import partial
+from time import monotonic
 from typing import Any
 
-from balancer.client.call import (
-    DEFAULT_PRIORITY,
-    IN_FLIGHT_MAX,
-    PRIORITIES,
-    Call,
-    PackedRequest,
-)
+from balancer.client.call import Call, PackedRequest
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.error_replies import UNSENT
 from balancer.client.guarded_callbacks import GuardedFuture
 from balancer.client.interruptible_lock import InterruptibleLock
+from balancer.client.window import SubmitWindow
 from balancer.errors import error_for
 from balancer.wire.reply import Reply
 
@@ -64,27 +58,26 @@ class SubmittedCalls:
         self._connection = connection
         self._waiter = Waiter()
         """The thread's waiter. Each call has one of its own, with the same inbox."""
-        self._open: dict[Waiter, tuple[CallFuture, object]] = {}
+        self._open: dict[Waiter, tuple[CallFuture, PackedRequest, object]] = {}
         """The futures that are not set yet. Each keeps its client alive, because a client that is
         garbage-collected closes its connection."""
         self._lock = InterruptibleLock()
         """Protects the following attributes."""
-        self._unsent: list[OrderedDict[Waiter, PackedRequest]] = [OrderedDict() for _ in PRIORITIES]
-        """For each priority, the calls that wait until fewer are in flight."""
-        self._in_flight: set[Waiter] = set()
+        self._window: SubmitWindow[Waiter] = SubmitWindow()
         self._has_thread = False
+        self._followed_at = 0.0
         self._is_idle = False
         """True while the thread waits for another call to be submitted."""
 
     def submit(self, request: PackedRequest, client: object) -> CallFuture:
-        """Send the request as soon as fewer than IN_FLIGHT_MAX are in flight.
+        """Send the request as soon as the window has room.
 
         Raises RuntimeError if the connection is closed or belongs to another process.
         """
         self._connection.check_open()
         waiter = Waiter(self._waiter.inbox)
         future = CallFuture(partial(self._cancel, waiter))
-        self._open[waiter] = future, client
+        self._open[waiter] = future, request, client
         try:
             self._lock.run(self._add, waiter, request)
         except BaseException:
@@ -94,10 +87,10 @@ class SubmittedCalls:
 
     def wait_for_all(self) -> None:
         """Wait until all calls have ended."""
-        futures = [future for future, _ in list(self._open.values())]
+        futures = [future for future, *_ in list(self._open.values())]
         while unset := [future for future in futures if not future.done()]:
             wait(unset)
-            futures = [future for future, _ in list(self._open.values())]  # others may have come
+            futures = [future for future, *_ in list(self._open.values())]  # others may have come
 
     def _cancel(self, waiter: Waiter) -> None:
         """Stop the call of a future that was cancelled."""
@@ -121,9 +114,8 @@ class SubmittedCalls:
         if not self._has_thread:
             threading.Thread(target=self._run, name="submitted calls", daemon=True).start()
             self._has_thread = True
-        priority = DEFAULT_PRIORITY if request.priority is None else request.priority
-        self._unsent[priority][waiter] = request
         try:
+            self._window.add(waiter, request)
             self._send_next()
         except BaseException:
             self._remove_unsent(waiter)
@@ -132,56 +124,65 @@ class SubmittedCalls:
             self._waiter.inbox.put(None)
 
     def _send_next(self) -> None:
-        """Send waiting calls, by priority, until the limit of calls in flight is reached."""
-        for calls in self._unsent:
-            while calls and len(self._in_flight) < IN_FLIGHT_MAX:
-                waiter = next(iter(calls))
-                self._connection.submit(calls[waiter], waiter)
-                self._in_flight.add(waiter)
-                del calls[waiter]
+        """Send waiting calls, by priority, until the window is full."""
+        while (waiter := self._window.next_to_send(now := monotonic())) is not None:
+            if (submitted := self._open.get(waiter)) is None:  # its ``submit`` was interrupted
+                self._window.remove(waiter)
+            else:
+                self._connection.submit(submitted[1], waiter)
+                self._window.record_sent(waiter, now)
 
     def _remove_unsent(self, waiter: Waiter) -> bool:
-        """Remove a call that is not sent yet. Return False if it was sent."""
-        return any(calls.pop(waiter, None) is not None for calls in self._unsent)
+        """Remove a call that waits in the client. Return False if it does not."""
+        is_unsent = waiter in self._window.ranks and waiter not in self._window.in_flight
+        if is_unsent:
+            self._window.remove(waiter)
+        return is_unsent
 
-    def _on_ended(self, waiter: Waiter) -> list[Waiter]:
-        """Send waiting calls after one has ended. If the client is closed, return them instead."""
-        self._in_flight.discard(waiter)
+    def _follow(self, call: Call[Waiter] | None, reply: Reply) -> list[tuple[Waiter, Reply]]:
+        """Record the end of a call, if there is one, and send those that may go now. Return the
+        replies that are final. After the client was closed, these include all waiting calls."""
+        final = []
+        if call is not None:
+            waiter, call.owner = call.owner, self._waiter  # an interrupt may deliver a call twice
+            is_wanted = waiter in self._open and not self._open[waiter][0].cancelled()
+            if not is_wanted or self._window.is_final(waiter, call, reply, monotonic()):
+                self._window.remove(waiter)
+                final.append((waiter, reply))
         try:
+            self._connection.check_open()
             self._send_next()
         except RuntimeError:
-            unsent, self._unsent = self._unsent, [OrderedDict() for _ in PRIORITIES]
-            return [waiter for calls in unsent for waiter in calls]
-        return []
+            final += [(one, UNSENT) for one in [*self._window.ranks] if self._remove_unsent(one)]
+        return final
 
     def _may_end(self) -> bool:
-        """Return True if the thread that completes the futures may exit, because no call is in
-        flight. The next call then starts a new thread."""
-        self._has_thread = bool(self._in_flight)
+        """Return True if the thread that completes the futures may exit, because no call is left.
+        The next call then starts a new thread."""
+        self._has_thread = bool(self._window.ranks)
         return not self._has_thread
 
     # --- the thread -----------------------------------------------------------------------------
 
     def _run(self) -> None:
-        while True:
-            call = self._next_ended()
-            if call is not None:
-                self._settle(call)
-            elif self._lock.run(self._may_end):
-                return
-            del call  # its answer may be large
+        while self._settle(self._next_ended()) or not self._lock.run(self._may_end):
+            pass
 
     def _next_ended(self) -> Call[Waiter] | None:
-        """Return the next call that has ended, or None if no call is in flight."""
-        if self._in_flight:
-            return self._waiter.take() or self._connection.wait(self._waiter)
+        """Return the next call that has ended. Return None at the end of a pause in sending, or
+        after a second without calls in flight."""
+        until = self._window.wakes_at(self._followed_at)
+        if self._window.in_flight:
+            return self._waiter.take() or self._connection.wait(self._waiter, until)
         self._is_idle = True
-        call = None if self._in_flight else self._waiter.sleep(math.inf)
+        call = None if self._window.in_flight else self._waiter.sleep(until)
         self._is_idle = False
         return call
 
-    def _settle(self, call: Call[Waiter]) -> None:
-        unsent = self._lock.run(self._on_ended, call.owner)
-        self._set(call.owner, call.reply())
-        for waiter in unsent:
-            self._set(waiter, UNSENT)
+    def _settle(self, call: Call[Waiter] | None) -> bool:
+        """Set the futures that are due after ``_next_ended``. Return True if a call had ended."""
+        self._followed_at = monotonic()
+        reply = UNSENT if call is None else call.reply()
+        for waiter, final in self._lock.run(self._follow, call, reply):
+            self._set(waiter, final)
+        return call is not None

@@ -161,7 +161,8 @@ class RequestArrived:
     route: str | None = None
     """Decides which pools serve the request, if pools have routes."""
     sender: bytes = b""
-    """Tells apart the clients of one connection, if that is a proxy's."""
+    """Tells apart what takes turns within one connection: the clients behind a proxy, and each
+    series of items."""
     key: str | None = None
     """Requests with the same key go to the same worker, if possible."""
     exclusive: bool = False
@@ -170,6 +171,8 @@ class RequestArrived:
     """For an *inner call*: the request of this balancer whose handler has sent it."""
     stream: StreamId | None = None
     """Set if the client takes the result in chunks, should the handler yield them."""
+    is_item: bool = False
+    """True for one of many jobs, as of a ``map``. Its timeout begins when its work begins."""
 
 
 @record

@@ -30,7 +30,7 @@ class Terms:
     started_at: float
     deadline: float
     timeout_s: float
-    """The whole time of the request, from its arrival to its deadline."""
+    """The whole time of the request."""
     own_try_timeout_s: float | None = None
     """Set if the call has asked for another ``try_timeout`` than the cluster's."""
     task_timeout_s: float = inf

@@ -51,7 +51,8 @@ class Timers:
         return len(self._heap) - self._cancelled
 
     def set_deadline(self, request: RequestId, when: float) -> None:
-        """Set the deadline of a request. DeadlinePassed fires if the request is still open then."""
+        """Set the deadline of a request. DeadlinePassed fires if the request is still open then,
+        even if it has got another deadline since."""
         requests = self._requests
         if requests and when < requests[-1][0]:
             insort(requests, (when, request))

@@ -8,9 +8,9 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Never
 
 from balancer.client import Client
-from balancer.client.call import PackedRequest
+from balancer.client.call import Call, PackedRequest
 from balancer.client.client import DEFAULT_TIMEOUT_S
-from balancer.client.map_window import MapPlan
+from balancer.client.map_plan import MapPlan
 from balancer.client.named_calls import CallableByName
 from balancer.config.addresses import read_directory
 from balancer.config.cluster import from_options
@@ -181,14 +181,16 @@ class Cluster(Client):
     def _chunks_of(self, request: PackedRequest) -> Iterator[Any]:
         return super()._chunks_of(request) if self._local is None else self._local.stream(request)
 
-    def _run_plan(
-        self, plan: MapPlan[PackedRequest], requests: Iterator[PackedRequest | Exception]
-    ) -> Iterator[tuple[int, Reply | Exception]]:
+    def _run_plan(self, plan: MapPlan, payloads: Iterator[Any]) -> Iterator[Any]:
         if self._local is None:
-            return super()._run_plan(plan, requests)
-        return enumerate(
-            one if isinstance(one, Exception) else self._exchange(one) for one in requests
-        )
+            yield from super()._run_plan(plan, payloads)
+            return
+        while not plan.is_done:
+            plan.add_next(payloads)
+            if (item := plan.next_to_send(0.0)) is not None:
+                number, request = item
+                plan.ended(number, Call(b"", request, 0.0, None, self._exchange(request)), 0.0)
+            yield from plan.results()
 
     def close(self) -> None:
         """Answer the requests that the cluster has accepted, then end it."""

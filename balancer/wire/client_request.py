@@ -46,6 +46,9 @@ class Header:
     """The caller's ``traceparent`` and ``tracestate``. Empty if they are invalid."""
     outer: str | None = None
     """The id of the request whose handler has sent this one."""
+    item_of: bytes | None = None
+    """The name of a series of jobs, such as a ``map``. They share a turn in the queue, and the
+    timeout of each begins when its work begins."""
 
 
 @record
@@ -106,7 +109,7 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
 _TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
 _HEADER_KEYS = {
     *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id"),
-    *("exclusive", "traceparent", "tracestate", "outer"),
+    *("exclusive", "traceparent", "tracestate", "outer", "item_of"),
 }
 
 
@@ -166,6 +169,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         exclusive=read_field(fields, "exclusive", bool, False),
         parent=parent_in(fields) if "traceparent" in fields else None,
         outer=_outer(fields),
+        item_of=_item_of(fields),
     )
 
 
@@ -174,6 +178,13 @@ def _id(fields: Mapping[str, Any]) -> ClientRequestId:
     if value is not None and (type(value) not in (bytes, str) or len(value) > ID_LENGTH_MAX):
         raise WireError(f"id must be bytes or str, of at most {ID_LENGTH_MAX}")
     return value
+
+
+def _item_of(fields: Mapping[str, Any]) -> bytes | None:
+    value = fields.get("item_of")
+    if value is not None and (type(value) not in (bytes, str) or len(value) > ID_LENGTH_MAX):
+        raise WireError(f"item_of must be bytes or str, of at most {ID_LENGTH_MAX}")
+    return value.encode() if isinstance(value, str) else value
 
 
 def _outer(fields: Mapping[str, Any]) -> str | None:

@@ -37,6 +37,7 @@ class Sabotage:
 _HURRY = Edit("tests/chaos/run.py", "\nGOODS = 1000\n", "\nGOODS = 200\n")
 """What is to be found is found before the last good requests, or by a few of them."""
 _IMPATIENT = Edit("tests/chaos/run.py", "HEAL_TIMEOUT_S = PATIENCE_S", "HEAL_TIMEOUT_S = 4.0")
+_GIVES_UP = Edit("tests/chaos/client.py", "GIVE_UP_AFTER_S = PATIENCE_S", "GIVE_UP_AFTER_S = 1.0")
 _JOBS = "tests/chaos/jobs.py"
 _RELOADING = "tests/chaos/reloading.py"
 _FAILOVER = "balancer/core/outcomes/failover_and_retry.py"
@@ -85,6 +86,7 @@ SABOTAGES: dict[str, Sabotage] = {
                 "                self._queue_reply(connection, envelope, body)\n"
                 "            if not connection.has_ended:\n",
             ),
+            _GIVES_UP,  # the last reply that is held may never be sent
         ),
     ),
     "two-at-a-time": Sabotage(
@@ -194,7 +196,7 @@ SABOTAGES: dict[str, Sabotage] = {
             Edit("tests/chaos/request_kinds.py", "WORK_MAX_S = 0.008", "WORK_MAX_S = 0.2"),
             # These only shorten the wait for what is forgotten.
             Edit("tests/chaos/configuration.py", "PATIENT_S = 120.0", "PATIENT_S = 10.0"),
-            Edit("tests/chaos/client.py", "GIVE_UP_AFTER_S = PATIENCE_S", "GIVE_UP_AFTER_S = 1.0"),
+            _GIVES_UP,
         ),
     ),
     "poison-for-all": Sabotage(

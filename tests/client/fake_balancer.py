@@ -90,6 +90,7 @@ class FakeBalancer:
         self.asked: list[Asked] = []
         self.cancelled: list[Any] = []
         """The payloads of the requests that their client has cancelled."""
+        self.withdrawn: list[Any] = []
         self._payloads: dict[tuple[bytes, ...], Any] = {}
         self.most_open = 0
         """The most answers that were to come later at one time."""
@@ -166,6 +167,8 @@ class FakeBalancer:
         header, payload = found
         if header.hello and decode_map(frames[-2]).get("cancel"):
             self.cancelled.append(self._payloads[*envelope])
+        if header.hello and decode_map(frames[-2]).get("withdraw"):
+            self.withdrawn.append(self._payloads[*envelope])
         if header.hello:
             self.hellos += 1
             if self._answers_hello:

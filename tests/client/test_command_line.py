@@ -119,7 +119,12 @@ def test_a_person_is_told_when_an_answer_takes_long_and_may_leave_with_ctrl_c() 
     with prompt("--connect", nobody) as terminal:
         terminal.see("You: ")
         terminal.type("hello\n")
-        terminal.see("Still waiting: the handler is slow, or no cluster is running.")
+        terminal.see("No cluster answers yet")
+        assert terminal.leave("\x03") == 0
+    with balancing(silence) as up, prompt("--connect", up.address) as terminal:
+        terminal.see("You: ")
+        terminal.type("hello\n")
+        terminal.see("Still waiting for the cluster's answer.")
         assert terminal.leave("\x03") == 0
 
 

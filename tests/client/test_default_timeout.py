@@ -58,7 +58,7 @@ def test_every_kind_of_call_uses_the_deadline_of_the_cluster_by_default():
         assert client.submit(3).result() == 3
         assert list(client.map([4])) == [4]
         assert list(client.map([5], once=True)) == [5]
-    assert hours_asked(up) == [2, 2, 2, 2, 8]
+    assert hours_asked(up) == [2] * 5
 
 
 def test_an_async_client_uses_the_deadline_of_the_cluster_by_default():

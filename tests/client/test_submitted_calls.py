@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from balancer.client import Client
-from balancer.client.call import IN_FLIGHT_MAX
 from balancer.client.connection import thread_connection
+from balancer.client.window import IN_FLIGHT_MAX
 from balancer.errors import HandlerError, Unavailable
 from tests.client.fake_balancer import (
     Answer,

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from balancer.client import AsyncClient
-from balancer.client.call import IN_FLIGHT_MAX
+from balancer.client.window import IN_FLIGHT_MAX
 from balancer.errors import HandlerError, Unavailable
 from tests.client.fake_balancer import (
     Answer,

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import partial
 from heapq import heappop, heappush
@@ -15,6 +15,8 @@ from tests.core.story import POOL, START, request
 
 BLOCK_NOTICED_S = 2.0
 _ANSWER = ev.WorkerReply(ev.Outcome.ANSWER, 200, b"\x01")
+_DECLINING = "declining"
+_EMPTY = ev.WorkerReply(ev.Outcome.EMPTY)
 _CANCELLED = ev.WorkerReply(ev.Outcome.EXPIRED)
 
 
@@ -38,6 +40,7 @@ class Call:
     timeout_s: float | None = None
     client: str = "client"
     once: bool = False
+    is_item: bool = False
     status: int = 0
     ended_at: float = 0.0
     began_at: list[float] = field(default_factory=list)
@@ -45,7 +48,7 @@ class Call:
     """True if it was in a process that another request crashed or blocked."""
 
     def fresh(self) -> "Call":
-        return Call(self.sent_at, self.takes_s, self.kind, self.timeout_s, self.client, self.once)
+        return replace(self, status=0, ended_at=0.0, began_at=[], was_neighbour=False)
 
 
 @dataclass(frozen=True)
@@ -61,6 +64,8 @@ class Setup:
     try_timeout_s: float = 10.0
     kills: tuple[tuple[float, str], ...] = ()
     """When the process of which slot is killed from outside."""
+    declining: int = 0
+    """The workers of an earlier pool, which declines every request after a millisecond."""
 
 
 @dataclass(eq=False)
@@ -86,17 +91,21 @@ class FaultyTraffic:
             try_timeout_s=setup.try_timeout_s,
             hang_kill_after_s=setup.try_timeout_s / 5,
         )
-        self._core = core(limits, [POOL])
+        self._core = core(limits, [_DECLINING, POOL] if setup.declining else [POOL])
         self._processes: dict[ev.WorkerId, Process] = {}
         self._due: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
         self._now = 0.0
-        for slot in [f"w{number}" for number in range(setup.workers)]:
+        pools = {f"w{number}": POOL for number in range(setup.workers)}
+        pools |= {f"d{number}": _DECLINING for number in range(setup.declining)}
+        for slot, pool in pools.items():
             self.starts[slot] = 1
-            self._tell(ev.SlotAdded(slot, POOL))
+            self._tell(ev.SlotAdded(slot, pool))
             self._come_up(ev.WorkerId(slot, 1))
         for number, call in enumerate(self.calls):
-            arrival = request(number, call.client, timeout_s=call.timeout_s, once=call.once)
+            wishes = {"timeout_s": call.timeout_s, "once": call.once, "is_item": call.is_item}
+            sender = b"map" if call.is_item else b"%d" % number
+            arrival = request(number, call.client, sender=sender, **wishes)
             self._after(call.sent_at, self._tell, arrival)
         for at, slot in setup.kills:
             self._after(at, lambda slot: self._crash(ev.WorkerId(slot, self.starts[slot])), slot)
@@ -152,6 +161,9 @@ class FaultyTraffic:
     def _begin(self, run: ev.Forward) -> None:
         call, process = self.calls[run.request], self._processes[run.worker._replace(lane=0)]
         process.runs[run.worker] = run
+        if run.worker.slot.startswith("d"):
+            self._after(0.001, self._reply, run, _EMPTY)
+            return
         call.began_at.append(self._now)
         call.was_neighbour |= process.is_blocked
         if process.has_leaked:

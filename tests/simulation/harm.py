@@ -10,7 +10,7 @@ Every fourth load is also played with a range, and with a fixed pool of its uppe
 request gets the time that it took in the fixed pool, and that of one start more. The range must
 lose none. The queue has no limit there, because it holds all that arrive during a start.
 
-Each seed is also played by the checks of ``fault_harm.py``.
+Each seed is also played by the checks of ``fault_harm.py`` and ``item_harm.py``.
 """
 
 import argparse
@@ -28,7 +28,7 @@ from balancer.core.pool_settings import Policy
 from tests.core.traffic import Job, Traffic, arrivals
 from tests.mutants.planting import planted
 from tests.mutants.table import Mutant
-from tests.simulation import fault_harm
+from tests.simulation import fault_harm, item_harm
 
 _JOBS = 1200
 """About so many good requests make a load."""
@@ -205,7 +205,7 @@ def main(words: Sequence[str] | None = None) -> int:
 def _judge_faults(seeds: range) -> bool:
     """Print what slow and bad requests cost the others. Return True if they cost nothing."""
     total = 0
-    for check in fault_harm.CHECKS:
+    for check in (*fault_harm.CHECKS, *item_harm.CHECKS):
         lost = {seed: len(calls) for seed in seeds if (calls := check(seed))}
         for seed, number in lost.items():
             print(f"FAILED: seed {seed}: {number} {check.__name__}")

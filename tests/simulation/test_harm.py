@@ -5,7 +5,7 @@ import pytest
 
 from tests.mutants.planting import planted
 from tests.mutants.table import Mutant
-from tests.simulation import fault_harm
+from tests.simulation import fault_harm, item_harm
 from tests.simulation.harm import harm_of, harm_of_range, random_load
 
 pytestmark = pytest.mark.system
@@ -101,10 +101,28 @@ HARMFUL_LIMITS = {
     Mutant(
         "unlucky calls stay alone", "scheduling/suspects.py", "bool(is_likely)", "True"
     ): fault_harm.lost_to_kills,
+    Mutant(
+        "a decline starts the clock",
+        "requests/request_lifecycle.py",
+        "(Why.EMPTY, Why.UNDELIVERED)",
+        "(Why.UNDELIVERED,)",
+    ): item_harm.healthy_items_lost_or_repeated,
+    Mutant(
+        "items do not wait for a worker that hangs",
+        "scheduling/item_clock.py",
+        " or is_replaced",
+        "",
+    ): item_harm.items_harmed_by_bad_ones,
+    Mutant(
+        "items keep their turn",
+        "requests/fair_order.py",
+        "senders[sender] = senders.pop(sender)",
+        "pass",
+    ): item_harm.calls_delayed_by_items,
 }
 
 
-@pytest.mark.parametrize("check", fault_harm.CHECKS)
+@pytest.mark.parametrize("check", [*fault_harm.CHECKS, *item_harm.CHECKS])
 def test_slow_and_bad_requests_do_no_harm(check):
     assert [seed for seed in range(20) if check(seed)] == []
 

@@ -2,19 +2,18 @@
 
 import asyncio
 import contextlib
-import itertools
 import math
 import weakref
 from collections.abc import Callable, Coroutine, Sequence
-from heapq import heappop, heappush
 from time import monotonic
 from typing import Any
 
-from balancer.client.call import DEFAULT_PRIORITY, IN_FLIGHT_MAX, Call, PackedRequest
+from balancer.client.call import Call, PackedRequest
 from balancer.client.connection.connection import BURST_S, Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.several_addresses import SeveralAddresses, connect
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
+from balancer.client.window import SubmitWindow
 from balancer.wire.reply import Reply
 
 AsyncCall = Call[Any]
@@ -30,39 +29,6 @@ class _ClosesWhenCollected:
 
     def drop_reference(self) -> None:
         """Do nothing. While scheduled on an event loop, this method keeps its object alive."""
-
-
-class _Places:
-    """A semaphore that limits the requests in flight. Tasks wait in order of priority."""
-
-    def __init__(self, count: int) -> None:
-        self._free = count
-        self._numbers = itertools.count()
-        self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
-        """The waiting tasks, as a heap. The numbers keep the order within a priority."""
-
-    async def take(self, priority: int | None) -> None:
-        """Wait until one more request may be in flight. Call ``give_back`` when it has ended."""
-        if self._free:
-            self._free -= 1
-            return
-        place = asyncio.get_running_loop().create_future()
-        priority = DEFAULT_PRIORITY if priority is None else priority
-        heappush(self._waiting, (priority, next(self._numbers), place))
-        try:
-            await place
-        except asyncio.CancelledError:
-            if not place.cancelled():  # it got the place just before
-                self.give_back()
-            raise
-
-    def give_back(self) -> None:
-        while self._waiting:
-            place = heappop(self._waiting)[2]
-            if not place.done():
-                place.set_result(None)
-                return
-        self._free += 1
 
 
 class LoopConnection:
@@ -84,8 +50,8 @@ class LoopConnection:
         self._timer_at = math.inf
         self._is_advancing = False
         self._will_advance = False
-        self._advanced_at = -math.inf
-        self._places = _Places(IN_FLIGHT_MAX)
+        self._written_at = -math.inf
+        self._window: SubmitWindow[asyncio.Event] = SubmitWindow()
         self._tasks: set[CallTask] = set()
         """The tasks of submitted calls that have not ended."""
 
@@ -101,38 +67,43 @@ class LoopConnection:
         return loop
 
     def submit(
-        self,
-        request: PackedRequest,
-        on_end: Callable[[AsyncCall], None] | None = None,
-        *,
-        is_burst: bool = False,
+        self, request: PackedRequest, on_end: Callable[[AsyncCall], None] | None = None
     ) -> AsyncCall:
         """Send a request and return its call, whose ``owner`` is a future to await unless the
-        callback ``on_end`` is given. With ``is_burst``, writing may wait for further requests. The
-        caller must ``forget`` a call that it no longer waits for.
+        callback ``on_end`` is given. The caller must ``forget`` a call that it no longer waits for.
+
+        The first request in a turn of the loop is written at once, because its caller may block
+        the loop next. Further ones share a write at the end of the turn, or after BURST_S.
 
         Raises RuntimeError if the connection is closed or belongs to another loop or process.
         """
         self._loop = loop = self.check_open()
         connection, now = self._connection, monotonic()
+        has_others = connection.has_work
         call = connection.submit(request, on_end or loop.create_future(), now)
-        if self._is_advancing or (is_burst and now < self._advanced_at + BURST_S):
+        if not self._is_advancing and not (self._will_advance and now < self._written_at + BURST_S):
+            self._write(now)
+        if has_others or self._is_advancing:
             self._advance_soon()
-        elif isinstance(connection, Connection) and connection.send_without_reading(now):
-            self._advanced_at = now
+        return call
+
+    def _write(self, now: float) -> None:
+        self._written_at, connection = now, self._connection
+        if isinstance(connection, Connection) and connection.send_without_reading(now):
             self._set_timer(connection.next_deadline())
         else:
             self._advance()
-        return call
 
     def forget(self, call: AsyncCall) -> None:
         """Drop a call. Its answer, if one arrives, is ignored."""
         self._connection.forget(call)
 
-    def cancel(self, call: AsyncCall) -> None:
-        """End a call, and tell the balancer."""
-        self._connection.cancel(call)
-        self._advance()
+    def cancel(self, *calls: AsyncCall) -> None:
+        """End calls, and tell the balancer."""
+        for call in calls:
+            self._connection.cancel(call)
+        if not self._connection.is_closed and not self._connection.is_foreign:
+            self._advance()
 
     # --- submitted calls ------------------------------------------------------------------------
 
@@ -144,21 +115,36 @@ class LoopConnection:
         return task
 
     async def exchange(self, request: PackedRequest) -> Reply:
-        """Send a request and return its reply; first wait if IN_FLIGHT_MAX are in flight. If the
-        asyncio task is cancelled, ask the balancer to cancel the request."""
-        await self._places.take(request.priority)
+        """Send a request when the window has room, and return its reply. If the asyncio task is
+        cancelled, ask the balancer to cancel the request."""
+        turn = asyncio.Event()
+        self._window.add(turn, request)
         try:
-            if self._connection.is_closed:
-                return UNSENT
-            call = self.submit(request)
-            try:
-                await call.owner
-            except asyncio.CancelledError:
-                self.cancel(call)
-                raise
-            return call.reply()
+            while True:
+                self._give_turns()
+                await turn.wait()
+                turn.clear()
+                if self._connection.is_closed:
+                    return UNSENT
+                call = self.submit(request)
+                try:
+                    await call.owner
+                except asyncio.CancelledError:
+                    self.cancel(call)
+                    raise
+                if self._window.is_final(turn, call, reply := call.reply(), monotonic()):
+                    return reply
         finally:
-            self._places.give_back()
+            self._window.remove(turn)
+            self._give_turns()
+
+    def _give_turns(self) -> None:
+        """Wake the tasks whose requests may be sent now. Closing the connection ends a pause."""
+        now = math.inf if self._connection.is_closed else monotonic()
+        while (turn := self._window.next_to_send(now)) is not None:
+            self._window.record_sent(turn, now)
+            turn.set()
+        self._set_timer(self._window.wakes_at(now))
 
     async def wait_for_started(self) -> None:
         """Wait until all submitted calls have ended."""
@@ -178,6 +164,7 @@ class LoopConnection:
         if self._connection.is_foreign or (self._loop is not None and self._loop.is_closed()):
             return  # no task can wait any more
         self._tell_owners()
+        self._give_turns()
         self._update_watched()
         if self._timer is not None:
             self._timer.cancel()
@@ -203,7 +190,6 @@ class LoopConnection:
         self._is_advancing = True
         self._will_advance = False
         self._connection.advance(monotonic())
-        self._advanced_at = monotonic()
         self._tell_owners()
         self._update_watched()
         self._is_advancing = False
@@ -257,6 +243,7 @@ class LoopConnection:
     def _on_timer(self) -> None:
         self._timer_at = math.inf
         self._advance()
+        self._give_turns()
 
 
 def _is_running_here(loop: asyncio.AbstractEventLoop) -> bool:

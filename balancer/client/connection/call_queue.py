@@ -190,6 +190,8 @@ class CallDeadlines(Generic[Owner]):
         """Yield the calls past their deadline. End each call before you ask for the next."""
         while self._heap and self._heap[0][0] <= now:
             call = self._calls.get(self._heap[0][1])
+            if call is not None and call.is_sent and call.request.item_of is not None:
+                call.deadline = now + call.left_s  # its balancer ends it
             if call is not None and call.ends_at > now:  # it was extended
                 heapreplace(self._heap, (call.ends_at, call.id))
                 continue

@@ -304,7 +304,7 @@ class Connection(Generic[Owner]):
         """Close the sockets and end all open calls. Replies that have arrived are read first."""
         if self._calls and not self.is_foreign:
             for dealer in self._dealers():
-                self._receive(dealer)
+                self._receive(dealer, now=0.0)  # no call is sent again
         self.is_closed = True
         for call in list(self._calls.values()):
             self._end(call, lost_reply(call.may_have_run, CLOSED))
@@ -320,20 +320,20 @@ class Connection(Generic[Owner]):
     def _read_current(self, dealer: Dealer, now: float) -> None:
         """Read replies from the socket in use. Replace the socket if its connection is lost, the
         cluster is stopping, or a signal interrupted the sending of a message."""
-        drains = self._receive(dealer)
+        drains = self._receive(dealer, now)
         if dealer.is_broken or (not dealer.is_ready and now >= self._reconnect.times_out_at):
             # A reply may have arrived just before the connection ended.
-            self._receive(dealer)
+            self._receive(dealer, now)
             if self.dialer.record_end(dealer, now):
                 for call in [call for call in self._calls.values() if call.dealer is None]:
                     self._end(call, refused_reply(call.may_have_run, self.dialer.refusals))
-            self._handle_loss(dealer)
+            self._handle_loss(dealer, now)
         elif drains:
             self._reconnect.schedule_after_refusal(now)
             self._retire(dealer)
         elif dealer.is_half_sent:
             for call in self._queue.half_sent(dealer):
-                self._end_or_requeue(call)
+                self._end_or_requeue(call, now)
             self._reconnect.next_at = now
             self._retire(dealer)
         elif dealer.secret and self.dialer.has_newer_key(dealer, now):
@@ -343,7 +343,7 @@ class Connection(Generic[Owner]):
     def _serve_retired(self, dealer: Dealer, now: float) -> None:
         """Read replies from a replaced socket and send the requests of its streams. Close it when
         its last call and its last stream have ended."""
-        self._receive(dealer)
+        self._receive(dealer, now)
         queue = self._retired[dealer].queue
         if dealer.is_half_sent or dealer.is_broken:
             for call in list(queue.unsent.values()):
@@ -352,8 +352,8 @@ class Connection(Generic[Owner]):
             queue.send_unsent(dealer, now)
         dealer.flush()
         if dealer.is_broken:
-            self._receive(dealer)
-            self._handle_loss(dealer)
+            self._receive(dealer, now)
+            self._handle_loss(dealer, now)
         elif not (queue or self._has_streams(dealer) or self._awaits_replies(dealer)):
             self._close_dealer(dealer)
 
@@ -371,7 +371,7 @@ class Connection(Generic[Owner]):
             sent.extend(call for call in self._calls.values() if call.dealer is dealer)
         return bool(sent)
 
-    def _receive(self, dealer: Dealer) -> bool:
+    def _receive(self, dealer: Dealer, now: float) -> bool:
         """Read all replies. Return True if a call was refused because the cluster is stopping."""
         drains = False
         for frames in dealer.messages(wants_to_send=bool(self._queue)):
@@ -380,8 +380,8 @@ class Connection(Generic[Owner]):
                 if frames[0] == HELLO_ID and dealer is self._dealer:
                     self._queue.set_welcome(read_welcome(frames[2]) if len(frames) == 3 else None)
             elif len(frames) != 3:
-                self._end_or_requeue(call)
-            elif frames[2].find(DRAINING, 0, REFUSAL_BYTES) >= 0 and call.was_refused(frames[2]):
+                self._end_or_requeue(call, now)
+            elif DRAINING in frames[2][:REFUSAL_BYTES] and call.was_refused(frames[2], now):
                 drains = True
                 if self._is_one_of_several:
                     self._end(call, frames[2])
@@ -430,23 +430,23 @@ class Connection(Generic[Owner]):
         self._dealer = None
         self.generation += 1
 
-    def _handle_loss(self, dealer: Dealer) -> None:
+    def _handle_loss(self, dealer: Dealer, now: float) -> None:
         """Handle a lost connection: queue its calls again, or end them after too many losses."""
         for call in [c for c in self._calls.values() if c.request.only_dealer is dealer]:
             self._end(call, STREAM_LOST)
         for call in [call for call in self._calls.values() if call.dealer is dealer]:
-            self._end_or_requeue(call)
+            self._end_or_requeue(call, now)
             if call.losses >= call.request.losses_max:
                 self._end(call, lost_reply(call.may_have_run, LOST))
         if dealer is self._dealer:
             self._queue.reset(self._calls.values())
         self._close_dealer(dealer)
 
-    def _end_or_requeue(self, call: Call[Owner]) -> None:
+    def _end_or_requeue(self, call: Call[Owner], now: float) -> None:
         """Queue a call again after its connection was lost. End it instead if it must not run
         twice and the cluster cannot tell whether it has run, if it must not run beside itself, or
         if it continues a stream."""
-        call.dealer = None
+        call.take_back(now)
         call.losses += 1
         can_recognize = call.cluster_run_id and call.request.request_id is not None
         if call.request.only_dealer is not None:

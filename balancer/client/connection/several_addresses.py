@@ -127,6 +127,14 @@ class SeveralAddresses(Generic[Owner]):
     def is_busy(self) -> bool:
         return bool(self._waiting) or any(one.is_busy for one in self._connections)
 
+    @property
+    def is_ready(self) -> bool:
+        return any(one.is_ready for one in self._connections)
+
+    @property
+    def has_work(self) -> bool:
+        return any(one.has_work for one in self._connections)
+
     def has_news(self) -> bool:
         return any(map(Connection.has_news, self._connections))
 
@@ -237,7 +245,8 @@ class SeveralAddresses(Generic[Owner]):
             self._place_at = now
             final = None if answer is call.refusal else answer
             call.refused_by = {**(call.refused_by or {}), connection.dialer.address: final}
-            call.dealer, call.may_have_run = None, call.losses > 0
+            call.take_back(now)
+            call.may_have_run = call.losses > 0
             if call.request.stream is not None:
                 call.request.stream.dealer = None
             self._wait(call, now)

@@ -151,12 +151,18 @@ class SharedConnection:
 
     def cancel(self, waiter: Waiter) -> None:
         """End all calls of the mailbox ``waiter``, and ask the balancer to cancel them."""
-        self._state_lock.run(self._cancel, waiter)
+        if not self._connection.is_foreign and self._state_lock.run(self._cancel, waiter):
+            self._start_background()
 
     @property
     def is_foreign(self) -> bool:
         """Return True if this process is a fork of the one that opened the connection."""
         return self._connection.is_foreign
+
+    @property
+    def is_ready(self) -> bool:
+        """Return True if a balancer is connected."""
+        return self._state_lock.run(lambda: self._connection.is_ready)
 
     def check_open(self) -> None:
         """Raise RuntimeError if the connection is closed or belongs to another process."""
@@ -193,10 +199,11 @@ class SharedConnection:
             self._connection.forget(call)
         return bool(self._connection.blocked) or self._connection.has_news()
 
-    def _cancel(self, waiter: Waiter) -> None:
+    def _cancel(self, waiter: Waiter) -> bool:
         for call in self._connection.calls_of(waiter):
             self._connection.cancel(call)
         self._advance(monotonic())
+        return self._connection.is_busy
 
     def _advance(self, now: float) -> None:
         self._advanced_at = now

@@ -65,7 +65,7 @@ def explain_missed_deadline(request: Request, limits: Limits) -> str:
         if limits.keeps_slow_workers:
             return "a worker was busy with it: if requests need this long, raise --deadline"
         longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
-        if request.deadline >= request.arrived_at + limits.deadline_max_s:
+        if request.timeout_s >= limits.deadline_max_s - 0.001:
             return f"a worker was busy with it: no call gets more time than {longest}"
         return f"a worker was busy with it: give the call a longer timeout, up to {longest}"
     if not request.runs.attempts and not any(pool.serving for pool in request.placement.pools):

@@ -2,7 +2,8 @@
 
 No client has to wait for all requests of another. Clients are told apart by their connections. A
 proxy has one connection for many clients, so these take turns in the same way, as senders. The
-first frame of the envelope tells them apart.
+first frame of the envelope tells them apart. The items of one ``map`` are one sender, so that the
+other calls of their client do not wait for all of them.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -87,10 +88,19 @@ class RoundRobin:
             [senders] = self.clients.values()
             requests = senders.values()
             return iter(requests) if member is None else _allowed(requests, member)
+        if (first := self._first_of_only_sender()) is not None:  # the same for a map
+            return self._line(first, member)
         return _in_turns(
             _in_turns([self._line(first, member) for first in senders.values()])
             for senders in self.clients.values()
         )
+
+    def _first_of_only_sender(self) -> Request | None:
+        """Return the first request if all have the same sender, otherwise None."""
+        if len(self.clients) != 1:
+            return None
+        [senders] = self.clients.values()
+        return next(iter(senders.values())) if len(senders) == 1 else None
 
     def _line(self, first: Request, member: Member | None) -> Iterator[Request]:
         """Yield one sender's waiting requests from ``first`` on, if the worker may take them."""

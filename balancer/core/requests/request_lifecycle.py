@@ -44,9 +44,10 @@ project, and raises KeyError.
 """
 
 from enum import StrEnum
+from math import inf
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import RequestArrived, RequestId, StreamId, WorkerId
+from balancer.core.events import RequestArrived, RequestId, StreamId, Why, WorkerId
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity
 from balancer.core.requests.request_parts import NO_FAILURES, NO_WAITS, Placement, Runs
@@ -105,6 +106,7 @@ class Request:
         "runs",
         "stream",
         "suspicion",
+        "timeout_s",
         "waits",
     )
 
@@ -122,7 +124,9 @@ class Request:
         self.arrival = arrival
         """Who sent the request, and with which options."""
         self.arrived_at = now
-        self.deadline = deadline
+        self.timeout_s = deadline - now
+        self.deadline = inf if arrival.is_item else deadline
+        """An item has none while it waits for a busy worker (``scheduling/item_clock.py``)."""
         self.stream: StreamId | None = None
         """The stream that it begins or continues, if any."""
         self.placement = Placement(pools, affinity, arrival.once or arrival.exclusive)
@@ -153,9 +157,12 @@ class Request:
     # --- how long a request can wait for its next attempt -----------------------------------------
 
     @property
-    def timeout_s(self) -> float:
-        """Return the whole time of the request, from its arrival to its deadline."""
-        return self.deadline - self.arrived_at
+    def has_begun(self) -> bool:
+        """Return True if a worker has the request, or had it and did not decline it."""
+        if self.phase is not _QUEUED:
+            return True
+        tried = self.history.tried
+        return bool(tried) and any(one.why not in (Why.EMPTY, Why.UNDELIVERED) for one in tried)
 
     def is_too_late_to_try(self, now: float, limits: Limits) -> bool:
         """Return True if the deadline is too near to start an attempt."""

@@ -132,7 +132,8 @@ class Requests:
         request = Request(event, now, deadline, limits.try_timeout_s, pools, affinity)
         self._core.open_requests[request.id] = request
         self._clients[event.client][request.id] = request
-        self._core.timers.set_deadline(request.id, deadline)
+        if not event.is_item:
+            self._core.timers.set_deadline(request.id, deadline)
         return request
 
     def _refuse_new(self, event: RequestArrived, reason: Reason, now: float) -> None:

@@ -24,6 +24,7 @@ from balancer.core.requests.failed_attempts import record_slow
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.request_parts import NO_WAITS
 from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.item_clock import start_clock
 from balancer.core.time_limits import Terms, given_up_at, instants
 
 # Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
@@ -45,6 +46,8 @@ class Attempts:
     def start(self, request: Request, member: Member, now: float) -> None:
         """Send the request to this worker, or refuse it if too little of its time is left."""
         limits = self._core.limits
+        if request.arrival.is_item:
+            start_clock(request, self._core.timers, now)
         if request.is_too_late_to_try(now, limits):
             self._requests.refuse(request, Reason.DEADLINE, now)
             return
@@ -86,6 +89,9 @@ class Attempts:
 
     def start_batch(self, requests: list[Request], member: Member, now: float) -> None:
         """Send the requests to this worker in one message."""
+        for request in requests:
+            if request.arrival.is_item:
+                start_clock(request, self._core.timers, now)
         held = self._assignment(requests, member, now, counts_as_sample=True)
         tries = tuple(self._begin(requests, member, held))
         self._requests.budget.record_first_tries(now, [one.attempt for one in tries].count(1))
@@ -122,7 +128,7 @@ class Attempts:
             self._core.limits,
             now,
             request.deadline,
-            request.deadline - request.arrived_at,
+            request.timeout_s,
             request.runs.own_try_timeout_s,
             inf if member.task_timeouts_s is None else member.task_timeout_s(member.route),
             request.arrival.exclusive,

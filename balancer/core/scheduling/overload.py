@@ -9,7 +9,8 @@ than half of its time. If one waits for most of that and still misses its deadli
 share is halved again, or jobs that need more than half of their time would never finish.
 
 - A free worker refuses the requests that have waited longer, but never the last one of a priority.
-- A request that may have run is never refused like this.
+- A request that may have run is never refused like this. Nor is an item, whose wait costs it no
+  time.
 - With a ``sticky_wait`` above half of the timeout, a pool stays behind while any request waits.
 
 Each time that a pool falls behind, it may refuse quick requests that would just have ended in time.
@@ -32,7 +33,7 @@ from balancer.core.requests.requests import Requests
 def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now: float) -> None:
     """Mark a pool as behind if its worker began this request too late to finish it."""
     member = core.pools.find(request.runs.worker) if request.runs.worker is not None else None
-    if member is None or request.history.may_have_run:
+    if member is None or request.history.may_have_run or request.arrival.is_item:
         return
     if Spare.STARTING in member.pool.spares.values():
         return  # the pool grows before it sheds
@@ -60,8 +61,8 @@ def sheds(
     backlog = pool.backlog
     if backlog is None:
         return False
-    if not backlog.concerns(request.timeout_s):
-        if not any(backlog.concerns(one.timeout_s) for one in waiting):
+    if not _concerns(backlog, request):
+        if not any(_concerns(backlog, one) for one in waiting):
             pool.backlog = None
         return False
     waited_s = now - request.arrived_at
@@ -72,3 +73,7 @@ def sheds(
         return False
     requests.refuse(request, Reason.QUEUE_FULL, now, OVERLOADED, is_overload=True)
     return True
+
+
+def _concerns(backlog: Backlog, request: Request) -> bool:
+    return not request.arrival.is_item and backlog.concerns(request.timeout_s)

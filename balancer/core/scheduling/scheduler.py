@@ -72,7 +72,7 @@ class Scheduler:
     def enqueue(self, pool: Pool, requests: Sequence[Request], now: float) -> None:
         """Queue the requests for a pool, and set their timers."""
         self._queue.add_all(requests, pool)
-        if len(requests) > 1 and self._core.limits.queue_timeout_s is None:
+        if len(requests) > 1 and pool.serving and self._core.limits.queue_timeout_s is None:
             return  # only new requests without keys come together, and they need no other timer
         for request in requests:
             if request.placement.affinity is not None:

@@ -16,6 +16,7 @@ from balancer.core.pools.pool import Member
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
+from balancer.core.scheduling.item_clock import limit_wait
 from balancer.core.scheduling.overload import record_missed_deadline
 from balancer.core.scheduling.worker_choice import AwaitWorker, Choice, choose, has_unasked_pool
 
@@ -23,6 +24,8 @@ from balancer.core.scheduling.worker_choice import AwaitWorker, Choice, choose, 
 def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: float) -> None:
     """Limit a request's waits: for a dead worker to come back, for a first worker, and for the
     worker of its session key. A timer that is set keeps its time."""
+    if request.arrival.is_item:
+        limit_wait(request, core.timers, now)
     limits = core.limits
     waits = request.waits
     if not isinstance(awaited, AwaitWorker) or _waits_to_deadline(request, awaited, limits):
@@ -67,8 +70,13 @@ class WaitTimers:
 
     def on_deadline_passed(self, event: DeadlinePassed, now: float) -> None:
         request = self._requests[event.request]
-        record_missed_deadline(request, self._core, self._requests.queue, now)
-        self._requests.refuse(request, Reason.DEADLINE, now)
+        if now < request.deadline:
+            return  # the timer is that of an item whose clock has been stopped since
+        if request.arrival.is_item and not request.has_begun:
+            self._requests.give_up(request, now)
+        else:
+            record_missed_deadline(request, self._core, self._requests.queue, now)
+            self._requests.refuse(request, Reason.DEADLINE, now)
 
     def on_queue_timed_out(self, event: QueueTimedOut, now: float) -> None:
         self._requests.refuse(self._requests[event.request], Reason.QUEUE_TIMEOUT, now)

@@ -181,10 +181,12 @@ class Frontend:
             header.priority,
             once_id_digest(header) if header.once else None,
             header.route,
-            frames[0],
+            frames[0] if header.item_of is None else header.item_of,
             header.key,
             header.exclusive,
             None if header.outer is None else number_in(header.outer, self._boot),
+            None,
+            header.item_of is not None,
         )
         self._arrivals.append(arrival)
 
@@ -251,8 +253,7 @@ class Frontend:
             body = reply_encoding.encode_unread(
                 "", action.attempts, id, may_have_run=action.may_have_run
             )
-        ends_at = self.limits.deadline(action.arrived_at, header.timeout_s)
-        self._queue_reply(connection, envelope, body, ends_at)
+        self._queue_reply(connection, envelope, body, self._wanted_until(action.arrived_at, header))
 
     # ``answer`` is the third ending. It is set in ``__init__``, which saves a call for each reply.
 
@@ -276,10 +277,15 @@ class Frontend:
                 continue
             if not connection.has_ended:  # too much is unread: a short error replaces the result
                 body = reply_encoding.encode_unread(slot, action.attempts, header.id)
-            ends_at = self.limits.deadline(action.arrived_at, header.timeout_s)
+            ends_at = self._wanted_until(action.arrived_at, header)
             self._queue_reply(connection, envelope, body, ends_at)
         if to_flush:
             self.connections.flush()
+
+    def _wanted_until(self, arrived_at: float, header: client_request.Header) -> float:
+        """Return how long to keep a reply for a client that may reconnect."""
+        since = arrived_at if header.item_of is None else monotonic()
+        return self.limits.deadline(since, header.timeout_s)
 
     def _name_for(self, request: RequestId, header: client_request.Header) -> str:
         """Return the id for an error reply. A later message of a stream gets none, because the log

@@ -67,7 +67,7 @@ class ConnectionPool:
 
     def submit(self, connection: LoopConnection, request: PackedRequest) -> AsyncCall:
         """Send a message. If other requests are open, it may share its write with theirs."""
-        return connection.submit(request, Wakeup(), is_burst=self._open_requests[connection] > 1)
+        return connection.submit(request, Wakeup())
 
     def close(self) -> None:
         """Close all connections. Requests that are still open end with a reply that says so."""

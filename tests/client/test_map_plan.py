@@ -3,17 +3,14 @@
 import heapq
 import random
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import pytest
 
-from balancer.client.map_window import (
-    BUFFERED_WINDOWS,
-    PAUSE_MAX_S,
-    WINDOW_AT_START,
-    WINDOW_ONCE_MAX,
-    MapPlan,
-)
+from balancer.client.call import Call, PackedRequest
+from balancer.client.map_plan import BUFFERED_WINDOWS, WINDOW_AT_START, MapPlan
+from balancer.client.window import PAUSE_MAX_S
+from balancer.errors import ClusterError
 from balancer.wire.reply import Reply
 
 START = 1_000.0
@@ -25,88 +22,100 @@ BEGUN = Reply(504, reason="deadline", may_have_run=True)
 
 
 class Cluster:
-    """Workers behind one queue, as a map sees them: first come, first served, until the deadline.
-    A worker finishes what it has begun even if its deadline passes meanwhile."""
+    """Workers behind one queue, as a map sees them. In a cluster of an earlier version, the
+    deadline of an item counts from its arrival."""
 
-    def __init__(self, work_s: Sequence[float], workers: int, queue_limit: int = 10_000) -> None:
+    def __init__(self, work_s, workers, queue_limit=10_000, *, is_earlier=False):
         self.now = START
         self.begun = 0
         self.refused = 0
         self._work_s = work_s
         self._idle = workers
         self._queue_limit = queue_limit
+        self._is_earlier = is_earlier
         self._queue: deque[list[int]] = deque()
         self._events: list[tuple[float, int, str, list[int]]] = []
         self._order = 0
 
-    def carry_out(self, plan: MapPlan[int]) -> Iterator[Reply]:
+    def carry_out(self, plan: MapPlan) -> Iterator[int]:
         items = iter(range(len(self._work_s)))
         while not plan.is_done:
-            if plan.wants_item(self.now):
-                item = next(items, None)
-                plan.complete() if item is None else plan.add(item)
+            if plan.wants_payload(self.now):
+                plan.add_next(items)
             while (sent := plan.next_to_send(self.now)) is not None:
-                self._arrive(*sent, plan.timeout_s)
+                self._arrive([sent[0], 0])
             if plan.must_wait(self.now):
                 self._step(plan)
-            yield from (reply for _, reply in plan.answers())
+            yield from plan.results()
 
-    def _arrive(self, number: int, item: int, timeout_s: float) -> None:
-        request = [number, item, 0]
+    def _arrive(self, request: list[int]) -> None:
         if not self._idle and len(self._queue) >= self._queue_limit:
             self._at(self.now + 0.001, "refused", request)
             return
         self._queue.append(request)
-        self._at(self.now + timeout_s, "expired", request)
+        if self._is_earlier:
+            self._at(self.now + TIMEOUT_S, "expired", request)
         self._begin()
 
     def _begin(self) -> None:
         while self._idle and self._queue:
             request = self._queue.popleft()
-            request[2] = 1
+            request[1] = 1
             self._idle -= 1
             self.begun += 1
-            self._at(self.now + self._work_s[request[1]], "finished", request)
+            self._at(self.now + self._work_s[request[0]], "finished", request)
 
     def _at(self, when: float, what: str, request: list[int]) -> None:
         self._order += 1
         heapq.heappush(self._events, (when, self._order, what, request))
 
-    def _step(self, plan: MapPlan[int]) -> None:
-        if not self._events or plan.wakes_at(self.now) < self._events[0][0]:
-            self.now = plan.wakes_at(self.now)
+    def _step(self, plan: MapPlan) -> None:
+        if not self._events or plan.window.wakes_at(self.now) < self._events[0][0]:
+            self.now = plan.window.wakes_at(self.now)
             return
         self.now, _, what, request = heapq.heappop(self._events)
-        number, _, is_begun = request
+        number, is_begun = request
         if what == "finished":
             self._idle += 1
             if is_begun == 1:
-                self._end(plan, request, DONE)
+                self._end(plan, request, Reply(200, number))
             self._begin()
         elif what == "refused":
             self.refused += 1
-            plan.ended(number, QUEUE_FULL, self.now)
+            end(plan, number, QUEUE_FULL, self.now)
         elif is_begun == 1:
             self._end(plan, request, BEGUN)
         elif is_begun == 0:
             self._queue.remove(request)
             self._end(plan, request, EXPIRED)
 
-    def _end(self, plan: MapPlan[int], request: list[int], reply: Reply) -> None:
-        request[2] = 2
-        plan.ended(request[0], reply, self.now)
+    def _end(self, plan: MapPlan, request: list[int], reply: Reply) -> None:
+        request[1] = 2
+        end(plan, request[0], reply, self.now)
 
 
-def plan_of(window: int = 64, *, once: bool = False) -> MapPlan[int]:
-    return MapPlan(window=window, timeout_s=TIMEOUT_S, once=once)
+def plan_of(window=64, *, once=False, keep_going=False, ordered=True) -> MapPlan:
+    return MapPlan(window, keep_going, ordered, timeout_s=TIMEOUT_S, once=once)
 
 
-def sending(plan: MapPlan[int], now: float = START) -> list[int]:
+def end(plan: MapPlan, number: int, reply: Reply, now: float) -> None:
+    request = PackedRequest(b"", TIMEOUT_S, item_of=plan.window.name)
+    plan.ended(number, Call(b"", request, now, None, reply), now)
+
+
+def failure_of(plan: MapPlan) -> tuple[int, str]:
+    """Return the status and the reason of the failure that is the map's next result."""
+    with pytest.raises(ClusterError) as caught:
+        next(plan.results())
+    return caught.value.status, caught.value.reason
+
+
+def sending(plan: MapPlan, now: float = START) -> list[int]:
     """The numbers of all that the plan sends now, with as many new items as it wants."""
     numbers: list[int] = []
     while True:
-        if plan.wants_item(now):
-            plan.add(0)
+        if plan.wants_payload(now):
+            plan.add_next(iter([0]))
         sent = plan.next_to_send(now)
         if sent is None:
             return numbers
@@ -117,13 +126,11 @@ def sending(plan: MapPlan[int], now: float = START) -> list[int]:
 
 
 @pytest.mark.parametrize("once", [False, True])
-@pytest.mark.parametrize(("work_s", "ideal_s"), [(1.0, 250.0), (5.0, 1250.0)])
-def test_a_thousand_items_on_four_workers_take_nearly_the_ideal_time(
-    work_s: float, ideal_s: float, once: bool
-) -> None:
-    cluster = Cluster([work_s] * 1000, workers=4)
-    assert [reply.status for reply in cluster.carry_out(plan_of(once=once))] == [200] * 1000
-    assert cluster.now - START <= ideal_s * 1.02
+@pytest.mark.parametrize(("work_s", "is_earlier"), [(1.0, False), (5.0, False), (1.0, True)])
+def test_a_thousand_items_on_four_workers_take_nearly_the_ideal_time(work_s, is_earlier, once):
+    cluster = Cluster([work_s] * 1000, workers=4, is_earlier=is_earlier)
+    assert list(cluster.carry_out(plan_of(once=once))) == [*range(1000)]
+    assert cluster.now - START <= 250 * work_s * 1.02
 
 
 @pytest.mark.parametrize("seed", range(60))
@@ -133,30 +140,26 @@ def test_no_map_fails_because_of_its_own_items(seed: int) -> None:
     work_s = [rng.choice(kinds) for _ in range(200)]
     if seed % 3 == 0:
         work_s.sort()
-    cluster = Cluster(work_s, workers=rng.choice([1, 2, 4, 8]))
+    cluster = Cluster(work_s, rng.choice([1, 2, 4, 8]), rng.choice([0, 3, 10_000]))
     plan = plan_of(rng.choice([2, 16, 64, 200]), once=seed % 2 == 0)
-    assert [reply.status for reply in cluster.carry_out(plan)] == [200] * 200
-    assert cluster.begun <= 200 * 1.5
+    assert list(cluster.carry_out(plan)) == [*range(200)]
+    assert cluster.begun == 200
 
 
 @pytest.mark.parametrize("queue_limit", [0, 1, 10])
 def test_a_queue_that_is_full_only_slows_it_down(queue_limit: int) -> None:
     cluster = Cluster([0.2] * 300, workers=2, queue_limit=queue_limit)
-    replies = list(cluster.carry_out(plan_of()))
-    assert [reply.status for reply in replies] == [200] * 300
+    assert list(cluster.carry_out(plan_of())) == [*range(300)]
     assert cluster.refused > 0
     assert cluster.now - START <= 30 * 1.05
 
 
-def test_an_item_that_never_ends_in_time_is_run_a_few_times_and_fails() -> None:
-    cluster = Cluster([1.0] * 20 + [99.0] + [1.0] * 20, workers=4)
-    replies = []
-    for reply in cluster.carry_out(plan_of()):
-        replies.append(reply)
-        if reply.status != 200:
-            break
-    assert [reply.status for reply in replies] == [200] * 20 + [504]
-    assert cluster.begun <= 40 + 3
+def test_an_item_that_never_ends_in_time_runs_once_and_fails() -> None:
+    cluster = Cluster([1.0] * 20 + [99.0] + [1.0] * 20, workers=4, is_earlier=True)
+    results = list(cluster.carry_out(plan_of(keep_going=True)))
+    assert results.pop(20).status == 504
+    assert results == [*range(20), *range(21, 41)]
+    assert cluster.begun == 41
 
 
 # --- its rules ----------------------------------------------------------------------------------
@@ -165,25 +168,25 @@ def test_an_item_that_never_ends_in_time_is_run_a_few_times_and_fails() -> None:
 def test_answers_come_in_order_however_they_arrive() -> None:
     plan = plan_of()
     sending(plan)
-    plan.ended(1, Reply(200, body="b"), START)
-    assert list(plan.answers()) == []
-    plan.ended(0, Reply(200, body="a"), START)
-    assert [reply.body for _, reply in plan.answers()] == ["a", "b"]
+    end(plan, 1, Reply(200, body="b"), START)
+    assert list(plan.results()) == []
+    end(plan, 0, Reply(200, body="a"), START)
+    assert list(plan.results()) == ["a", "b"]
 
 
 def test_without_an_order_each_answer_can_be_taken_at_once() -> None:
-    plan: MapPlan[str] = MapPlan(window=2, timeout_s=TIMEOUT_S, once=False, ordered=False)
+    plan = plan_of(2, ordered=False)
     for payload in "ab":
-        plan.add(payload)
+        plan.add_next(iter([payload]))
         plan.next_to_send(START)
     assert plan.must_wait(START)
-    plan.ended(1, DONE, START)
+    end(plan, 1, DONE, START)
     assert not plan.must_wait(START)
-    assert list(plan.answers()) == [(1, DONE)]
-    plan.complete()
+    assert list(plan.results()) == [("b", None)]
+    plan.add_next(iter(()))
     assert not plan.is_done
-    plan.ended(0, DONE, START)
-    assert list(plan.answers()) == [(0, DONE)]
+    end(plan, 0, DONE, START)
+    assert list(plan.results()) == [("a", None)]
     assert plan.is_done
 
 
@@ -194,17 +197,17 @@ def test_the_window_begins_small_and_grows_with_quick_answers_up_to_its_size() -
     assert len(under_way) == WINDOW_AT_START
     for _ in range(100):
         now += 0.1
-        plan.ended(under_way.pop(0), DONE, now)
-        list(plan.answers())
+        end(plan, under_way.pop(0), DONE, now)
+        list(plan.results())
         under_way += sending(plan, now)
-    assert len(under_way) == plan.window == 64
+    assert len(under_way) == plan.window.size == 64
 
 
 def test_the_window_does_not_grow_while_answers_take_more_than_half_of_their_time() -> None:
     plan = plan_of(64)
     for number in sending(plan):
-        plan.ended(number, DONE, START + 0.6 * TIMEOUT_S)
-    assert plan.window == WINDOW_AT_START
+        end(plan, number, DONE, START + 0.6 * TIMEOUT_S)
+    assert plan.window.size == WINDOW_AT_START
 
 
 @pytest.mark.parametrize(
@@ -212,7 +215,6 @@ def test_the_window_does_not_grow_while_answers_take_more_than_half_of_their_tim
     [
         QUEUE_FULL,
         EXPIRED,
-        BEGUN,
         Reply(503, reason="queue_timeout"),
         Reply(429, reason="client_limit"),
     ],
@@ -220,14 +222,14 @@ def test_the_window_does_not_grow_while_answers_take_more_than_half_of_their_tim
 def test_an_overload_failure_halves_the_window_and_the_item_is_sent_again(reply: Reply) -> None:
     plan = plan_of(8)
     assert sending(plan) == list(range(8))
-    plan.ended(3, reply, START)
-    plan.ended(2, reply, START)
-    assert plan.window == 4, "both were sent before it was halved"
+    end(plan, 3, reply, START)
+    end(plan, 2, reply, START)
+    assert plan.window.size == 4, "both were sent before it was halved"
     for number in (4, 5, 6):
-        plan.ended(number, DONE, START + TIMEOUT_S)
+        end(plan, number, DONE, START + TIMEOUT_S)
     assert sending(plan) == [2], "the earlier one first"
-    plan.ended(2, reply, START)
-    assert plan.window == 2
+    end(plan, 2, reply, START)
+    assert plan.window.size == 2
 
 
 @pytest.mark.parametrize(
@@ -238,78 +240,55 @@ def test_an_overload_failure_halves_the_window_and_the_item_is_sent_again(reply:
         Reply(503, reason="unreachable"),
         Reply(503, reason="connection_lost"),
         Reply(400, reason="malformed"),
+        Reply(503, reason="no_workers"),
+        Reply(503, reason="queue_full", may_have_run=True),
+        BEGUN,
     ],
 )
 def test_any_other_failure_is_final_and_the_last_answer(reply: Reply) -> None:
     plan = plan_of()
     sending(plan)
-    plan.ended(1, reply, START)
+    end(plan, 1, reply, START)
     assert sending(plan) == [], "what comes after it is not asked for"
-    plan.ended(0, DONE, START)
-    assert list(plan.answers()) == [(0, DONE), (1, reply)]
+    end(plan, 0, DONE, START)
+    assert next(plan.results()) is None
+    assert failure_of(plan) == (reply.status, reply.reason)
 
 
-def test_after_a_final_failure_no_item_is_sent_again() -> None:
+def test_a_final_failure_does_not_keep_an_earlier_item_from_being_sent_again() -> None:
     plan = plan_of(4)
     sending(plan)
-    plan.ended(3, QUEUE_FULL, START)
+    end(plan, 0, QUEUE_FULL, START)
+    end(plan, 3, Reply(500), START)
     for number in (1, 2):
-        plan.ended(number, DONE, START)
-    plan.ended(0, Reply(500), START)
-    assert sending(plan) == []
+        end(plan, number, DONE, START)
+    assert sending(plan) == [0]
 
 
 def test_an_overload_failure_of_an_item_sent_alone_is_final() -> None:
     plan = plan_of(1)
     assert sending(plan) == [0]
-    plan.ended(0, QUEUE_FULL, START)
-    assert list(plan.answers()) == [(0, QUEUE_FULL)]
+    end(plan, 0, QUEUE_FULL, START)
+    assert failure_of(plan) == (503, "queue_full")
 
 
 def test_an_item_is_sent_again_if_a_later_item_was_in_flight_beside_it() -> None:
     plan = plan_of(2)
-    plan.add(0)
-    assert plan.next_to_send(START) == (0, 0)
-    plan.add(1)
-    assert plan.next_to_send(START) == (1, 1)
-    plan.ended(1, DONE, START)
-    plan.ended(0, EXPIRED, START)
+    plan.add_next(iter([0]))
+    assert plan.next_to_send(START)[0] == 0
+    plan.add_next(iter([1]))
+    assert plan.next_to_send(START)[0] == 1
+    end(plan, 1, DONE, START)
+    end(plan, 0, EXPIRED, START)
     assert sending(plan)[0] == 0
-
-
-def test_an_item_that_failed_three_times_is_sent_alone() -> None:
-    def end(first: int, last: int) -> None:
-        for number in range(first, last + 1):
-            plan.ended(number, DONE, START + TIMEOUT_S)
-
-    plan = plan_of(64)
-    assert sending(plan) == list(range(16))
-    for done in ((1, 8), (9, 12)):
-        plan.ended(0, EXPIRED, START)
-        assert plan.next_to_send(START) is None, "the window is still full"
-        end(*done)
-        assert plan.next_to_send(START) == (0, 0)
-    plan.ended(0, EXPIRED, START)
-    end(13, 14)
-    assert plan.window == 2
-    assert plan.next_to_send(START) is None, "15 is still under way"
-    end(15, 15)
-    assert sending(plan) == [0], "nothing joins it"
-    plan.ended(0, EXPIRED, START)
-    assert next(plan.answers()) == (0, EXPIRED)
 
 
 def test_once_items_that_may_have_run_are_not_sent_again() -> None:
     plan = plan_of(once=True)
-    assert len(sending(plan)) == WINDOW_ONCE_MAX
-    plan.ended(1, EXPIRED, START)
-    plan.ended(0, BEGUN, START)
-    assert list(plan.answers()) == [(0, BEGUN)]
-
-
-def test_once_items_get_a_longer_timeout_unless_the_window_is_one() -> None:
-    assert plan_of(once=True).timeout_s > plan_of(once=False).timeout_s == TIMEOUT_S
-    assert plan_of(1, once=True).timeout_s == TIMEOUT_S
+    assert len(sending(plan)) == WINDOW_AT_START
+    end(plan, 1, EXPIRED, START)
+    end(plan, 0, BEGUN, START)
+    assert failure_of(plan) == (504, "deadline")
 
 
 @pytest.mark.parametrize(
@@ -320,14 +299,14 @@ def test_nothing_is_sent_until_retry_after_has_passed(asked_ms: int, pause_s: fl
     sending(plan)
     reply = Reply(503, reason="queue_full", retry_after_ms=asked_ms)
     for number in (3, 2):
-        plan.ended(number, reply, START)
+        end(plan, number, reply, START)
     for number in (0, 1):
-        plan.ended(number, DONE, START)
-    list(plan.answers())
+        end(plan, number, DONE, START)
+    list(plan.results())
     if pause_s:
         assert sending(plan, START + pause_s * 0.99) == []
         assert plan.must_wait(START)
-        assert plan.wakes_at(START) == START + pause_s
+        assert plan.window.wakes_at(START) == START + pause_s
     assert sending(plan, START + pause_s)[:2] == [2, 3]
 
 
@@ -336,7 +315,7 @@ def test_answers_that_wait_for_an_earlier_one_are_bounded() -> None:
     under_way = sending(plan)
     sent = len(under_way)
     while len(under_way) > 1:
-        plan.ended(under_way.pop(), DONE, START)
+        end(plan, under_way.pop(), DONE, START)
         more = sending(plan)
         sent += len(more)
         under_way += more
@@ -346,8 +325,8 @@ def test_answers_that_wait_for_an_earlier_one_are_bounded() -> None:
 
 def test_a_map_of_nothing_is_done() -> None:
     plan = plan_of()
-    assert plan.wants_item(START)
-    plan.complete()
+    assert plan.wants_payload(START)
+    plan.add_next(iter(()))
     assert plan.is_done
     assert not plan.must_wait(START)
 
@@ -358,13 +337,14 @@ def test_a_window_of_zero_is_refused() -> None:
 
 
 def test_with_keep_going_failures_are_returned_in_their_place() -> None:
-    plan: MapPlan[int] = MapPlan(window=4, timeout_s=30.0, once=False, keep_going=True)
+    plan = plan_of(4, keep_going=True)
     for payload in range(3):
-        plan.add(payload)
-    plan.complete()
+        plan.add_next(iter([payload]))
+    plan.add_next(iter(()))
     sent = [plan.next_to_send(1_000.0) for _ in range(3)]
     for item in sent:
         assert item is not None
-        plan.ended(item[0], Reply(500 if item[1] == 1 else 200, body=item[1]), 1_000.1)
-    assert [reply.status for _, reply in plan.answers()] == [200, 500, 200]
+        end(plan, item[0], Reply(500 if item[0] == 1 else 200, body=item[0]), 1_000.1)
+    first, second, third = plan.results()
+    assert (first, second.status, third) == (0, 500, 2)
     assert plan.is_done

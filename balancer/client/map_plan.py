@@ -1,0 +1,109 @@
+"""The state of one ``map``: which payloads are sent, and which results are handed out."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from balancer.client.call import Call, PackedRequest
+from balancer.client.window import LACK_OF_ROOM, Window
+from balancer.errors import outcome
+from balancer.wire.reply import Reply
+
+WINDOW_AT_START = 16
+BUFFERED_WINDOWS = 8
+"""How many answers are kept while an earlier one is missing, as a multiple of the window."""
+_NO_MORE = object()
+
+
+class _MapRequest(PackedRequest):
+    """An item of a ``map``. If the map ends early, the item leaves the cluster's queue, but no
+    worker is killed for it."""
+
+    __slots__ = ()
+    cancel_field = "withdraw"
+
+
+class MapPlan:
+    """The flow control of one ``map``. It does no I/O: the caller passes the time, sends the
+    requests, and reports the replies. An item is known by the index of its payload."""
+
+    def __init__(self, window: int, return_exceptions: bool, ordered: bool, **options: Any) -> None:
+        """Take the arguments of ``Client.map``. Raise TypeError or ValueError if one is invalid."""
+        PackedRequest.pack(None, **options)
+        if window < 1:
+            raise ValueError(f"window must be 1 or more, not {window}")
+        self._options, self._keeps_going, self._is_ordered = options, return_exceptions, ordered
+        self.extra: dict[str, Any] | None = None
+        """Further header fields of each request, such as those of a trace."""
+        refusals = LACK_OF_ROOM | {(503, "queue_timeout")}
+        self.window: Window[int] = Window(min(WINDOW_AT_START, window), window, refusals)
+        self._buffered_max = BUFFERED_WINDOWS * window
+        self._payloads: dict[int, Any] = {}
+        """Unless the map is ordered: the payloads, which are handed out with their results."""
+        self._requests: dict[int, PackedRequest] = {}
+        self._answers: dict[int, Reply | Exception] = {}
+        self._added = self._taken = 0
+        self._is_complete = False
+
+    @property
+    def is_done(self) -> bool:
+        """Return True if the map has no more payloads and has handed out every result."""
+        return self._is_complete and self._taken == self._added
+
+    def wants_payload(self, now: float) -> bool:
+        """Return True if the map has room to send another payload now."""
+        if self._is_complete or self._added - self._taken >= self._buffered_max:
+            return False
+        return len(self._requests) == len(self.window.in_flight) and self.window.has_room(now)
+
+    def must_wait(self, now: float) -> bool:
+        """Return True if the map is blocked until a reply arrives or a pause in sending ends."""
+        can_send = self.wants_payload(now) or self.window.next_to_send(now) is not None
+        return not (can_send or self._has_answer() or self.is_done)
+
+    def add_next(self, payloads: Iterator[Any]) -> None:
+        """Queue the next payload, or note that there is none. If it cannot be packed, raise the
+        exception, or with ``return_exceptions`` make that its result."""
+        payload = next(payloads, _NO_MORE)
+        if payload is _NO_MORE:
+            self._is_complete = True
+            return
+        if not self._is_ordered:
+            self._payloads[self._added] = payload
+        try:
+            request = _MapRequest.pack(payload, **self._options)
+        except (TypeError, ValueError, OverflowError) as error:
+            if not self._keeps_going:
+                raise
+            self._answers[self._added] = error
+        else:
+            request.item_of, request.extra = self.window.name, self.extra
+            self._requests[self._added] = request
+            self.window.add(self._added, request)
+        self._added += 1
+
+    def next_to_send(self, now: float) -> tuple[int, PackedRequest] | None:
+        """Return the index and the request that is to be sent now, if there is one."""
+        number = self.window.next_to_send(now)
+        if number is None:
+            return None
+        self.window.record_sent(number, now)
+        return number, self._requests[number]
+
+    def ended(self, number: int, call: Call[Any], now: float) -> None:
+        """Record the end of an item's call. After a refusal, the item may wait again."""
+        reply = call.reply()
+        if self.window.is_final(number, call, reply, now):
+            del self._requests[number]
+            self._answers[number] = reply
+            self._is_complete |= reply.status != 200 and not self._keeps_going
+
+    def results(self) -> Iterator[Any]:
+        """Yield what the map may hand out now. Raise the exception of a failed item."""
+        while self._has_answer():
+            number = self._taken if self._is_ordered else next(iter(self._answers))
+            self._taken += 1
+            result = outcome(self._answers.pop(number), self._keeps_going)
+            yield result if self._is_ordered else (self._payloads.pop(number), result)
+
+    def _has_answer(self) -> bool:
+        return self._taken in self._answers if self._is_ordered else bool(self._answers)

@@ -1,0 +1,52 @@
+"""Many jobs on a real cluster, which together take longer than the timeout of each."""
+
+import pytest
+
+from balancer import Cluster, DeadlineExceeded
+from tests.embedded import jobs
+from tests.embedded.test_submitted_calls import Requests
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.system
+
+TIMEOUT_S = 2
+
+
+def test_items_that_wait_for_longer_than_their_timeout_run_once(tmp_path):
+    requests = Requests(tmp_path)
+    with Cluster(jobs.note_and_wait, workers=1, **jobs.LONG_LIMITS) as cluster:
+        first = cluster.submit(requests.held("first"))
+        requests.wait_for("first")
+
+        def payloads():
+            yield from map(requests.quick, "abc")
+            with pytest.raises(DeadlineExceeded):  # so the items have waited for longer
+                cluster.call(requests.quick("late"), timeout=1.1 * TIMEOUT_S)
+            requests.release("first")
+
+        assert list(cluster.map(payloads(), timeout=TIMEOUT_S, once=True)) == [*"abc"]
+        assert first.result() == "first"
+    assert requests.begun() == ["first", *"abc"]
+
+
+def test_a_call_takes_turns_with_a_map_which_runs_nothing_after_its_end(tmp_path):
+    requests = Requests(tmp_path)
+    with Cluster(jobs.note_and_wait, workers=1, **jobs.LONG_LIMITS) as cluster:
+
+        def payloads():
+            yield requests.held("a")
+            yield from map(requests.quick, "bc")
+            yield requests.held("d")
+            yield requests.quick("e")
+            cluster.submit(requests.quick("call"))
+            wait_until(lambda: cluster.status()["queue"]["length"] == 5)
+            requests.release("a")
+
+        results = cluster.map(payloads())
+        assert [next(results) for _ in "abc"] == [*"abc"]
+        requests.wait_for("d")
+        results.close()
+        wait_until(lambda: cluster.status()["queue"]["length"] == 0)
+        requests.release("d")
+        assert cluster.call(requests.quick("last")) == "last"
+    assert requests.begun() == ["a", "b", "call", "c", "d", "last"]
