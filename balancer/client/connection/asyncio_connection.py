@@ -88,9 +88,9 @@ class LoopConnection:
         return call
 
     def _write(self, now: float) -> None:
-        self._written_at, connection = now, self._connection
-        if isinstance(connection, Connection) and connection.send_without_reading(now):
-            self._set_timer(connection.next_deadline())
+        self._written_at = now
+        if self._connection.send_without_reading(now):
+            self._set_timer(self._connection.next_deadline())
         else:
             self._advance()
 

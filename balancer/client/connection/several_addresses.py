@@ -206,6 +206,9 @@ class SeveralAddresses(Generic[Owner]):
             self._place_waiting(now)
             self._advance_connections(now)
 
+    def send_without_reading(self, now: float) -> bool:
+        return False
+
     def close(self) -> None:
         self.is_closed = True
         for connection in self._connections:

@@ -190,7 +190,7 @@ class SharedConnection:
         call = self._connection.submit(request, waiter, now)
         is_burst = now < self._advanced_at + BURST_S and not waiter.inbox.empty()
         if not is_burst or self._sleeps_until is not None:
-            self._advance(now)
+            self._advance(now, is_polled=self._leader is not None)
         return call
 
     def _forget(self, waiter: Waiter) -> bool:
@@ -205,9 +205,12 @@ class SharedConnection:
         self._advance(monotonic())
         return self._connection.is_busy
 
-    def _advance(self, now: float) -> None:
+    def _advance(self, now: float, *, is_polled: bool = False) -> None:
+        """Serve the sockets. Each system call under the lock makes other threads wait for it, so
+        only write if the leader polls them."""
         self._advanced_at = now
-        self._connection.advance(now)
+        if not (is_polled and self._connection.send_without_reading(now)):
+            self._connection.advance(now)
         if self._connection.ended:
             self._deliver()
         sleeps_until = self._sleeps_until
