@@ -116,7 +116,8 @@ class AsyncClient(BaseClient):
         try:
             await call.owner
         finally:
-            self._connection.forget(call)
+            if call.answer is None:
+                self._connection.forget(call)
         return call.reply()
 
     @CallableByName

@@ -259,7 +259,7 @@ def test_map_raises_what_fails_alone_and_what_the_iterable_raises() -> None:
             with pytest.raises(Overloaded):
                 await anext(client.map(range(10)))
             with pytest.raises(LookupError, match="no more"):
-                await anext(client.map(broken()))
+                [one async for one in client.map(broken(), return_exceptions=True)]
 
     with balancing(lambda asked: refused(Reason.QUEUE_FULL)) as up:
         run(main())

@@ -9,7 +9,7 @@ from time import monotonic
 from typing import Any
 
 from balancer.client.call import Call, PackedRequest
-from balancer.client.connection.connection import BURST_S, Connection
+from balancer.client.connection.connection import Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.several_addresses import SeveralAddresses, connect
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
@@ -19,6 +19,9 @@ from balancer.wire.reply import Reply
 AsyncCall = Call[Any]
 """A call on an event loop. Its owner is a future or a callback, which learns when it has ended."""
 CallTask = asyncio.Task[Any]
+GATHER_S = 0.005
+"""How long the calls in one turn of the loop may wait for their common write. Without a limit, the
+workers would be idle while the tasks of that turn compute."""
 
 
 class _ClosesWhenCollected:
@@ -73,7 +76,7 @@ class LoopConnection:
         callback ``on_end`` is given. The caller must ``forget`` a call that it no longer waits for.
 
         The first request in a turn of the loop is written at once, because its caller may block
-        the loop next. Further ones share a write at the end of the turn, or after BURST_S.
+        the loop next. Further ones share a write at the end of the turn, or after GATHER_S.
 
         Raises RuntimeError if the connection is closed or belongs to another loop or process.
         """
@@ -81,7 +84,8 @@ class LoopConnection:
         connection, now = self._connection, monotonic()
         has_others = connection.has_work
         call = connection.submit(request, on_end or loop.create_future(), now)
-        if not self._is_advancing and not (self._will_advance and now < self._written_at + BURST_S):
+        is_gathered = self._will_advance and now < self._written_at + GATHER_S
+        if not (is_gathered or self._is_advancing):
             self._write(now)
         if has_others or self._is_advancing:
             self._advance_soon()

@@ -53,9 +53,6 @@ from balancer.wire.reply import Reply, read_welcome
 if TYPE_CHECKING:
     from balancer.net.keys.key_file import KeyFile
 
-BURST_S = 0.001
-"""How long requests may be collected for one ``advance``, while their caller is busy with replies
-that have already arrived. One write for many requests saves time here and in the balancer."""
 LATE_S = 0.1
 CATCH_UP_S = 1.0
 """If a timeout is noticed more than LATE_S late, for example because C code held the GIL, a plain

@@ -22,12 +22,15 @@ from queue import Empty, SimpleQueue
 from time import monotonic, sleep
 
 from balancer.client.call import Call, PackedRequest
-from balancer.client.connection.connection import BURST_S, Connection
+from balancer.client.connection.connection import Connection
 from balancer.client.connection.dial_and_reconnect import KeyPath
 from balancer.client.connection.several_addresses import SeveralAddresses, connect
 from balancer.client.error_replies import USED_AFTER_CLOSE
 from balancer.client.interruptible_lock import InterruptibleLock
 
+BURST_S = 0.001
+"""How long requests may be collected for one ``advance``, while their caller is busy with replies
+that have already arrived. One write for many requests saves time here and in the balancer."""
 SLEEP_MAX_S = 1.0
 """The longest sleep of a waiting thread. A signal just before a sleep does not end it, so Ctrl-C is
 noticed after this time at the latest."""
