@@ -100,7 +100,7 @@ class PackedRequest:
     """True if the request must not run beside itself. It ends when its connection is lost, because
     a worker may still run it."""
     item_of: bytes | None = None
-    """The name of its ``map``, or of its client's submitted calls. The timeout of such an *item*
+    """The name of its ``map``, or empty for a submitted call. The timeout of such an *item*
     begins when its work begins. Only the balancer knows that instant, so the client counts only
     the time in which no balancer has the item."""
     wants_types: ClassVar[bool] = True

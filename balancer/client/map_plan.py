@@ -1,5 +1,6 @@
 """The state of one ``map``: which payloads are sent, and which results are handed out."""
 
+import os
 from collections.abc import Iterator
 from typing import Any
 
@@ -32,6 +33,7 @@ class MapPlan:
         if window < 1:
             raise ValueError(f"window must be 1 or more, not {window}")
         self._options, self._keeps_going, self._is_ordered = options, return_exceptions, ordered
+        self._name = os.urandom(8)
         self.extra: dict[str, Any] | None = None
         """Further header fields of each request, such as those of a trace."""
         refusals = LACK_OF_ROOM | {(503, "queue_timeout")}
@@ -76,7 +78,7 @@ class MapPlan:
                 raise
             self._answers[self._added] = error
         else:
-            request.item_of, request.extra = self.window.name, self.extra
+            request.item_of, request.extra = self._name, self.extra
             self._requests[self._added] = request
             self.window.add(self._added, request)
         self._added += 1

@@ -148,7 +148,8 @@ class SubmittedCalls:
             is_wanted = waiter in self._open and not self._open[waiter][0].cancelled()
             if not is_wanted or self._window.is_final(waiter, call, reply, monotonic()):
                 self._window.remove(waiter)
-                final.append((waiter, reply))
+                ended = [waiter, *self._window.drop_unreachable(call, reply)]
+                final = [(one, reply) for one in ended]
         try:
             self._connection.check_open()
             self._send_next()

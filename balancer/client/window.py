@@ -2,17 +2,17 @@
 
 The others wait in the client, because thousands would fill the cluster's queue. If the cluster
 refuses an item for lack of room, and has not run it, the item is sent again. The window is then
-halved, once for all requests that were in flight together. An item that is refused while no other
-request is in flight has failed for good.
+halved, and counts only the requests that are sent from then on: a long job that runs must not keep
+the others waiting. A refusal is final when there have been only refusals for a whole timeout, and
+no other request is in flight.
 
 A long queue makes no cluster faster, so the window grows only while answers are quick: by one with
 each answer within a quarter of the timeout, and after a slower answer or a refusal by one for each
-full window of answers within half of it. That also serves a cluster of an earlier version, which
-counts the timeout of an item from its arrival.
+full window of answers within half of it. So few items are late in a cluster of an earlier version,
+which counts their timeout from their arrival.
 """
 
 import math
-import os
 from collections.abc import Set
 from heapq import heappop, heappush
 from itertools import count
@@ -22,7 +22,7 @@ from balancer.client.call import DEFAULT_PRIORITY, Call, DefaultTimeout, PackedR
 from balancer.wire.reply import Reply
 
 IN_FLIGHT_MAX = 64
-PAUSE_MAX_S = 5.0
+PAUSE_MIN_S, PAUSE_MAX_S = 0.02, 5.0
 LACK_OF_ROOM = frozenset({(429, "client_limit"), (503, "queue_full"), (504, "deadline")})
 """Only a cluster of an earlier version lets the deadline of an item pass before its work."""
 
@@ -40,33 +40,37 @@ class Window(Generic[Key]):
     ) -> None:
         """Begin with ``size`` requests in flight. An item is sent again after ``refusals``."""
         self.size, self._size_max, self._refusals = size, size_max, refusals
-        self.ranks: dict[Key, tuple[int, int, Key]] = {}
-        """The priority and the number of each request, whether it waits or is in flight."""
-        self._waiting: list[tuple[int, int, Key]] = []
+        self.ranks: dict[Key, tuple[int, int, Key, PackedRequest]] = {}
+        """Each request with its priority and number, whether it waits or is in flight."""
+        self._waiting: list[tuple[int, int, Key, PackedRequest]] = []
         """The ranks of the requests that wait, as a heap. Removed ones are skipped."""
-        self.in_flight: dict[Key, tuple[int, float, bool]] = {}
-        """The number of each sending, its time, and whether other requests were in flight."""
-        self.name = os.urandom(8)
-        """The ``item_of`` of its items."""
+        self.in_flight: dict[Key, float] = {}
+        """When each request in flight was sent."""
+        self._before_halving: set[Key] = set()
+        """The requests in flight that were sent before the window was last halved."""
         self._numbers = count()
-        self._sends = self._sends_at_halving = self._quick_answers = 0
+        self._quick_answers = 0
+        self._refused_since = math.inf
         self._is_growing_fast = True
         self._resumes_at = -math.inf
 
     def add(self, key: Key, request: PackedRequest) -> None:
         """Let a request wait for its turn."""
         priority = DEFAULT_PRIORITY if request.priority is None else request.priority
-        rank = priority, next(self._numbers), key
+        rank = priority, next(self._numbers), key, request
         heappush(self._waiting, rank)
         self.ranks[key] = rank
 
     def remove(self, key: Key) -> None:
         """Forget a request that has ended or is no longer wanted."""
         self.in_flight.pop(key, None)
+        self._before_halving.discard(key)
         self.ranks.pop(key, None)
 
     def has_room(self, now: float) -> bool:
-        return len(self.in_flight) < self.size and now >= self._resumes_at
+        count = len(self.in_flight)
+        is_open = count < self._size_max and count - len(self._before_halving) < self.size
+        return is_open and now >= self._resumes_at
 
     def wakes_at(self, now: float) -> float:
         """Return when the pause that a full cluster has asked for ends; infinity if none."""
@@ -80,28 +84,32 @@ class Window(Generic[Key]):
 
     def record_sent(self, key: Key, now: float) -> None:
         heappop(self._waiting)
-        self._sends += 1
-        self.in_flight[key] = self._sends, now, bool(self.in_flight)
+        self.in_flight[key] = now
 
     def is_final(self, key: Key, call: Call[Any], reply: Reply, now: float) -> bool:
         """Record a reply, and return True if it ends its request. Otherwise that waits again."""
-        number, sent_at, had_others = self.in_flight.pop(key, (self._sends, now, False))
+        sent_at = self.in_flight.pop(key, now)
         if reply.status == 200:
+            self._refused_since = math.inf
             self._grow((now - sent_at) / call.timeout_s)
-        elif call.request.item_of is not None and (had_others or number < self._sends):
-            is_refused = (reply.status, reply.reason) in self._refusals
-            if is_refused and not reply.may_have_run:
-                self._shrink(number, now + min((reply.retry_after_ms or 0) / 1000, PAUSE_MAX_S))
+        elif (reply.status, reply.reason) not in self._refusals or reply.may_have_run:
+            self._refused_since = math.inf
+        elif call.request.item_of is not None:
+            self._refused_since = min(self._refused_since, now)
+            if self.in_flight or now < self._refused_since + call.timeout_s:
+                self._shrink(key, (reply.retry_after_ms or 0) / 1000, now)
                 heappush(self._waiting, self.ranks[key])
                 return False
-        self.ranks.pop(key, None)
+        self.remove(key)
         return True
 
-    def _shrink(self, number: int, resumes_at: float) -> None:
+    def _shrink(self, key: Key, pause_s: float, now: float) -> None:
         self._is_growing_fast, self._quick_answers = False, 0
-        self._resumes_at = max(self._resumes_at, resumes_at)
-        if number > self._sends_at_halving:
-            self._sends_at_halving = self._sends
+        self._resumes_at = max(self._resumes_at, now + min(max(pause_s, PAUSE_MIN_S), PAUSE_MAX_S))
+        if key in self._before_halving:
+            self._before_halving.remove(key)
+        else:
+            self._before_halving = set(self.in_flight)
             self.size = max(1, min(self.size, len(self.in_flight) + 1) // 2)
 
     def _grow(self, share_of_timeout: float) -> None:
@@ -117,7 +125,15 @@ class SubmitWindow(Window[Key]):
 
     def add(self, key: Key, request: PackedRequest) -> None:
         if type(request.timeout_s) is DefaultTimeout:
-            request.item_of = self.name
+            request.item_of = b""  # it keeps its place among the calls of its client
         if not self.ranks:  # the refusals of earlier calls say nothing about these
-            self.size = IN_FLIGHT_MAX
+            self.size, self._refused_since = IN_FLIGHT_MAX, math.inf
         super().add(key, request)
+
+    def drop_unreachable(self, call: Call[Any], reply: Reply) -> list[Key]:
+        """If an item has found no balancer within its timeout, remove the items that wait, and
+        return them. Otherwise each window of them would wait for another timeout."""
+        if reply.reason != "unreachable" or call.request.item_of is None:
+            return []
+        items = [key for _, _, key, request in self._waiting if request.item_of is not None]
+        return [key for key in items if self.ranks.pop(key, None) is not None]

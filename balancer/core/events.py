@@ -162,7 +162,7 @@ class RequestArrived:
     """Decides which pools serve the request, if pools have routes."""
     sender: bytes = b""
     """Tells apart what takes turns within one connection: the clients behind a proxy, and each
-    series of items."""
+    ``map``."""
     key: str | None = None
     """Requests with the same key go to the same worker, if possible."""
     exclusive: bool = False

@@ -47,8 +47,8 @@ class Header:
     outer: str | None = None
     """The id of the request whose handler has sent this one."""
     item_of: bytes | None = None
-    """The name of a series of jobs, such as a ``map``. They share a turn in the queue, and the
-    timeout of each begins when its work begins."""
+    """Set for an item, whose timeout begins when its work begins. Items with the same name, as of
+    one ``map``, share a turn in the queue, unless the name is empty."""
 
 
 @record

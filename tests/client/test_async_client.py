@@ -257,7 +257,7 @@ def test_map_raises_what_fails_alone_and_what_the_iterable_raises() -> None:
     async def main() -> None:
         async with AsyncClient(up.address) as client:
             with pytest.raises(Overloaded):
-                await anext(client.map(range(10)))
+                await anext(client.map(range(10), timeout=0.2))
             with pytest.raises(LookupError, match="no more"):
                 [one async for one in client.map(broken(), return_exceptions=True)]
 

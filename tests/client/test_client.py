@@ -575,10 +575,10 @@ def test_map_does_not_fail_because_it_sends_too_much(
         assert len(up.asked) == 102
 
 
-def test_map_raises_if_an_item_is_refused_even_when_sent_alone() -> None:
+def test_map_raises_if_its_items_are_refused_for_a_whole_timeout() -> None:
     with balancing(lambda asked: refused(Reason.QUEUE_FULL)) as up, Client(up.address) as client:
         with pytest.raises(Overloaded):
-            list(client.map(range(100)))
+            list(client.map(range(100), timeout=0.2))
         assert len(up.asked) < 100
 
 

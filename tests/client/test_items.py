@@ -4,18 +4,23 @@ import asyncio
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
+from time import monotonic
 
 import pytest
 
 from balancer.client import AsyncClient, Client
-from balancer.client.call import PackedRequest
+from balancer.client.call import DefaultTimeout, PackedRequest
+from balancer.client.connection import asyncio_connection
 from balancer.client.connection.connection import Connection
 from balancer.core.events import Reason
 from balancer.errors import Overloaded
 from tests.client.fake_balancer import balancing, echo, held, refused, silence
+from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("both_sockets")
+
+SHORT_DEFAULTS = {"timeout": DefaultTimeout(0.3), "key": None, "otel": False}
 
 
 def refusing_first(reason, **details):
@@ -46,7 +51,7 @@ def submit_all_async(address, count, **options):
     return asyncio.run(main())
 
 
-def test_each_map_and_the_submits_without_a_timeout_are_series_of_their_own():
+def test_each_map_has_a_name_and_a_submit_without_a_timeout_is_an_item():
     with balancing() as up, Client(up.address) as client, Client(up.address, timeout=9) as other:
         list(client.map([0, 1], timeout=5))
         list(other.map([2]))
@@ -56,7 +61,7 @@ def test_each_map_and_the_submits_without_a_timeout_are_series_of_their_own():
         other.submit(6).result()
         client.call(7)
     first, same, second, third, also_third, *others = [one.header.item_of for one in up.asked]
-    assert (same, also_third, others) == (first, third, [None] * 3)
+    assert (same, also_third, others) == (first, b"", [None] * 3)
     assert len({first, second, third, None}) == 4
     assert [one.header.timeout_s for one in up.asked[:5]] == [5, 5, 9, 30, 30]
 
@@ -146,3 +151,34 @@ def test_the_first_call_of_a_turn_is_sent_before_the_loop_is_blocked(has_open_ca
 
     with balancing(held) as up:
         asyncio.run(main())
+
+
+def test_a_gathered_call_loses_no_time_while_the_loop_is_blocked(monkeypatch):
+    blocked_s = [0.0]
+    monkeypatch.setattr(asyncio_connection, "monotonic", lambda: monotonic() + blocked_s[0])
+    monkeypatch.setattr(asyncio_connection, "GATHER_S", PATIENCE_S)
+
+    async def block():
+        blocked_s[0] = 2 * PATIENCE_S
+
+    async def main():
+        async with AsyncClient(up.address, timeout=PATIENCE_S) as client:
+            await client.call(0)
+            calls = [client.call(number) for number in range(5)]
+            return await asyncio.gather(*calls, block(), return_exceptions=True)
+
+    with balancing() as up:
+        assert asyncio.run(main())[2:5] == [2, 3, 4]
+
+
+@pytest.mark.parametrize("submit", [submit_all, submit_all_async])
+def test_without_a_balancer_all_submitted_items_end_after_one_timeout(submit, monkeypatch):
+    sent = []
+    monkeypatch.setattr(Client.__init__, "__kwdefaults__", SHORT_DEFAULTS)
+    monkeypatch.setattr(AsyncClient.__init__, "__kwdefaults__", SHORT_DEFAULTS)
+    monkeypatch.setattr(
+        Connection, "add", lambda self, call, add=Connection.add: sent.append(add(self, call))
+    )
+    results = submit(free_address(), 200)
+    assert {one.reason for one in results} == {"unreachable"}
+    assert len(sent) < 200

@@ -9,7 +9,7 @@ import pytest
 
 from balancer.client.call import Call, PackedRequest
 from balancer.client.map_plan import BUFFERED_WINDOWS, WINDOW_AT_START, MapPlan
-from balancer.client.window import PAUSE_MAX_S
+from balancer.client.window import PAUSE_MAX_S, PAUSE_MIN_S
 from balancer.errors import ClusterError
 from balancer.wire.reply import Reply
 
@@ -99,7 +99,7 @@ def plan_of(window=64, *, once=False, keep_going=False, ordered=True) -> MapPlan
 
 
 def end(plan: MapPlan, number: int, reply: Reply, now: float) -> None:
-    request = PackedRequest(b"", TIMEOUT_S, item_of=plan.window.name)
+    request = PackedRequest(b"", TIMEOUT_S, item_of=b"map")
     plan.ended(number, Call(b"", request, now, None, reply), now)
 
 
@@ -225,9 +225,10 @@ def test_an_overload_failure_halves_the_window_and_the_item_is_sent_again(reply:
     end(plan, 3, reply, START)
     end(plan, 2, reply, START)
     assert plan.window.size == 4, "both were sent before it was halved"
+    assert sending(plan, START + 1) == [2, 3], "the earlier ones first, and at most 8 in all"
     for number in (4, 5, 6):
         end(plan, number, DONE, START + TIMEOUT_S)
-    assert sending(plan) == [2], "the earlier one first"
+    assert sending(plan, START + 1) == [8, 9], "those from before do not count"
     end(plan, 2, reply, START)
     assert plan.window.size == 2
 
@@ -262,17 +263,21 @@ def test_a_final_failure_does_not_keep_an_earlier_item_from_being_sent_again() -
     end(plan, 3, Reply(500), START)
     for number in (1, 2):
         end(plan, number, DONE, START)
-    assert sending(plan) == [0]
+    assert sending(plan, START + 1) == [0]
 
 
-def test_an_overload_failure_of_an_item_sent_alone_is_final() -> None:
+def test_a_refusal_is_final_after_one_timeout_with_nothing_but_refusals() -> None:
     plan = plan_of(1)
-    assert sending(plan) == [0]
-    end(plan, 0, QUEUE_FULL, START)
+    for after_s, reply in ((0, QUEUE_FULL), (20, DONE), (21, QUEUE_FULL), (50, QUEUE_FULL)):
+        [number] = sending(plan, START + after_s)
+        end(plan, number, reply, START + after_s)
+    assert list(plan.results()) == [None]
+    assert sending(plan, START + 51) == [1]
+    end(plan, 1, QUEUE_FULL, START + 51)
     assert failure_of(plan) == (503, "queue_full")
 
 
-def test_an_item_is_sent_again_if_a_later_item_was_in_flight_beside_it() -> None:
+def test_an_item_that_has_expired_in_the_queue_is_sent_again() -> None:
     plan = plan_of(2)
     plan.add_next(iter([0]))
     assert plan.next_to_send(START)[0] == 0
@@ -280,7 +285,7 @@ def test_an_item_is_sent_again_if_a_later_item_was_in_flight_beside_it() -> None
     assert plan.next_to_send(START)[0] == 1
     end(plan, 1, DONE, START)
     end(plan, 0, EXPIRED, START)
-    assert sending(plan)[0] == 0
+    assert sending(plan, START + 1)[0] == 0
 
 
 def test_once_items_that_may_have_run_are_not_sent_again() -> None:
@@ -292,7 +297,7 @@ def test_once_items_that_may_have_run_are_not_sent_again() -> None:
 
 
 @pytest.mark.parametrize(
-    ("asked_ms", "pause_s"), [(200, 0.2), (10**9, PAUSE_MAX_S), (0, 0.0), (-5, 0.0)]
+    ("asked_ms", "pause_s"), [(200, 0.2), (10**9, PAUSE_MAX_S), (0, PAUSE_MIN_S), (-5, PAUSE_MIN_S)]
 )
 def test_nothing_is_sent_until_retry_after_has_passed(asked_ms: int, pause_s: float) -> None:
     plan = plan_of(4)
@@ -303,10 +308,9 @@ def test_nothing_is_sent_until_retry_after_has_passed(asked_ms: int, pause_s: fl
     for number in (0, 1):
         end(plan, number, DONE, START)
     list(plan.results())
-    if pause_s:
-        assert sending(plan, START + pause_s * 0.99) == []
-        assert plan.must_wait(START)
-        assert plan.window.wakes_at(START) == START + pause_s
+    assert sending(plan, START + pause_s * 0.99) == []
+    assert plan.must_wait(START)
+    assert plan.window.wakes_at(START) == START + pause_s
     assert sending(plan, START + pause_s)[:2] == [2, 3]
 
 

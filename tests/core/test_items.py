@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.core.events import Batching, Outcome, SlotAdded
+from balancer.core.events import Batching, Outcome, RequestsArrived, SlotAdded, SlotSpare
+from balancer.core.pool_settings import PoolSettings, WorkerRange
 from tests.core.story import (
     POOL,
     START,
@@ -95,3 +96,18 @@ def test_an_item_that_hangs_after_a_long_wait_does_not_put_its_pool_behind():
     story.at(START + 2, answer("a"))
     assert story.at(START + 5)[0].startswith("2 <- 504")
     assert story.core.pools.named(POOL).backlog is None
+
+
+def test_a_worker_that_hangs_and_cannot_be_killed_is_no_worker_to_wait_for():
+    story = Story(pools={POOL: ""})
+    story.at(START, SlotAdded("a", POOL, is_ours=False), *comes_up("a"))
+    story.at(START, request(1, once=True), item(2))
+    story.at(START + 10)
+    assert story.at(START + 13) == ["2 <- 503 no_workers"]
+
+
+def test_items_that_arrive_together_wait_one_timeout_for_the_first_worker_of_a_range():
+    story = Story(pools={POOL: ""}, settings={POOL: PoolSettings(range=WorkerRange(0))})
+    story.at(START, SlotAdded("a", POOL), SlotSpare("a", POOL))
+    story.at(START, RequestsArrived((item(1), item(2))))
+    assert story.at(START + 3) == ["1 <- 503 no_workers", "2 <- 503 no_workers"]

@@ -29,6 +29,18 @@ def test_items_that_wait_for_longer_than_their_timeout_run_once(tmp_path):
     assert requests.begun() == ["first", *"abc"]
 
 
+def test_a_call_does_not_overtake_the_submitted_calls_of_its_client(tmp_path):
+    requests = Requests(tmp_path)
+    with Cluster(jobs.note_and_wait, workers=1, deadline_max=600, try_timeout=20) as cluster:
+        cluster.submit(requests.held("a"))
+        for name in "bcd":
+            cluster.submit(requests.quick(name))
+        cluster.submit(requests.quick("e"), timeout=600)
+        wait_until(lambda: cluster.status()["queue"]["length"] == 4)
+        requests.release("a")
+    assert requests.begun() == [*"abcde"]
+
+
 def test_a_call_takes_turns_with_a_map_which_runs_nothing_after_its_end(tmp_path):
     requests = Requests(tmp_path)
     with Cluster(jobs.note_and_wait, workers=1, **jobs.LONG_LIMITS) as cluster:

@@ -34,6 +34,12 @@ class _ClosesWhenCollected:
         """Do nothing. While scheduled on an event loop, this method keeps its object alive."""
 
 
+class _Turn(asyncio.Event):
+    """What the task of a submitted call waits for: room in the window, or a final ``reply``."""
+
+    reply: Reply | None = None
+
+
 class LoopConnection:
     """The connection behind ``AsyncClient``. It belongs to the event loop of the first call."""
 
@@ -54,7 +60,9 @@ class LoopConnection:
         self._is_advancing = False
         self._will_advance = False
         self._written_at = -math.inf
-        self._window: SubmitWindow[asyncio.Event] = SubmitWindow()
+        self._gathered: list[AsyncCall] = []
+        """The calls that wait for their common write."""
+        self._window: SubmitWindow[_Turn] = SubmitWindow()
         self._tasks: set[CallTask] = set()
         """The tasks of submitted calls that have not ended."""
 
@@ -85,7 +93,9 @@ class LoopConnection:
         has_others = connection.has_work
         call = connection.submit(request, on_end or loop.create_future(), now)
         is_gathered = self._will_advance and now < self._written_at + GATHER_S
-        if not (is_gathered or self._is_advancing):
+        if is_gathered or self._is_advancing:
+            self._gathered.append(call)
+        else:
             self._write(now)
         if has_others or self._is_advancing:
             self._advance_soon()
@@ -93,10 +103,17 @@ class LoopConnection:
 
     def _write(self, now: float) -> None:
         self._written_at = now
+        self._start_timeouts(now)
         if self._connection.send_without_reading(now):
             self._set_timer(self._connection.next_deadline())
         else:
             self._advance()
+
+    def _start_timeouts(self, now: float) -> None:
+        """Let the timeouts of gathered calls begin now. The loop may have been blocked since."""
+        while self._gathered:
+            call = self._gathered.pop()
+            call.deadline = now + call.timeout_s
 
     def forget(self, call: AsyncCall) -> None:
         """Drop a call. Its answer, if one arrives, is ignored."""
@@ -121,15 +138,15 @@ class LoopConnection:
     async def exchange(self, request: PackedRequest) -> Reply:
         """Send a request when the window has room, and return its reply. If the asyncio task is
         cancelled, ask the balancer to cancel the request."""
-        turn = asyncio.Event()
+        turn = _Turn()
         self._window.add(turn, request)
         try:
             while True:
                 self._give_turns()
                 await turn.wait()
                 turn.clear()
-                if self._connection.is_closed:
-                    return UNSENT
+                if turn.reply is not None or self._connection.is_closed:
+                    return turn.reply or UNSENT
                 call = self.submit(request)
                 try:
                     await call.owner
@@ -137,6 +154,9 @@ class LoopConnection:
                     self.cancel(call)
                     raise
                 if self._window.is_final(turn, call, reply := call.reply(), monotonic()):
+                    for other in self._window.drop_unreachable(call, reply):
+                        other.reply = reply
+                        other.set()
                     return reply
         finally:
             self._window.remove(turn)
@@ -193,7 +213,8 @@ class LoopConnection:
     def _advance(self) -> None:
         self._is_advancing = True
         self._will_advance = False
-        self._connection.advance(monotonic())
+        self._start_timeouts(now := monotonic())
+        self._connection.advance(now)
         self._tell_owners()
         self._update_watched()
         self._is_advancing = False

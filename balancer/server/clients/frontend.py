@@ -181,7 +181,7 @@ class Frontend:
             header.priority,
             once_id_digest(header) if header.once else None,
             header.route,
-            frames[0] if header.item_of is None else header.item_of,
+            header.item_of or frames[0],
             header.key,
             header.exclusive,
             None if header.outer is None else number_in(header.outer, self._boot),
