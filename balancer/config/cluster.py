@@ -61,6 +61,15 @@ class Config(Settings):
             del files["--token"]  # the application authenticates its users
         return [name for name, path in files.items() if path is None]
 
+    def for_pool(self, pool: PoolConfig) -> "Config":
+        """Return the configuration as it holds for the workers of this pool: the pool's own
+        options, and the values that they imply, replace those of the cluster."""
+        if not pool.overrides:
+            return self
+        values = dict(pool.overrides)
+        limits = {name: values.pop(name) for name in Limits.__dataclass_fields__ if name in values}
+        return replace(self, limits=replace(self.limits, **limits), **values)
+
     def preloads(self, pool: PoolConfig) -> bool:
         """Return True if the workers of this pool are to be forked from a template process."""
         return pool.handler is not None and (self.preload if pool.preload is None else pool.preload)

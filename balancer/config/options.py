@@ -61,6 +61,7 @@ class Settings:
     restart: bool = True
     max_requests: int | None = None
     max_rss_bytes: int | None = None
+    memory_limit_bytes: int | None = None
     log_format: str = "text"
     access_log: bool = False
     otel: bool = False
@@ -181,7 +182,18 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             or_off(COUNT),
             "replace a worker after this many requests (up to 20 % fewer, at random)",
         ),
-        Option("max_rss", or_off(SIZE), "replace a worker whose resident memory exceeds this size"),
+        Option(
+            "max_rss",
+            or_off(SIZE),
+            "the gentle limit: between requests, replace a worker whose resident memory exceeds "
+            "this size",
+        ),
+        Option(
+            "memory_limit",
+            or_off(SIZE),
+            "kill a worker, also during a request, if it and the programs that it has started use "
+            "more memory than this",
+        ),
         Option(
             "reload",
             SWITCH,

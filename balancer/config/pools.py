@@ -88,6 +88,9 @@ class PoolConfig:
     """True if its workers are forked from a template; None to use the cluster's ``preload``."""
     stop_first: bool | None = None
     """True if a worker ends before its replacement starts; None to use the cluster's option."""
+    overrides: tuple[tuple[str, Any], ...] = ()
+    """The fields of the cluster's settings and limits that have another value in this pool, with
+    that value. Read them through ``Config.for_pool``."""
     env: Variables = ()
     """The environment variables for all workers of the pool."""
     worker: tuple[Variables, ...] = ()

@@ -111,6 +111,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "concurrency": ("64", 64),
     "max_requests": ("50", 50),
     "max_rss": ("1GiB", 1 << 30),
+    "memory_limit": ("2GiB", 2 << 30),
     "runtime_dir": ("/run/jobs", "/run/jobs"),
     "allowed_hosts": ("a.example, B.example:8443", "a.example,b.example:8443"),
     "ipc_access": ("group", 0o660),
