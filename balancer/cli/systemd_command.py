@@ -181,7 +181,7 @@ def _cluster_supervision(config: Config, environ: Mapping[str, str]) -> list[str
         # A cluster without workers of its own may wait for the first one for any length of time.
         f"Type={'notify' if config.worker_slots() else 'exec'}",
         "# This also limits a reload, which starts one worker after another.",
-        f"TimeoutStartSec={math.ceil(starts * config.startup_timeout_s + START_MARGIN_S)}",
+        f"TimeoutStartSec={math.ceil(starts * config.longest_startup_s() + START_MARGIN_S)}",
         "# Only the launcher gets SIGTERM. It lets the workers finish their requests.",
         "KillMode=mixed",
         f"TimeoutStopSec={math.ceil(config.stop_timeout_s + STOP_MARGIN_S)}",

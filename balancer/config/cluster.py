@@ -2,17 +2,27 @@
 result."""
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, fields, replace
+from functools import partial
 from typing import Any
 
 from balancer.config.addresses import check_is_local, is_loopback, unix_path_of
 from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
-from balancer.config.options import APP_ADDRESS, APP_UPLOAD_BYTES_MAX, FILE_KINDS, OPTIONS, Settings
+from balancer.config.options import (
+    APP_ADDRESS,
+    APP_UPLOAD_BYTES_MAX,
+    FILE_KINDS,
+    OPTIONS,
+    POOL_OPTIONS,
+    Option,
+    Settings,
+)
 from balancer.config.pools import (
     CONCURRENCY_OF_ENDPOINTS,
     POOL_KEYS,
+    Overrides,
     PoolConfig,
     Variables,
     build_pools,
@@ -69,6 +79,15 @@ class Config(Settings):
         values = dict(pool.overrides)
         limits = {name: values.pop(name) for name in Limits.__dataclass_fields__ if name in values}
         return replace(self, limits=replace(self.limits, **limits), **values)
+
+    def pool_named(self, name: str) -> PoolConfig:
+        """Return this pool. One that a reload has removed has no options of its own."""
+        found = (pool for pool in self.pools if pool.name == name)
+        return next(found, None) or PoolConfig(name=name, handler=None)
+
+    def longest_startup_s(self, pools: Iterable[PoolConfig] = ()) -> float:
+        """Return the highest ``startup_timeout`` of these pools; by default, of all."""
+        return max(self.for_pool(pool).startup_timeout_s for pool in pools or self.pools)
 
     def preloads(self, pool: PoolConfig) -> bool:
         """Return True if the workers of this pool are to be forked from a template process."""
@@ -131,18 +150,20 @@ def to_toml(config: Config) -> str:
     def quote(value: object) -> str:
         return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
 
+    def option_line(option: Option, settings: Settings) -> str:
+        text = option.kind.write(option.value_in(settings))
+        return f"{option.name} = {text if option.kind.is_bare else quote(text)}"
+
     def env_line(variables: Variables) -> str:
         pairs = ", ".join(f"{quote(name)} = {quote(value)}" for name, value in variables)
         return f"env = {{{pairs}}}"
 
     lines = []
+    unset = _must_stay_unset(config)
     for option in OPTIONS:
         if option.field:
-            text = option.kind.write(option.value_in(config))
-            is_unset = config.limits.keeps_slow_workers and option.name in _SLOW_WORKER_OPTIONS
-            is_unset |= option.name == "max_body" and config.max_upload_bytes is not None
-            line = f"{option.name} = {text if option.kind.is_bare else quote(text)}"
-            lines.append(f"# {line}" if is_unset else line)
+            line = option_line(option, config)
+            lines.append(f"# {line}" if option.name in unset else line)
     plain = PoolConfig(name="", handler=None)
     optional = ["concurrency", "routes", "weight", "policy", "overflow", "on_empty"]
     optional += ["preload", "stop_first"]
@@ -153,11 +174,25 @@ def to_toml(config: Config) -> str:
         if pool.workers_min is not None:
             values["workers"] = str(pool.count)
         lines += ["", "[[pool]]", *(f"{key} = {quote(value)}" for key, value in values.items())]
+        own = [option for name, option in POOL_OPTIONS.items() if pool.sets(name)]
+        lines += [option_line(option, config.for_pool(pool)) for option in own]
         if pool.env:
             lines.append(env_line(pool.env))
         for variables in pool.worker:
             lines += ["", "[[pool.worker]]", env_line(variables)]
     return "\n".join(lines) + "\n"
+
+
+def _must_stay_unset(config: Config) -> set[str]:
+    """Return the options that are not set, and that would change the configuration if a file set
+    them to their present values."""
+    overridden = {name for pool in config.pools for name, _ in pool.overrides}
+    unset = {"hang_kill_after"} if "hang_kill_after_s" in overridden else set()
+    if config.limits.keeps_slow_workers or "overtime" in overridden:
+        unset.update(_SLOW_WORKER_OPTIONS)
+    if config.max_upload_bytes is not None:
+        unset.add("max_body")
+    return unset
 
 
 def load(flags: Mapping[str, str], handlers: Sequence[str], environ: Mapping[str, str]) -> Config:
@@ -202,14 +237,15 @@ def _build(
     has_large_uploads = settings.get("app") is not None and "max_body" not in settings
     config = Config(
         max_upload_bytes=APP_UPLOAD_BYTES_MAX if has_large_uploads else None,
-        pools=build_pools(drafts, workers, settings),
+        pools=build_pools(drafts, workers, settings, partial(_overrides, settings)),
         limits=_limits(settings),
         **_chosen(settings, Config),
     )
     count = settings.get("workers")
     if count and count.least < count.most and not any(pool.handler for pool in config.pools):
         raise ConfigError("a range of workers needs a handler: endpoints are started elsewhere")
-    _check_times(config.limits)
+    for pool in config.pools:
+        _check_times(config.for_pool(pool).limits, pool)
     check_workers(config)
     _check_app(config)
     _check_web_access(config)
@@ -251,13 +287,23 @@ def _limits(settings: Mapping[str, Any]) -> Limits:
     return Limits(**chosen, on_empty_next_pool=settings.get("on_empty") == "next_pool")
 
 
-def _check_times(limits: Limits) -> None:
+def _overrides(settings: Mapping[str, Any], own: Mapping[str, Any]) -> Overrides:
+    """Return a pool's own values, and the limits that change with them. These are derived as for a
+    cluster that has the same values."""
+    usual = asdict(_limits(settings))
+    derived = asdict(_limits({**settings, **own}))
+    implied = {name: value for name, value in derived.items() if value != usual[name]}
+    return tuple(({POOL_OPTIONS[name].field: own[name] for name in own} | implied).items())
+
+
+def _check_times(limits: Limits, pool: PoolConfig) -> None:
+    """Raise ConfigError if the limits that hold for this pool contradict each other."""
     try_timeout = format_duration_s(limits.try_timeout_s)
     deadline, longest = map(format_duration_s, (limits.deadline_s, limits.deadline_max_s))
     if limits.try_timeout_s >= limits.deadline_s:
         raise ConfigError(
             f"try_timeout ({try_timeout}) must be shorter than deadline ({deadline}): "
-            "raise --deadline or lower --try-timeout"
+            f"raise --deadline or lower {pool.where_to_set('try_timeout')}"
         )
     if limits.deadline_s > limits.deadline_max_s:
         raise ConfigError(
@@ -266,9 +312,10 @@ def _check_times(limits: Limits) -> None:
         )
     if isinstance(limits.hedge_after, float) and limits.hedge_after >= limits.try_timeout_s:
         hedge_after = format_duration_s(limits.hedge_after)
+        other = f", or raise {pool.where_to_set('try_timeout')}" if pool.sets("try_timeout") else ""
         raise ConfigError(
             f"hedge_after ({hedge_after}) must be shorter than try_timeout ({try_timeout}): "
-            "lower --hedge-after"
+            f"lower --hedge-after{other}"
         )
     sticky_wait_s = limits.sticky_wait_s or 0.0
     if sticky_wait_s > limits.deadline_s and sticky_wait_s != Limits().sticky_wait_s:
@@ -282,12 +329,15 @@ def _check_times(limits: Limits) -> None:
             "hedge_after may cost a request two workers at once: give --strikes 2 or more"
         )
     if limits.batch_wait_s and limits.batch_max == 1:
-        raise ConfigError("batch_wait is of no use while batch_max is 1: give --batch-max, too")
+        fix = "give --batch-max, too"
+        if pool.sets("batch_max") or pool.sets("batch_wait"):
+            fix = f"give the pool {pool.name!r} a higher batch_max, or a batch_wait of 0"
+        raise ConfigError(f"batch_wait is of no use while batch_max is 1: {fix}")
     if limits.batch_wait_s >= limits.deadline_s:
         batch_wait = format_duration_s(limits.batch_wait_s)
         raise ConfigError(
             f"batch_wait ({batch_wait}) must be shorter than deadline ({deadline}): "
-            "lower --batch-wait"
+            f"lower {pool.where_to_set('batch_wait')}"
         )
 
 

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import cycle, islice
 from typing import Any
@@ -10,7 +10,7 @@ from typing import Any
 from balancer.config.addresses import is_dns_name
 from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
 from balancer.config.cpus_and_thread_limits import usable_cpus
-from balancer.config.options import FILE_KINDS, ON_EMPTY
+from balancer.config.options import FILE_KINDS, ON_EMPTY, POOL_OPTIONS, PROCESS_LIMITS
 from balancer.config.value_types_and_ranges import (
     CONCURRENCY,
     ENDPOINT,
@@ -24,6 +24,7 @@ from balancer.config.value_types_and_ranges import (
     WorkerCount,
     choice,
 )
+from balancer.core.default_limits import Limits
 from balancer.core.pool_settings import NO_ROUTE, Policy, PoolSettings
 from balancer.text.printable_text import quoted
 
@@ -42,6 +43,7 @@ _VALUE_TYPES = {
     "on_empty": ON_EMPTY,
     "preload": SWITCH,
     "stop_first": SWITCH,
+    **{name: option.kind for name, option in POOL_OPTIONS.items()},
 }
 POOL_KEYS = (*_VALUE_TYPES, "env", "worker")
 """The keys of a ``[[pool]]`` table."""
@@ -51,12 +53,14 @@ CONCURRENCY_OF_ENDPOINTS = (
     "and start each with 'worker --concurrency N'"
 )
 
-_KEYS_OF_A_HANDLER = ("workers", "env", "worker", "preload", "stop_first")
+_KEYS_OF_A_HANDLER = ("workers", "env", "worker", "preload", "stop_first", *PROCESS_LIMITS)
 _OWN_KEYS = ("workers", "env", "worker")
 """The keys in which ``[[pool]]`` tables of the same name may differ."""
 
 Variables = tuple[tuple[str, str], ...]
 """The names and values of environment variables."""
+Overrides = tuple[tuple[str, Any], ...]
+"""The names and values of fields of ``Settings`` and ``Limits``."""
 VARIABLE_BYTES_MAX = 128 * 1024 - 1
 """Linux starts no program with a longer ``NAME=value`` (execve(2))."""
 
@@ -88,7 +92,7 @@ class PoolConfig:
     """True if its workers are forked from a template; None to use the cluster's ``preload``."""
     stop_first: bool | None = None
     """True if a worker ends before its replacement starts; None to use the cluster's option."""
-    overrides: tuple[tuple[str, Any], ...] = ()
+    overrides: Overrides = ()
     """The fields of the cluster's settings and limits that have another value in this pool, with
     that value. Read them through ``Config.for_pool``."""
     env: Variables = ()
@@ -100,6 +104,19 @@ class PoolConfig:
         """Return the environment variables set for the worker with this number, counted from 1."""
         own = self.worker[(number - 1) % len(self.worker)] if self.worker else ()
         return dict(self.env + own)
+
+    def sets(self, option: str) -> bool:
+        """Return True if the pool has a value of its own for one of ``POOL_OPTIONS``."""
+        return POOL_OPTIONS[option].field in dict(self.overrides)
+
+    def where_to_set(self, option: str) -> str:
+        """Return what a message must name so that the user changes an option for this pool. The
+        flag has no effect on a pool with a value of its own."""
+        return (
+            f"{option} in the pool {self.name!r}"
+            if self.sets(option)
+            else POOL_OPTIONS[option].flag
+        )
 
     @property
     def count(self) -> WorkerCount:
@@ -144,6 +161,9 @@ class PoolConfig:
             policy=self.policy,
             overflow=self.overflow,
             on_empty_next_pool=None if self.on_empty is None else self.on_empty == "next_pool",
+            own_limits=tuple(
+                one for one in self.overrides if one[0] in Limits.__dataclass_fields__
+            ),
         )
 
 
@@ -219,10 +239,14 @@ def _read_variable(name: object, value: object, source: str) -> tuple[str, str]:
 
 
 def build_pools(
-    drafts: Sequence[Mapping[str, Any]], workers: WorkerCount | None, settings: Mapping[str, Any]
+    drafts: Sequence[Mapping[str, Any]],
+    workers: WorkerCount | None,
+    settings: Mapping[str, Any],
+    overrides_of: Callable[[Mapping[str, Any]], Overrides],
 ) -> tuple[PoolConfig, ...]:
     """Create the pools from their parsed tables, with defaults for names and sizes. ``workers``,
-    from a flag or a variable, overrides the size of every pool."""
+    from a flag or a variable, overrides the size of every pool. ``overrides_of`` gets the values
+    that a pool has for ``POOL_OPTIONS``."""
     is_alone = sum("handler" in draft for draft in drafts) == 1
     default = usable_cpus() if is_alone else 1
     drafts = _join_by_name(drafts) or [{"handler": handler} for handler in DEMO]
@@ -231,7 +255,8 @@ def build_pools(
         named = workers or draft.get("workers") or settings.get("workers")
         number = len(draft.get("worker", ())) or default
         keys: dict[str, Any] = {"handler": None, **draft, "name": name, "workers": 0}
-        pool = PoolConfig(**keys)
+        own = {option: keys.pop(option) for option in POOL_OPTIONS if option in keys}
+        pool = PoolConfig(**keys, overrides=overrides_of(own))
         pools.append(
             pool.with_count(named or WorkerCount(number, number)) if pool.handler else pool
         )

@@ -12,8 +12,8 @@ class CoreState:
 
     Each part of the core holds this object and reads from it when it needs a value. None keeps a
     copy, so a reload assigns ``limits`` here and nowhere else. Only a running attempt keeps the
-    limits with which it began (``Terms.limits``). A pool's ``HedgeRules`` are derived from the
-    limits, and a reload derives them again.
+    limits with which it began (``Terms.limits``). A pool's ``limits`` and ``HedgeRules`` are
+    derived from these, and a reload derives them again.
     """
 
     __slots__ = ("actions", "limits", "open_requests", "pools", "timers")
@@ -21,6 +21,7 @@ class CoreState:
     def __init__(self, limits: Limits, pools: Pools) -> None:
         self.limits = limits
         self.pools = pools
+        pools.derive_limits(limits)
         self.open_requests: dict[RequestId, Request] = {}
         """The requests that were accepted and have not ended. Only ``Requests`` changes this."""
         self.timers = Timers(self.open_requests)

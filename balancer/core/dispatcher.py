@@ -285,6 +285,7 @@ class Dispatcher:
         """Use new limits and pools from now on. Open requests keep their timers."""
         self._core.limits = event.limits
         self._core.pools.arrange(event.pools, event.settings)
+        self._core.pools.derive_limits(event.limits)
         self._reroute()
         self._hedging.reconfigure(now)
         self._scaling.reconfigure()

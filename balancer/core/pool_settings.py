@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Any
 
 from balancer.core.default_limits import Limits
 
@@ -52,6 +53,8 @@ class PoolSettings:
     """None if the number of workers is fixed."""
     stops_first: bool = False
     """True if no process starts beside a slow one."""
+    own_limits: tuple[tuple[str, Any], ...] = ()
+    """The fields of ``Limits`` that have another value in this pool, with that value."""
 
     def is_left_after_empty(self, limits: Limits) -> bool:
         """Return True if a request that one worker declines skips the rest of this pool."""

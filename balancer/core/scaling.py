@@ -176,7 +176,7 @@ class Scaling:
             self._await_answer(member, now)
 
     def _await_answer(self, member: Member, now: float) -> None:
-        due_at = now + self._core.limits.first_ping_timeout_s
+        due_at = now + member.pool.limits.first_ping_timeout_s
         member.alarm = self._core.timers.set(due_at, IdleUnanswered(member.worker))
 
     def _keep(self, member: Member, now: float) -> None:

@@ -32,7 +32,7 @@ class Terms:
     timeout_s: float
     """The whole time of the request."""
     own_try_timeout_s: float | None = None
-    """Set if the call has asked for another ``try_timeout`` than the cluster's."""
+    """Set if the call has asked for another ``try_timeout`` than the pool's."""
     task_timeout_s: float = inf
     is_exclusive: bool = False
     """True if no second worker may run the request beside this one."""

@@ -188,7 +188,7 @@ class Engine:
         """Zip the project's code and have all pools use it. Return the error, or an empty text."""
         config = from_json(settings["config"])
         trouble = ""
-        self._startup_timeout_s = config.startup_timeout_s
+        self._startup_timeout_s = config.longest_startup_s()
         try:
             version = await asyncio.to_thread(pack, config, settings["project"])
         except (OSError, ValueError) as error:

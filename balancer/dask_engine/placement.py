@@ -58,6 +58,14 @@ class PlacedWorker:
     def send(self, op: str, **fields: Any) -> None:
         self.host.send(op, id=self.id, **fields)
 
+    def abort_if_late(self, waited_s: float) -> None:
+        """End a worker that has been starting for longer than its pool's ``startup_timeout``."""
+        config = self.version.config
+        pool = config.pool_named(self.pool)
+        if waited_s > config.for_pool(pool).startup_timeout_s:
+            option = pool.where_to_set("startup_timeout")
+            self.send("abort", reason=f"not ready in time: raise {option}")
+
     def start(self) -> None:
         """Start the worker process on its Dask host, which must already have the project's code."""
         config = self.version.config
@@ -211,8 +219,8 @@ class PoolPlacement:
                 self._on_retiring(worker)
             if is_lost or worker.host.is_retiring or worker.number > self.size:
                 self._vacate(worker)
-            elif not worker.address and waited_s > worker.version.config.startup_timeout_s:
-                worker.send("abort", reason="not ready in time: raise --startup-timeout")
+            elif not worker.address:
+                worker.abort_if_late(waited_s)
 
     def _on_retiring(self, worker: PlacedWorker) -> None:
         """The balancer uses a worker until a successor is ready. Do not wait for one that has no

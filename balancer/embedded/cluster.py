@@ -125,8 +125,9 @@ class Cluster(Client):
         try:
             self._launcher.start_cluster()
             # The launcher limits only the start of its own workers.
-            has_limit = "startup_timeout" in options and not any(p.handler for p in config.pools)
-            self._launcher.wait_until_ready(config.startup_timeout_s if has_limit else None)
+            is_set = any("startup_timeout" in table for table in (options, *pools))
+            has_limit = is_set and not self._own_pools
+            self._launcher.wait_until_ready(config.longest_startup_s() if has_limit else None)
             super().__init__(self.address, timeout=timeout, key=config.key, otel=config.otel)
         except BaseException:
             self._launcher.kill()

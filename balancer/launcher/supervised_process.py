@@ -207,16 +207,21 @@ class SupervisedProcess(Generic[Sent, Received]):
         self._missed_pings += 1
         self._heartbeat_timer.set(PING_INTERVAL_S, self._check_heartbeat)
 
+    def _startup_timeout(self) -> tuple[float, str]:
+        """Return the seconds of the ``startup_timeout`` that applies, and where it is set."""
+        return self._context.config.startup_timeout_s, "--startup-timeout"
+
     def _check_heartbeat(self) -> None:
         assert self.process is not None
         missed = self._missed_pings
         is_starting = self._ready_at is None
-        timeout_s = max(START_TIMEOUT_MIN_S, self._context.config.startup_timeout_s)
+        timeout_s, option = self._startup_timeout()
+        timeout_s = max(START_TIMEOUT_MIN_S, timeout_s)
         is_frozen = missed >= MISSED_WHILE_FROZEN_MAX and self.process.is_frozen
         if is_frozen or (not is_starting and missed >= self.missed_pings_max):
             self._log(f"does not respond (pid {self.pid}): killing it", "warning")
         elif is_starting and missed * PING_INTERVAL_S >= timeout_s:
-            fix = "killing it; --startup-timeout allows more"
+            fix = f"killing it; {option} allows more"
             self._log(f"not ready within {timeout_s:g} s (pid {self.pid}): {fix}", "warning")
         else:
             self._ping()

@@ -27,7 +27,7 @@ class EndpointSlots:
         """The address of each worker that has got ready and is still connected."""
         self._restarting: dict[str, WorkerId] = {}
         """By slot: the worker that its supervisor restarts, until the next one is ready."""
-        self._restart_timeout_s = 0.0
+        self._restart_timeouts_s: dict[str, float] = {}
         self.on_demand: set[str] = set()
         """The slots for which the core has asked an engine, until their worker is ready."""
         self._stopped: set[str] = set()
@@ -44,7 +44,11 @@ class EndpointSlots:
         self.addresses = {}
         self._pools = {}
         # Only a worker with a key has a supervisor.
-        self._restart_timeout_s = config.startup_timeout_s if config.key else 0.0
+        self._restart_timeouts_s = {
+            pool.name: config.for_pool(pool).startup_timeout_s
+            for pool in config.pools
+            if config.key
+        }
         # Add new workers first. If a pool had no worker in between, its waiting requests would be
         # refused.
         for pool in config.pools:
@@ -107,10 +111,12 @@ class EndpointSlots:
                 del self._restarting[worker.slot]
                 self._update_placeholders()
 
-        is_static = worker.slot in self._pools and self._pools[worker.slot].handler is None
-        if is_static and worker in self._ready and self._restart_timeout_s:
+        pool = self._pools.get(worker.slot)
+        if pool is None or pool.handler is not None or worker not in self._ready:
+            return
+        if timeout_s := self._restart_timeouts_s.get(pool.name):
             self._restarting[worker.slot] = worker
-            self._transport.after(self._restart_timeout_s, give_up)
+            self._transport.after(timeout_s, give_up)
 
     def on_gone(self, worker: WorkerId) -> None:
         """Forget a worker that was lost, killed or released."""

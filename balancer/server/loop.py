@@ -38,6 +38,7 @@ from balancer.core.events import (
     SlotSpare,
     SlotVacated,
     WorkerConnected,
+    WorkerId,
     WorkerLost,
     WorkerReady,
 )
@@ -94,7 +95,7 @@ class Server:
         )
         self._transport.links.endpoints.configure(config.key)
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
-        self._transport.links.try_timeout_s = config.limits.try_timeout_s
+        self._transport.links.try_timeout_s = self._try_timeout_s
         settings = config.pool_settings()
         self._dispatcher = Dispatcher(config.limits, list(settings), settings)
         self._transport.links.ends_streams = self._dispatcher.ends_streams
@@ -105,6 +106,7 @@ class Server:
             find_worker=self._dispatcher.pools.find,
         )
         self._monitoring.ignored_routes.configure(settings)
+        self._monitoring.log.config = config
         self._lost: LostAttempts | None = None
         if config.otel:
             self._lost = LostAttempts(
@@ -251,15 +253,20 @@ class Server:
             figures["workers"].setdefault(slot, {})["problem"] = problem
         return figures
 
+    def _try_timeout_s(self, worker: WorkerId) -> float:
+        """Return the ``try_timeout`` of this worker's pool."""
+        member = self._dispatcher.pools.current(worker.slot)
+        return (self._dispatcher.limits if member is None else member.pool.limits).try_timeout_s
+
     def _reconfigure(self, config: Config) -> None:
         """Apply new limits and pools. The launcher adds and removes its own workers by separate
         commands."""
         self._config = config
         self._monitoring.log.has_access_log = config.access_log
+        self._monitoring.log.config = config
         self._transport.links.endpoints.configure(config.key)
         self._transport.frontend.limits = config.limits
         self._transport.links.keep_empty_in(config.pools_keeping_empty())
-        self._transport.links.try_timeout_s = config.limits.try_timeout_s
         settings = config.pool_settings()
         self._monitoring.ignored_routes.configure(settings)
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))

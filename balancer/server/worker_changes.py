@@ -85,10 +85,13 @@ class WorkerChanges:
     def _mention_batch_max(self, event: WorkerReady) -> None:
         """Log once for each pool that its ``batch()`` gets one request at a time."""
         member = self._dispatcher.pools.find(event.worker)
-        is_useless = event.batching is Batching.WHOLE and self._dispatcher.limits.batch_max == 1
-        if member is not None and is_useless and member.pool.name not in self._unbatched_pools:
-            self._unbatched_pools.add(member.pool.name)
-            self._launcher.log([log_messages.batches_of_one(member.pool.name)])
+        if member is None or event.batching is not Batching.WHOLE:
+            return
+        pool = member.pool
+        if pool.limits.batch_max == 1 and pool.name not in self._unbatched_pools:
+            self._unbatched_pools.add(pool.name)
+            option = self._monitoring.log.where_to_set("batch_max", member.slot)
+            self._launcher.log([log_messages.batches_of_one(pool.name, option)])
 
     def before_loss(self, event: WorkerLost) -> None:
         """Report a lost worker. This must happen before the core handles the event, because the

@@ -8,11 +8,11 @@ OWN_POOL = "call the inner function directly, or give it a pool of its own"
 DEADLOCKED = f"it has waited for a call to its own pool: {OWN_POOL}"
 
 
-def fix_for_hang(task_timeout_s: float | None, is_deadlocked: bool) -> str:
+def fix_for_hang(task_timeout_s: float | None, is_deadlocked: bool, option: str) -> str:
     """Return what helps a request that was stopped. ``task_timeout_s`` is set if a task's own limit
-    was hit."""
+    was hit. ``option`` says where the ``try_timeout`` of its pool is set."""
     if is_deadlocked:
         return DEADLOCKED
     if task_timeout_s is None:
-        return "if requests need this long, set a longer --deadline and --try-timeout"
+        return f"if requests need this long, set a longer --deadline and {option}"
     return f"if requests need this long, raise @task(try_timeout={task_timeout_s:g})"

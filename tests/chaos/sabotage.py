@@ -135,8 +135,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 "balancer/core/requests/requests.py",
-                "        deadline = limits.deadline(now, event.timeout_s)\n",
-                "        deadline = limits.deadline(now, event.timeout_s) + 2.0\n",
+                "        deadline = self._core.limits.deadline(now, event.timeout_s)\n",
+                "        deadline = self._core.limits.deadline(now, event.timeout_s) + 2.0\n",
             ),
             Edit("tests/chaos/request_kinds.py", "dice.uniform(0.02, 0.3)", "0.9"),
         ),

@@ -53,7 +53,8 @@ def test_an_unknown_pool_option_is_refused_with_the_list_of_options(tmp_path: Pa
     assert refusal(tmp_path, pools("backup = true")) == (
         "cluster.toml: [[pool]] 1: unknown option 'backup'; write one of "
         "name, handler, workers, concurrency, endpoints, probe, routes, weight, policy, overflow, "
-        "on_empty, preload, stop_first, env, worker"
+        "on_empty, preload, stop_first, max_requests, max_rss, memory_limit, startup_timeout, "
+        "try_timeout, batch_max, batch_wait, env, worker"
     )
 
 

@@ -183,7 +183,7 @@ def test_a_change_of_the_pool_does_not_prolong_the_queue_timeout() -> None:
 
 
 def test_adding_and_removing_a_request_updates_length_and_bytes() -> None:
-    queue, one = Queue(), Request(request(1, size_bytes=7), 1000.0, 1030.0, 10.0)
+    queue, one = Queue(), Request(request(1, size_bytes=7), 1000.0, 1030.0)
     assert (len(queue), one.id in queue, queue.size_bytes) == (0, False, 0)
     queue.add(one, None)
     assert (len(queue), one.id in queue, queue.size_bytes) == (1, True, 7)
@@ -193,7 +193,7 @@ def test_adding_and_removing_a_request_updates_length_and_bytes() -> None:
 
 def test_take_all_returns_the_requests_in_order_and_empties_the_queue() -> None:
     queue = Queue()
-    waiting = [Request(request(n, priority=n % 3), 1000.0, 1030.0, 10.0) for n in range(6)]
+    waiting = [Request(request(n, priority=n % 3), 1000.0, 1030.0) for n in range(6)]
     for one in waiting:
         queue.add(one, None)
     assert [one.id for one in queue.take_all()] == [0, 3, 1, 4, 2, 5]

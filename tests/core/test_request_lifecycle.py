@@ -40,7 +40,7 @@ def test_no_transition_leaves_a_final_phase() -> None:
 
 
 def new_request(*, once: bool = False) -> Request:
-    return Request(request(1, once=once), now=1000.0, deadline=1030.0, try_timeout_s=10.0)
+    return Request(request(1, once=once), now=1000.0, deadline=1030.0)
 
 
 def test_a_move_without_a_row_in_the_table_raises() -> None:

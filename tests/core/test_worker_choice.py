@@ -29,7 +29,7 @@ from tests.core.story import (
 
 
 def choice_in(story: Story, *excluded: str, is_final: bool = False) -> str:
-    one = Request(request(9), now=1000.0, deadline=1030.0, try_timeout_s=10.0)
+    one = Request(request(9), now=1000.0, deadline=1030.0)
     one.placement.pools = story.core.pools.order
     one.placement.excluded = frozenset(excluded)
     one.placement.is_final = is_final

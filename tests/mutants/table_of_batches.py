@@ -17,7 +17,7 @@ BATCHES: dict[str, Slips] = {
             "",
         ),
         "the impatient travel with the patient": (
-            "            or other.runs.own_try_timeout_s != own_try_timeout_s\n",
+            "            or (other.arrival.try_timeout_s or usual_s) != try_timeout_s\n",
             "",
         ),
         "who has no time left is taken along": (
@@ -61,7 +61,7 @@ BATCHES: dict[str, Slips] = {
     },
     "requests/queue.py": {
         "the room is for one request of each worker": (
-            "pools.count_lanes() * limits.batch_max if",
+            "pools.count_batch_places() if",
             "pools.count_lanes() if",
         ),
     },

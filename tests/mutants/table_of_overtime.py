@@ -8,8 +8,10 @@ OVERTIME: dict[str, Slips] = {
             "RUNS_MAX = 2\n",
             "RUNS_MAX = 3\n",
         ),
+    },
+    "scheduling/attempts.py": {
         "an own timeout that is the usual one counts": (
-            "if own_s and own_s != usual_s else",
+            "if own_s and own_s != limits.try_timeout_s else",
             "if own_s else",
         ),
     },

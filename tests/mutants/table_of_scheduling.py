@@ -69,7 +69,7 @@ SCHEDULING: dict[str, Slips] = {
             "size_bytes = request.arrival.size_bytes",
         ),
         "a failed try has no extra room": (
-            "extra = pools.count_lanes() * limits.batch_max if request.runs.attempts else 0",
+            "extra = pools.count_batch_places() if request.runs.attempts else 0",
             "extra = 0",
         ),
     },

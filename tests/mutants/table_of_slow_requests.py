@@ -21,8 +21,8 @@ SLOW_REQUESTS: dict[str, Slips] = {
     },
     "outcomes/workers.py": {
         "slow: a kept worker must answer its first ping early": (
-            "self._core.limits.first_ping_timeout_s",
-            "self._core.limits.reclaim_after_s",
+            "member.pool.limits.first_ping_timeout_s",
+            "member.pool.limits.reclaim_after_s",
         ),
     },
     "time_limits.py": {

@@ -3,9 +3,11 @@
 from itertools import combinations
 
 from balancer.core import events as ev
+from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, RequestId
 from tests.simulation.batch_rules import room_for
 from tests.simulation.ledger import Ledger
+from tests.simulation.overtime import own_timeout_s
 from tests.simulation.records import Case, State, Violation, Worker
 from tests.simulation.try_checks import check_forward
 from tests.simulation.turns import is_of_same
@@ -28,7 +30,7 @@ def check_forward_batch(ledger: Ledger, now: float, action: ev.ForwardBatch) -> 
     cases = [ledger.cases[request] for request in requests]
     _check_worker(now, action, worker)
     for case in cases:
-        _check_company(case, cases[0])
+        _check_company(case, cases[0], ledger.limits)
     _check_size(ledger, now, action, worker)
     if not ledger.has_routes:  # with these, one may have waited for another pool meanwhile
         _check_order(ledger, cases)
@@ -57,12 +59,12 @@ def _check_worker(now: float, action: ev.ForwardBatch, worker: Worker) -> None:
         raise Violation("batch", f"{action} goes to a last resort")
 
 
-def _check_company(case: Case, first: Case) -> None:
+def _check_company(case: Case, first: Case, limits: Limits) -> None:
     if case.arrived.once:
         raise Violation("P6 once", f"{case} goes in company")
     if case.must_go_alone or case.is_suspect:
         raise Violation("batch company", f"{case} must go alone")
-    if case.own_try_timeout_s != first.own_try_timeout_s:
+    if own_timeout_s(case, limits) != own_timeout_s(first, limits):
         raise Violation("batch company", f"{case} has less or more time than {first}")
 
 

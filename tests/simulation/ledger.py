@@ -266,9 +266,7 @@ class Ledger:
         limits = self.limits
         timeout_s = limits.deadline_s if event.timeout_s is None else event.timeout_s
         deadline = now + min(timeout_s, limits.deadline_max_s)
-        own_s = event.try_timeout_s
-        own_s = own_s if own_s and own_s != limits.try_timeout_s else None
-        case = Case(event, now, deadline, own_s or limits.try_timeout_s, own_s)
+        case = Case(event, now, deadline)
         case.closed_pools = self._closed_to(event.route)
         self.has_keys |= event.key is not None
         case.is_sticky = sessions.may_wait(case, limits)

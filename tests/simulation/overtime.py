@@ -28,6 +28,12 @@ class LongMemory:
         return self._longest_s if now <= self._ends_at else 0.0
 
 
+def own_timeout_s(case: Case, limits: Limits) -> float | None:
+    """The call's ``try_timeout``, if it differs from that of an attempt with these limits."""
+    own_s = case.arrived.try_timeout_s
+    return own_s if own_s and own_s != limits.try_timeout_s else None
+
+
 def _limit_s(limits: Limits, own_s: float | None, left_s: float, longest_s: float) -> float:
     """How long an attempt may take whose request has so much time left."""
     if own_s is not None:
@@ -41,7 +47,9 @@ def times_out_at(case: Case, limits: Limits, memory: LongMemory, now: float) -> 
     """When a try that begins now is over."""
     if case.arrived.exclusive:
         return case.deadline
-    limit_s = _limit_s(limits, case.own_try_timeout_s, case.deadline - now, memory.longest_s(now))
+    limit_s = _limit_s(
+        limits, own_timeout_s(case, limits), case.deadline - now, memory.longest_s(now)
+    )
     return min(case.deadline, now + limit_s)
 
 
@@ -52,7 +60,7 @@ def replace_at(attempt: Attempt, longest_s: float, *, is_awaited: bool) -> float
     left_s = (
         case.deadline - attempt.started_at if is_awaited or not attempt.may_run_over else timeout_s
     )
-    ends_at = attempt.started_at + _limit_s(limits, case.own_try_timeout_s, left_s, longest_s)
+    ends_at = attempt.started_at + _limit_s(limits, own_timeout_s(case, limits), left_s, longest_s)
     if attempt.is_kept:
         ends_at = attempt.started_at + max(limits.deadline_s, timeout_s)
     elif case.arrived.exclusive:
@@ -70,7 +78,7 @@ def begin(
     cases: Sequence[Case], worker: Worker, limits: Limits, ends_at: float, now: float
 ) -> Attempt:
     """The try of these requests, which is over at ``ends_at``."""
-    usual_s, own_s = limits.try_timeout_s, cases[0].own_try_timeout_s
+    usual_s, own_s = limits.try_timeout_s, own_timeout_s(cases[0], limits)
     return Attempt(
         tuple(case.arrived.request for case in cases),
         worker.id,

@@ -74,7 +74,9 @@ OVERTIME: dict[type, dict[str, Predicate]] = {
             ledger.cases[action.request].overdue
         ),
         "a try had more time than usual": lambda ledger, now, action: (
-            action.expires_at > now + ledger.cases[action.request].try_timeout_s
+            action.expires_at
+            > now
+            + (ledger.cases[action.request].arrived.try_timeout_s or ledger.limits.try_timeout_s)
         ),
         "another handler was asked after work that was done": lambda ledger, _, action: (
             ledger.cases[action.request].done_by is not None

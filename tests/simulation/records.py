@@ -129,8 +129,6 @@ class Case:
     arrived: RequestArrived
     arrived_at: float
     deadline: float
-    try_timeout_s: float
-    own_try_timeout_s: float | None = None
     """What the request names itself, if that is not the usual one."""
     attempts: list[Attempt] = field(default_factory=list)
     failed: list[FailedTry] = field(default_factory=list)

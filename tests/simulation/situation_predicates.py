@@ -196,4 +196,4 @@ def suspect_goes(in_time: bool) -> Predicate:
 
 def cut_by_deadline(ledger: Ledger, now: float, action: ev.Forward) -> bool:
     case = ledger.cases[action.request]
-    return case.deadline < now + case.try_timeout_s
+    return case.deadline < now + (case.arrived.try_timeout_s or ledger.limits.try_timeout_s)

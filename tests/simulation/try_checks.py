@@ -12,7 +12,7 @@ from tests.simulation.order_checks import (
     check_way,
 )
 from tests.simulation.overflow_checks import check_has_grown, check_overflow, is_overflow
-from tests.simulation.overtime import last_of
+from tests.simulation.overtime import last_of, own_timeout_s
 from tests.simulation.records import TINY_S, Attempt, Case, State, Violation, Worker
 from tests.simulation.session_checks import check_keeper
 
@@ -102,7 +102,9 @@ def check_times(
         raise Violation("P1 deadline", f"a try starts with {remaining_s} s left")
     last = last_of([case, *filter(None, map(ledger.cases.get, batch))])
     expires_at = min(case.deadline, ledger.times_out_at(last, worker.pool, now))
-    if worker.is_ours and not (ledger.limits.overtime and case.own_try_timeout_s is None):
+    if worker.is_ours and not (
+        ledger.limits.overtime and own_timeout_s(case, ledger.limits) is None
+    ):
         remaining_s = expires_at - now
     if abs(action.remaining_s - remaining_s) > TINY_S:
         raise Violation("P1 deadline", f"{action.remaining_s} s are left by the action")

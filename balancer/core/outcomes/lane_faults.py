@@ -48,7 +48,7 @@ class LaneFaults:
         lanes.blocker = next((one for one in lanes.running if one.worker.lane == event.lane), None)
         self._withdraw(member)
         if member.can_be_killed:  # background work may block a process that has no request
-            ends_at = now + self._core.limits.first_ping_timeout_s
+            ends_at = now + member.pool.limits.first_ping_timeout_s
             member.alarm = self._core.timers.set(ends_at, HangConfirmed(event.worker))
         for lane in member.at_work() if lanes.blocker is not None else ():
             assert lane.held is not None
@@ -64,7 +64,7 @@ class LaneFaults:
         other = choose(request)
         if not (may_run_twice and request.runs.worker == lane.worker and isinstance(other, Member)):
             return False
-        lately = now - self._core.limits.try_timeout_s
+        lately = now - other.pool.limits.try_timeout_s
         return other.lanes is None or other.lanes.was_blocked_at < lately
 
     def on_unblocked(self, event: WorkerUnblocked, now: float) -> None:

@@ -245,7 +245,7 @@ class Streams:
         """Have the worker end its stream. If that takes too long, the worker is killed."""
         before = member.held
         assert before is not None
-        terms = terms_of_closing(self._core.limits, now)
+        terms = terms_of_closing(member.pool.limits, now)
         held = Assignment(before.requests, terms, instants(terms), counts_as_sample=False)
         held.is_replaced = before.is_replaced
         self._attempts.hold(member, held)

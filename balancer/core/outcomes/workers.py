@@ -78,7 +78,7 @@ class Workers:
         member.takes_kill_orders = event.takes_kill_orders
         pools.move(member, Signal.CONNECTED)
         if member.is_ours:
-            ends_at = now + self._core.limits.first_ping_timeout_s
+            ends_at = now + member.pool.limits.first_ping_timeout_s
             member.alarm = self._core.timers.set(ends_at, HangConfirmed(event.worker))
 
     def on_ready(self, event: WorkerReady, now: float) -> None:
@@ -218,7 +218,7 @@ class Workers:
         """Fail the attempt of a lane, which stays taken until the worker replies in it."""
         held = lane.held
         assert held is not None
-        limits = self._core.limits
+        limits = lane.pool.limits
         self._core.pools.move(lane, Signal.CANCELLED)
         lane.held = replace(held)  # a stream is open only while its worker holds the same object
         ignored = CancelIgnored(lane.worker, order.is_unneeded, now + limits.deadline_s)

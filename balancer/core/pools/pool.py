@@ -1,9 +1,11 @@
 """The balancer's record of its pools: which workers exist, and which of them are idle."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
 from math import inf
 from typing import NamedTuple
 
+from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, WorkerId
 from balancer.core.pool_settings import NO_SETTINGS, Policy, PoolSettings
 from balancer.core.pools.assignment import Assignment
@@ -166,6 +168,9 @@ class Pool:
     def __init__(self, name: str) -> None:
         self.name = name
         self.settings = PoolSettings()
+        self.limits = Limits()
+        """The cluster's limits, with the pool's own values in their place. Whatever concerns a
+        worker, an attempt or a batch reads these."""
         self.overflow: Pool | None = None
         """The pool whose idle workers take requests that would wait for this one."""
         self.members: dict[str, Member] = {}
@@ -283,6 +288,15 @@ class Pools:
     def count_lanes(self) -> int:
         """Return how many requests all workers take at once, those that are down included."""
         return sum([len(pool.members) * pool.concurrency for pool in self.order])
+
+    def count_batch_places(self) -> int:
+        """Return how many requests all workers hold if each gets the largest batch."""
+        return sum([len(one.members) * one.concurrency * one.limits.batch_max for one in self])
+
+    def derive_limits(self, limits: Limits) -> None:
+        """Give each pool its limits, from those of the cluster and its settings."""
+        for pool in self._pools.values():
+            pool.limits = replace(limits, **dict(pool.settings.own_limits))
 
     def arrange(self, names: Iterable[str], settings: Mapping[str, PoolSettings]) -> None:
         """Apply the configured order and settings of the pools. A pool that is no longer configured

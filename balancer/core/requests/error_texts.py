@@ -1,6 +1,6 @@
 """The error texts that clients get from the balancer, and the hints that it adds to them."""
 
-from balancer.core.default_limits import Limits
+from balancer.core.core_state import CoreState
 from balancer.core.events import Reason, Why
 from balancer.core.requests.request_lifecycle import Request
 
@@ -59,10 +59,11 @@ def explain_last_attempt(request: Request) -> str:
     return f"{died[-1]} died while it had the request" if died else ""
 
 
-def explain_missed_deadline(request: Request, limits: Limits) -> str:
+def explain_missed_deadline(request: Request, core: CoreState) -> str:
     """Return what would have helped the request to meet its deadline, or an empty string."""
     if request.history.tried and request.history.tried[-1].why is Why.TIMEOUT:
-        if limits.keeps_slow_workers:
+        limits = core.limits
+        if any(pool.limits.keeps_slow_workers for pool in core.pools):
             return "a worker was busy with it: if requests need this long, raise --deadline"
         longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
         if request.timeout_s >= limits.deadline_max_s - 0.001:

@@ -125,7 +125,7 @@ class Queue:
         size_bytes = self.size_bytes + request.arrival.size_bytes
         # Retries may exceed the limits by what the workers can hold, so that a few deaths cause no
         # refusals. Without a bound, a worker that declines everything would fill the queue forever.
-        extra = pools.count_lanes() * limits.batch_max if request.runs.attempts else 0
+        extra = pools.count_batch_places() if request.runs.attempts else 0
         if pools.have_range:
             # A fixed pool would run these requests at once, so a range must not refuse them.
             extra += sum([pool.count_spare_lanes() for pool in request.placement.pools])

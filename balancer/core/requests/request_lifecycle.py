@@ -115,7 +115,6 @@ class Request:
         arrival: RequestArrived,
         now: float,
         deadline: float,
-        try_timeout_s: float,
         pools: tuple[Pool, ...] = (),
         affinity: Affinity | None = None,
     ) -> None:
@@ -133,7 +132,7 @@ class Request:
         """Which workers may get it."""
         self.waits = NO_WAITS
         """What it waits for while it is QUEUED."""
-        self.runs = Runs(try_timeout_s, arrival.try_timeout_s)
+        self.runs = Runs()
         """Its attempts, and which workers have it now."""
         self.history = NO_FAILURES
         """What went wrong in earlier attempts."""

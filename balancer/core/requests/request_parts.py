@@ -80,16 +80,12 @@ class Runs:
         "beside",
         "limit",
         "overdue",
-        "own_try_timeout_s",
         "started_at",
         "was_shared",
         "worker",
     )
 
-    def __init__(self, usual_s: float, own_s: float | None) -> None:
-        """``usual_s`` is the cluster's timeout for an attempt, and ``own_s`` the client's."""
-        self.own_try_timeout_s = own_s if own_s and own_s != usual_s else None
-        """Set if the client asked for another timeout than the cluster's."""
+    def __init__(self) -> None:
         self.attempts = 0
         """How many have begun."""
         self.worker: WorkerId | None = None

@@ -127,9 +127,8 @@ class Requests:
         self, event: RequestArrived, now: float, pools: tuple[Pool, ...], affinity: Affinity | None
     ) -> Request:
         """Create the record of an open request, and set its deadline."""
-        limits = self._core.limits
-        deadline = limits.deadline(now, event.timeout_s)
-        request = Request(event, now, deadline, limits.try_timeout_s, pools, affinity)
+        deadline = self._core.limits.deadline(now, event.timeout_s)
+        request = Request(event, now, deadline, pools, affinity)
         self._core.open_requests[request.id] = request
         self._clients[event.client][request.id] = request
         if not event.is_item:
@@ -199,7 +198,7 @@ class Requests:
         while request.phase is Phase.TRYING and request.runs.worker is not None:
             self.record_failed_try(request, request.runs.worker, Why.TIMEOUT, now)
         if reason is Reason.DEADLINE:
-            detail = explain_missed_deadline(request, self._core.limits)
+            detail = explain_missed_deadline(request, self._core)
         elif request.history.overrun is not None:
             detail = "; ".join(filter(None, [detail, request.history.overrun.explain()]))
         self._close(request, Step.REFUSED)

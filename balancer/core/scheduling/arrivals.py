@@ -74,7 +74,7 @@ class Arrivals:
         if isinstance(choice, Pool):
             return choice
         if isinstance(choice, Member) and choice.state is _IDLE:
-            return choice.pool if may_share(requests, choice.pool, self._core.limits) else None
+            return choice.pool if may_share(requests, choice.pool) else None
         return None
 
 

@@ -45,7 +45,7 @@ class Attempts:
 
     def start(self, request: Request, member: Member, now: float) -> None:
         """Send the request to this worker, or refuse it if too little of its time is left."""
-        limits = self._core.limits
+        limits = member.pool.limits
         if request.arrival.is_item:
             start_clock(request, self._core.timers, now)
         if request.is_too_late_to_try(now, limits):
@@ -124,12 +124,14 @@ class Attempts:
             # From a list: CPython keeps thousands of the tuples that a generator has filled.
             ids = tuple([one.id for one in requests])
             request = max(requests, key=_DEADLINE)
+        limits = member.pool.limits
+        own_s = request.arrival.try_timeout_s
         terms = Terms(
-            self._core.limits,
+            limits,
             now,
             request.deadline,
             request.timeout_s,
-            request.runs.own_try_timeout_s,
+            own_s if own_s and own_s != limits.try_timeout_s else None,
             inf if member.task_timeouts_s is None else member.task_timeout_s(member.route),
             request.arrival.exclusive,
             is_next_chunk,

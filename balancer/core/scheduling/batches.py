@@ -41,7 +41,7 @@ class Batches:
 
     def may_wait(self, request: Request, member: Member) -> bool:
         """Return True if the request is to be queued for a batch, although this worker is idle."""
-        limits = self._core.limits
+        limits = member.pool.limits
         if not limits.batch_wait_s or limits.batch_max == 1:
             return False
         is_whole = member.batching is _WHOLE and member.state is State.IDLE
@@ -49,7 +49,7 @@ class Batches:
 
     def next_for(self, member: Member, now: float) -> list[Request]:
         """Return the requests whose turn it is at this worker, if any. They stay in the queue."""
-        limits = self._core.limits
+        limits = member.pool.limits
         queue = self._queue
         first = (
             self._first_after_wait(member, now) if limits.batch_wait_s else queue.first_for(member)
@@ -63,7 +63,7 @@ class Batches:
     def _first_after_wait(self, member: Member, now: float) -> Request | None:
         """Return the first request for this worker once a batch is full or a wait is over. Until
         then, return None and set the timer for that."""
-        limits = self._core.limits
+        limits = member.pool.limits
         pool = member.pool
         is_open = member.batching is _WHOLE and self._queue.count_in(pool) < limits.batch_max
         first: Request | None = None
@@ -78,7 +78,7 @@ class Batches:
 
     def set_timer(self, request: Request, pool: Pool) -> None:
         """Have the pool's queue checked when the request has waited long enough for a batch."""
-        ends_at = _wait_ends_at(request, self._core.limits)
+        ends_at = _wait_ends_at(request, pool.limits)
         alarm = pool.batch_wait_alarm
         if alarm is None or not alarm.is_set or ends_at < alarm.when:
             self._core.timers.cancel(alarm)
@@ -89,12 +89,13 @@ def _wait_ends_at(request: Request, limits: Limits) -> float:
     return request.wait_ends_at(request.arrived_at, limits.batch_wait_s)
 
 
-def may_share(requests: Sequence[Request], pool: Pool, limits: Limits) -> bool:
+def may_share(requests: Sequence[Request], pool: Pool) -> bool:
     """Return True if some of these new requests should share a batch although a worker is idle.
 
     That is not so without batches, with ``batch_wait_s`` or lanes, or if there is an idle worker
     for each request that is worth a dispatch of its own.
     """
+    limits = pool.limits
     if limits.batch_max == 1 or limits.batch_wait_s or pool.concurrency > 1:
         return False
     count = [request.placement.must_run_alone for request in requests].count(False)
@@ -126,7 +127,8 @@ def _rest_of_batch(
         return []
     found: list[Request] = []
     size_bytes = first.arrival.size_bytes
-    own_try_timeout_s = first.runs.own_try_timeout_s
+    usual_s = limits.try_timeout_s
+    try_timeout_s = first.arrival.try_timeout_s or usual_s
     line = queue.all_for(member)
     for other in line:
         if other is first:
@@ -137,7 +139,7 @@ def _rest_of_batch(
             len(found) + 1 >= most
             or size_bytes > limits.max_body_bytes
             or other.placement.must_run_alone
-            or other.runs.own_try_timeout_s != own_try_timeout_s
+            or (other.arrival.try_timeout_s or usual_s) != try_timeout_s
             or other.is_too_late_to_try(now, limits)
             or (has_tasks and member.task_timeout_s(other.arrival.route) < inf)
         ):

@@ -3,8 +3,8 @@
 The rule:
 
 1. A request is a *suspect* once it has hung or blocked a worker, or has lost two.
-2. For one ``try_timeout``, suspects get only idle workers, at most a quarter of a pool, and in the
-   first tenth of that time not the last idle worker of a busy pool.
+2. For one ``try_timeout`` of their next pool, suspects get only idle workers, at most a quarter of
+   a pool, and in the first tenth of that time not the last idle worker of a busy pool.
 3. A second run beside a late first one always keeps to the quarter.
 4. In workers with lanes, a suspect that may kill or block a process runs alone. One that has only
    lost two shared processes does so for that one ``try_timeout``, because two kills from outside
@@ -34,7 +34,7 @@ from balancer.core.requests.requests import Requests
 from balancer.core.requests.suspicion import SUSPECT_FROM
 from balancer.core.scheduling.own_process import OwnProcess
 from balancer.core.scheduling.scheduler import Scheduler
-from balancer.core.scheduling.wait_timers import set_wait_timers
+from balancer.core.scheduling.wait_timers import awaited_limits, set_wait_timers
 from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
 from balancer.core.timers import Alarm
 
@@ -73,7 +73,8 @@ class Suspects:
             self._scheduler.schedule(request, now)
         elif self._requests.queue.has_room_for(request, self._core):
             self._requests.queue.set_aside(request)
-            ends_at = request.wait_ends_at(now, self._core.limits.try_timeout_s)
+            limits = awaited_limits(self._core, request, choose(request))
+            ends_at = request.wait_ends_at(now, limits.try_timeout_s)
             self._waiting[request] = _Wait(now + (ends_at - now) / 10, ends_at)
             self.is_active = True
         else:

@@ -12,7 +12,7 @@ from balancer.core.events import (
     Reason,
     StickyWaitEnded,
 )
-from balancer.core.pools.pool import Member
+from balancer.core.pools.pool import Member, Pool
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
@@ -46,8 +46,20 @@ def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: flo
         return
     if affinity.may_wait and affinity.alarm is None:
         # The time in which it may wait for other requests of a batch does not count.
-        ends_at = request.wait_ends_at(now, limits.sticky_wait_s + limits.batch_wait_s)
+        batch_wait_s = awaited_limits(core, request, awaited).batch_wait_s
+        ends_at = request.wait_ends_at(now, limits.sticky_wait_s + batch_wait_s)
         affinity.alarm = core.timers.set(ends_at, StickyWaitEnded(request.id))
+
+
+def awaited_limits(core: CoreState, request: Request, awaited: Choice) -> Limits:
+    """Return the limits of the pool for which a request waits. While none of its pools has a worker
+    for it, that is the first of them."""
+    if isinstance(awaited, Member):
+        return awaited.pool.limits
+    if isinstance(awaited, Pool):
+        return awaited.limits
+    pools = request.placement.pools
+    return pools[0].limits if pools else core.limits
 
 
 def _waits_to_deadline(request: Request, awaited: AwaitWorker, limits: Limits) -> bool:
@@ -92,7 +104,7 @@ class WaitTimers:
         choice = choose(request)
         if not isinstance(choice, Member):
             return  # it keeps its place in the queue
-        if self._core.limits.batch_wait_s:
+        if choice.pool.limits.batch_wait_s:
             # Queued again by itself, it would lose its place among the waiting requests.
             self._core.pools.must_reschedule = True
         else:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from balancer.config.cluster import Config
+from balancer.config.pools import PoolConfig
 from balancer.launcher.workers.arguments_and_environment import (
     concurrency_arguments,
     template_environment,
@@ -75,8 +76,11 @@ class HandlersCheck:
         options = ["--check", *(f"--import-path={folder}" for folder in import_path)]
         options += ["--app"] if config.app else []
 
+        def pools_of(handler: str) -> list[PoolConfig]:
+            return [pool for pool in config.pools if pool.handler == handler]
+
         def spawn(handler: str) -> Process:
-            pools = [pool for pool in config.pools if pool.handler == handler]
+            pools = pools_of(handler)
             pool = pools[0]
             environment = worker_environment(config, pool, 1)
             template = []
@@ -98,7 +102,9 @@ class HandlersCheck:
             )
 
         self._imports = [
-            _Import(loop, handler, config.startup_timeout_s, spawn, self._on_ended)
+            _Import(
+                loop, handler, config.longest_startup_s(pools_of(handler)), spawn, self._on_ended
+            )
             for handler in dict.fromkeys(pool.handler for pool in config.pools if pool.handler)
         ]
         self._pending = len(self._imports)

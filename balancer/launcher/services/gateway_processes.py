@@ -166,7 +166,9 @@ class HttpProcess(WebProcess):
             "has_only_local_workers": is_local,
             "deadline_s": config.limits.deadline_s,
             "deadline_max_s": config.limits.deadline_max_s,
-            "keeps_slow_workers": config.limits.keeps_slow_workers,
+            "keeps_slow_workers": any(
+                config.for_pool(pool).limits.keeps_slow_workers for pool in config.pools
+            ),
             "otel": config.otel,
             "stream_idle_s": config.limits.stream_idle_s,
             "client_limit": config.limits.client_limit,

@@ -41,6 +41,7 @@ def worker_arguments(
 
 def common_arguments(config: Config, pool: PoolConfig) -> list[str]:
     """Return the command line arguments that local workers and workers on Dask have in common."""
+    config = config.for_pool(pool)
     arguments = ["--max-body", str(config.limits.max_body_bytes)]
     concurrency = config.concurrency_of(pool)
     if config.app is not None:

@@ -277,7 +277,9 @@ class WorkerSupervisor:
                 slot.on_loss_reported(process, message["cause"], message["request"])
             case "hung":
                 is_blocked: bool = message.get("is_blocked", False)
-                fix = fix_for_hang(message["task_timeout_s"], message.get("is_deadlocked", False))
+                is_deadlocked: bool = message.get("is_deadlocked", False)
+                option = self._context.config.pool_named(slot.pool).where_to_set("try_timeout")
+                fix = fix_for_hang(message["task_timeout_s"], is_deadlocked, option)
                 process.on_hung(message["request"], fix, is_blocked=is_blocked)
             case "unneeded":
                 process.on_unneeded(message["request"])

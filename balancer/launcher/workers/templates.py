@@ -103,6 +103,11 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
             directory=directory,
         )
 
+    def _startup_timeout(self) -> tuple[float, str]:
+        config = self._context.config
+        pool = config.pool_named(self.pool)
+        return config.for_pool(pool).startup_timeout_s, pool.where_to_set("startup_timeout")
+
     def _on_message(self, message: Message) -> None:
         match message:
             case {"op": "unusable", "why": why} if self.is_wanted:

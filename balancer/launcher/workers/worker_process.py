@@ -205,7 +205,8 @@ class WorkerProcess:
 
     def limit_start(self) -> None:
         """Kill the process unless the next step of its start ends within ``startup_timeout``."""
-        self._timer.set(self._context.config.startup_timeout_s, self._on_startup_timeout)
+        limit_s = self._context.config.for_pool(self._pool).startup_timeout_s
+        self._timer.set(limit_s, self._on_startup_timeout)
 
     def on_in_rotation(self) -> None:
         """Handle the balancer's report that this worker process is ready for requests."""
@@ -244,7 +245,7 @@ class WorkerProcess:
         self._observer.on_recycle_requested(self)
 
     def _on_startup_timeout(self) -> None:
-        limit_s = self._context.config.startup_timeout_s
+        limit_s = self._context.config.for_pool(self._pool).startup_timeout_s
         self.kill(f"not ready within startup_timeout ({limit_s:g} s)", RestartCause.STARTUP)
 
     def _on_output(self, line: str) -> None:

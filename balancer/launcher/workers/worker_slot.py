@@ -418,7 +418,8 @@ class WorkerSlot:
         self.log.write_replaced(successor, old, self._latest_replacement.reason)
         if old is not None:
             self._supervisor.on_restart(RestartCause.RECYCLED)
-            usual_s = self._context.config.limits.reclaim_after_s
+            config = self._context.config
+            usual_s = config.for_pool(config.pool_named(self.pool)).limits.reclaim_after_s
             self._context.loop.after(usual_s, lambda: self._rolling_restart.on_leaving_long(self))
         self._report_if_settled()
         if successor.end.recycle_reason:

@@ -58,7 +58,7 @@ class Links:
         """``is_open`` tells whether the client of a request still waits."""
         self._is_request_open = is_open
         self.ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False
-        self.try_timeout_s = math.inf
+        self.try_timeout_s: Callable[[WorkerId], float] = lambda worker: math.inf
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         self.open: dict[WorkerId, Link] = {}
         self.endpoints = Endpoints(self.dial, self._is_linked, selector, emit, after)
@@ -236,7 +236,8 @@ class Links:
         if link.counts_bytes:
             link.watch_silence(self._after, self._on_monitor_event)
         if isinstance(link, LaneLink):
-            link.watch_loop(self._after, self._on_monitor_event, lambda: self.try_timeout_s)
+            try_timeout_s = partial(self.try_timeout_s, link.worker)
+            link.watch_loop(self._after, self._on_monitor_event, try_timeout_s)
         self.needs_check[link] = None
 
     def _new_link(self, target: Target) -> Link:

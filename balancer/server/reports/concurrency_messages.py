@@ -13,9 +13,9 @@ from balancer.text.number_format import log_duration, plural
 from balancer.text.slow_requests import UNBLOCK_LOOP, fix_for_hang
 
 
-def cancelled(action: Cancel, request: str, is_deadlocked: bool) -> LogMessage:
+def cancelled(action: Cancel, request: str, is_deadlocked: bool, option: str) -> LogMessage:
     slot = action.worker.slot
-    fix = fix_for_hang(action.task_timeout_s, is_deadlocked)
+    fix = fix_for_hang(action.task_timeout_s, is_deadlocked, option)
     text = f"request {request} hangs in {slot} and is cancelled; {fix}"
     return LogMessage("warning", text, {"event": "cancelled", "worker": slot, "request": request})
 

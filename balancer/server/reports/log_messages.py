@@ -169,9 +169,9 @@ def dropped(name: str, took_s: float, *, is_cancelled: bool) -> LogMessage:
     return LogMessage("info", text, {"request": name, "ms": ms(took_s)})
 
 
-def overtime(slot: str, request: str, is_deadlocked: bool) -> LogMessage:
+def overtime(slot: str, request: str, is_deadlocked: bool, option: str) -> LogMessage:
     """Describe a worker that is busy for longer than ``try_timeout`` and is allowed to finish."""
-    longer = "if requests need this long, set a longer --try-timeout and --overtime"
+    longer = f"if requests need this long, set a longer {option} and --overtime"
     text = (
         f"worker {slot} is still busy with request {request}: a new process replaces it, but it "
         f"may finish while the client waits; {DEADLOCKED if is_deadlocked else longer}"
@@ -187,8 +187,8 @@ def deadlocked(pool: str) -> LogMessage:
     return LogMessage("warning", text, {"event": "deadlocked", "pool": pool})
 
 
-def batches_of_one(pool: str) -> LogMessage:
-    text = f"pool '{pool}' has batch(), but each batch has one request: set --batch-max, such as 32"
+def batches_of_one(pool: str, option: str) -> LogMessage:
+    text = f"pool '{pool}' has batch(), but each batch has one request: set {option}, such as 32"
     return LogMessage("warning", text, {"event": "batches_of_one", "pool": pool})
 
 

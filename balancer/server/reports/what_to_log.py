@@ -10,6 +10,7 @@ Nothing here counts or traces. ``log_messages.py`` and ``concurrency_messages.py
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from balancer.config.cluster import Config
 from balancer.core.events import (
     Action,
     Answer,
@@ -55,6 +56,8 @@ class ActionLog:
         self.is_watched = False
         """Events have subscribers, which also get messages that are not logged."""
         self.has_access_log = has_access_log
+        self.config = Config()
+        """The latest configuration, for the messages that name an option."""
         self._request_name = request_name
         self._names = names
         self._method_and_path = method_and_path
@@ -109,7 +112,8 @@ class ActionLog:
             case Cancel(_, requests, is_unneeded=False, is_blocked=False):
                 name = self._names(requests) or ""
                 is_deadlocked = self._was_deadlocked(requests)
-                return [concurrency_messages.cancelled(action, name, is_deadlocked)]
+                option = self.where_to_set("try_timeout", action.worker.slot)
+                return [concurrency_messages.cancelled(action, name, is_deadlocked, option)]
             case Replace():
                 return [self._replacement_message(action)]
             case Spoilt():
@@ -158,7 +162,12 @@ class ActionLog:
         names = self._names(action.requests) or ""
         if self._lanes.ignores_cancel(action.worker):
             return concurrency_messages.not_cancelled(slot, names)
-        return log_messages.overtime(slot, names, self._was_deadlocked(action.requests))
+        option = self.where_to_set("try_timeout", slot)
+        return log_messages.overtime(slot, names, self._was_deadlocked(action.requests), option)
+
+    def where_to_set(self, option: str, slot: str) -> str:
+        """Return how a message names an option for the pool of this worker."""
+        return self.config.pool_named(slot.rpartition("-")[0]).where_to_set(option)
 
     def _is_news(self, refusal: Refuse, now: float) -> bool:
         """Return True if the log has this refusal without ``access_log``. In an outage, every
