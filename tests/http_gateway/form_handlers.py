@@ -43,6 +43,10 @@ class Forms:
     def page(self, page: Page):
         return repr((page.pdf, page.page_numbers, page.crop))
 
+    @task(validate=True)
+    def scale(self, image: bytes, width: int = 3, mask: bytes | None = None):
+        return repr((image, width, mask))
+
     def whole(self, request):
         return repr(request)
 

@@ -55,6 +55,8 @@ def post(api, path, parts, **options):
         ("page", [("pdf", FILE)], (PNG, [], None)),
         ("page", [("pdf", FILE), ("pageNumbers", "3")], (PNG, [3], None)),
         ("whole", [("a", FILE), ("b", "é"), ("b", "猫")], {"a": PNG, "b": ["é", "猫"]}),
+        ("scale", [("image", FILE), ("width", "5")], (PNG, 5, None)),
+        ("scale", [("mask", FILE)], (PNG, 3, None)),
         ("whole", [("a", FILE)], PNG),
         ("one_file", [("a", FILE)], PNG),
     ],
@@ -97,6 +99,8 @@ def test_the_openapi_document_describes_the_form(api):
     takes = {path: one["post"]["requestBody"]["content"] for path, one in paths.items()}
     assert [*takes["/resize"]] == [*takes["/page"]] == [FORM, "application/json"]
     assert [*takes["/whole"]] == ["application/json"]
+    assert [*takes["/scale"]] == [FORM, "application/octet-stream"]
+    assert [*takes["/scale"][FORM]["schema"]["properties"]] == ["image", "width", "mask"]
     file = {"type": "string", "format": "binary"}
     optional = takes["/optional"][FORM]["schema"]
     assert (optional["properties"]["mask"], optional["required"]) == (file, ["picture"])

@@ -14,7 +14,7 @@ from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.form_payload import payload_of
 from balancer.web.gateway.http_request import read_caller, read_options, read_payload
 from balancer.web.gateway.http_response import Refusal, repeat_request_id, to_response
-from balancer.web.gateway.openapi import request_schema
+from balancer.web.gateway.openapi import form_schema
 from balancer.web.gateway.request_body import BodyMemory, log_if_too_large
 from balancer.web.gateway.streamed_response import accepted_format, send_stream
 from balancer.web.gateway.upload import Form
@@ -68,7 +68,7 @@ class FunctionRequests:
         payload = await read_payload(exchange, self._memory)
         if type(payload) is Form:
             timeout_s = await paths.wait_for_description(path, timeout_s)
-            payload = payload_of(payload, request_schema(paths, path))
+            payload = payload_of(payload, form_schema(paths, path))
         packed = _pack(payload, path[1:], timeout_s, options)
         del payload  # it may be large, and the call long
         if options or paths.passes_traces:

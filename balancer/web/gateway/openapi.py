@@ -49,6 +49,8 @@ class Description(NamedTuple):
     answer: Schema = ANY_VALUE
     has_chunks: bool = False
     """True if the handler uses ``yield``. The answer is then a list."""
+    form: Schema = ANY_VALUE
+    """The parameters by name, if a form fills them although ``request`` is no object."""
 
 
 class Operation(NamedTuple):
@@ -67,9 +69,10 @@ def operations(paths: ClusterPaths) -> Iterator[Operation]:
         yield Operation(path, ", ".join(pool.name for pool in pools), _described(pools[0], path))
 
 
-def request_schema(paths: ClusterPaths, path: str) -> Schema:
-    """Return the schema of a request to this path, or ANY_VALUE if its handlers differ in that."""
-    schemas = [_described(one, path).request for one in paths.serving(path) if one.descriptions]
+def form_schema(paths: ClusterPaths, path: str) -> Schema:
+    """Return the schema that a form for this path fills, or ANY_VALUE if its handlers differ."""
+    handlers = [_described(one, path) for one in paths.serving(path) if one.descriptions]
+    schemas = [handler.form or handler.request for handler in handlers]
     return schemas[0] if schemas and all(one == schemas[0] for one in schemas) else ANY_VALUE
 
 
@@ -125,8 +128,11 @@ _ERROR_SCHEMA = {
 
 
 def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]:
-    text, request, answer, has_chunks = operation.handler
+    text, request, answer, has_chunks, form = operation.handler
     takes, gives = request_content(request), _content(answer) | (_CHUNKS if has_chunks else {})
+    if form:
+        by_name = {FORM: _form(form)}
+        takes = by_name | takes | by_name if file_fields(form) else takes | by_name
     errors = {
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
         for status, meaning in sorted(meanings.items())

@@ -23,12 +23,29 @@ def taking_requests(
     """Return a function that takes a request and calls ``call``. If it has ``parameters``, the
     items of the request fill them."""
     checked = _validating(call, parameters is not None) if validate_option_of(call) else call
-    if parameters is None:
+    if parameters is not None:
+        return _unpacking(checked, parameters)
+    named = named_parameters(call)
+    if named is None:
         return checked
+    by_name = _unpacking(_validating(call, unpacks=True), named)
+    return lambda request: by_name(request) if type(request) is dict else checked(request)
 
+
+def named_parameters(call: Callable[..., Any]) -> "Parameters | None":
+    """For a function that gets its request whole, return the parameters that a map fills because
+    ``validate`` would refuse it as the first argument. Return None if it gets maps whole, too."""
+    if not validate_option_of(call):
+        return None
+    from balancer.worker.loading.validation import parameters_for_maps
+
+    return parameters_for_maps(call)
+
+
+def _unpacking(call: Callable[..., Any], parameters: "Parameters") -> Callable[[Any], Any]:
     def call_with_items(request: Any) -> Any:
         arguments, keywords = parameters.arguments_from(request)
-        return checked(*arguments, **keywords)
+        return call(*arguments, **keywords)
 
     return call_with_items
 
@@ -59,7 +76,7 @@ def mention_options(call: Callable[..., Any], *, gets_whole_request: bool) -> No
     if os.environ.get("WORKER_NUMBER", "1") != "1":
         return
     hints = []
-    if gets_whole_request and not is_plain(call):
+    if gets_whole_request and not is_plain(call) and named_parameters(call) is None:
         from balancer.worker.loading.parameters import hint_about_unpacking
 
         hints.append(hint_about_unpacking(call))

@@ -15,6 +15,7 @@ from types import MethodType
 from typing import Any, get_args
 
 from balancer.worker.loading.annotations import evaluate, names_of, resolve, unwrap
+from balancer.worker.loading.call_arguments import named_parameters
 from balancer.worker.loading.handler_import import (
     attribute_of_class,
     parameters_of,
@@ -50,6 +51,7 @@ def _describe_all(target: Any) -> dict[str, Json]:
         return {"": {"text": _own_text(target)}, **methods}
     if takes_batches(target):
         described = _describe_call(_method(target, "batch"))
+        described.pop("form", None)
         described |= {part: described[part].get("items", {}) for part in ("request", "answer")}
     else:
         is_function = inspect.isroutine(unwrap(target))
@@ -87,7 +89,17 @@ def _describe_call(call: Any) -> Json:
         "request": _parameters_schema(parameters, call) if parameters else takes,
         "answer": _ANSWERS.array_of(get_args(answer)) if has_chunks else _ANSWERS.of(answer),
         "has_chunks": has_chunks,
+        **({} if parameters else _form_description(call)),
     }
+
+
+def _form_description(call: Any) -> Json:
+    """Describe the form of a function that gets only a map by name, and any other request whole.
+    The first parameter counts as required, so that a file alone is always its argument."""
+    named = named_parameters(call)
+    if named is None:
+        return {}
+    return {"form": _parameters_schema(named, call) | {"required": [*named.named][:1]}}
 
 
 def _parameters_schema(parameters: Parameters, call: Any) -> Json:

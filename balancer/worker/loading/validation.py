@@ -13,7 +13,8 @@ from balancer.text.printable_text import excerpt
 from balancer.text.run_and_install_commands import how_to_install
 from balancer.worker.loading.annotations import evaluate, names_of
 from balancer.worker.loading.handler_import import UnknownHandler
-from balancer.worker.loading.parameters import signature_of
+from balancer.worker.loading.parameters import Parameters, signature_of
+from balancer.worker.task import unpack_option_of
 
 try:
     import pydantic
@@ -27,6 +28,8 @@ Arguments = tuple[Iterable[Any], dict[str, Any]]
 PROBLEMS_MAX = 10
 _CONFIG = pydantic.ConfigDict(arbitrary_types_allowed=True)
 """An argument of a class that pydantic does not know, such as an array, must be an instance."""
+_NEVER_A_MAP = ("bytes", "str", "int", "float", "bool", "list")
+"""The kinds of pydantic's schemas that refuse every map."""
 
 
 def argument_validator(call: Any, *, unpacks: bool) -> Callable[..., Arguments]:
@@ -39,6 +42,34 @@ def argument_validator(call: Any, *, unpacks: bool) -> Callable[..., Arguments]:
         except TypeError:  # a decorator may supply any of them
             raise _unusable(call, "has several parameters: write unpack=True, too") from None
     return _validator(call, signature, names_parameter=unpacks)
+
+
+def parameters_for_maps(call: Any) -> Parameters | None:
+    """For a function that gets its request whole, return the parameters that a map fills instead,
+    because the first one would refuse it. Return None if it has no others, or may take a map."""
+    signature = signature_of(call) if unpack_option_of(call) is None else None
+    parameters = Parameters(signature) if signature else None
+    if parameters is None or len(parameters.named) < 2 or parameters.takes_more_items:
+        return None
+    first = _type_of(next(iter(parameters.named.values())), call)
+    # In a list, a model or a dataclass accepts the configuration, too.
+    schema: Mapping[str, Any] = pydantic.TypeAdapter(list[first], config=_CONFIG).core_schema  # type: ignore[valid-type]
+    return parameters if _refuses_maps(_inner(schema)["items_schema"]) else None
+
+
+def _inner(schema: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the schema that gets the value first. A validator of the user that runs before the
+    type's own could convert a map, so it stays."""
+    while schema["type"] in ("definitions", "nullable", "function-after"):
+        schema = schema["schema"]
+    return schema
+
+
+def _refuses_maps(schema: Mapping[str, Any]) -> bool:
+    schema = _inner(schema)
+    if schema["type"] == "union":
+        return all(isinstance(one, dict) and _refuses_maps(one) for one in schema["choices"])
+    return schema["type"] in _NEVER_A_MAP
 
 
 def request_validator(batch: Any) -> Callable[[Any], Any]:
