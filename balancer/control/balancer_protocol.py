@@ -133,6 +133,12 @@ class Dial(AboutWorker):
     has_lanes: NotRequired[bool]
 
 
+class OverMemory(AboutWorker):
+    """The worker process is about to be killed, because it has passed its memory limit."""
+
+    op: Literal["over_memory"]
+
+
 class Exited(AboutWorker):
     """The worker process has ended. Close its link if that stays open."""
 
@@ -228,6 +234,7 @@ class Lost(AboutWorker):
     cause: str
     """A text for the log."""
     request: str | None
+    is_over_memory: NotRequired[bool]
 
 
 class _RestartRequest(AboutWorker):
@@ -245,6 +252,8 @@ class KillRequest(_RestartRequest):
     """The ``try_timeout`` of its ``@task``, if that was the limit."""
     is_blocked: NotRequired[bool]
     """True if it has lanes, and its event loop is blocked."""
+    may_unwind: NotRequired[bool]
+    """True if its handler may run its ``finally`` blocks first."""
     is_deadlocked: NotRequired[bool]
     """True if its request has waited for a call to its own pool."""
 
@@ -362,7 +371,9 @@ class InUse(TypedDict):
 # --- all messages ---------------------------------------------------------------------------------
 
 Query = StatusQuery | TraceQuery
-SlotCommand = AddSlot | RetireSlot | VacateSlot | RemoveSlot | SpareSlot | Dial | Exited
+SlotCommand = (
+    AddSlot | RetireSlot | VacateSlot | RemoveSlot | SpareSlot | Dial | OverMemory | Exited
+)
 Command = Reconfigure | Watch | Drain | SlotCommand | Query | InUseQuery
 
 Answer = Status | Traces

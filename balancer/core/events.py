@@ -328,6 +328,8 @@ class WorkerReady:
     """The ``try_timeout`` of its tasks by method. The name is empty for a plain function."""
     lanes: int = 1
     """How many requests it takes at once."""
+    task_retries: Mapping[str, int] | None = None
+    """The ``retries`` of its tasks, by the same names. The worker itself enforces them."""
 
 
 @record
@@ -343,6 +345,8 @@ class WorkerLost:
     """True if its host has stopped answering. That is no evidence against its request."""
     undelivered_lanes: tuple[int, ...] = ()
     """The same as ``undelivered``, for a worker with lanes."""
+    is_over_memory: bool = False
+    """True if it was killed for its memory. That is a death like any other, which errors name."""
 
 
 @record
@@ -584,6 +588,9 @@ class Forward:
     """True if the worker is to measure how long the work takes, without the way there and back."""
     declined: int = 0
     """How many earlier attempts did no work, so that the worker need not count them as runs."""
+    is_until_deadline: bool = field(default=False, compare=False)
+    """True if the request is over after ``remaining_s``. A remote supervisor that ends the run then
+    lets it unwind."""
 
 
 @record
@@ -687,6 +694,8 @@ class Kill:
     """Set if the worker has exceeded this ``try_timeout`` of its task."""
     is_blocked: bool = False
     """True for a worker with lanes whose event loop is blocked."""
+    may_unwind: bool = False
+    """True if the handler may run its ``finally`` blocks first (``outcomes/unwinding.py``)."""
 
 
 @record

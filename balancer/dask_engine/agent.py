@@ -14,9 +14,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from balancer.containment.containment import UNWIND_S
+from balancer.containment.handover import UNWIND_SIGNAL, new_handover
+from balancer.containment.leftovers import Leftovers
 from balancer.control.channel import Message
 from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL
-from balancer.process.child_process import ABORT_GRACE_S, NoProcess, Process, python
+from balancer.process.child_process import NoProcess, Process, python
 from balancer.process.worker_reports import Report, read_reports
 
 PROTOCOL = 1
@@ -25,6 +28,8 @@ POLL_S = 0.05
 HEARTBEAT_S = 1.0
 SILENCE_MAX_S = 30.0
 """Both ends send a message every second. Each gives the other up after this time."""
+END_GRACE_S = UNWIND_S + 1.0
+"""The supervisor of a worker ends it, and logs its stack. After this time, both are killed."""
 
 
 def install(operation: str, dask_worker: Any) -> None:
@@ -113,6 +118,8 @@ class Agent:
                 process.stop()
             case "finish" if process is not None:
                 process.finish()
+            case "abort" | "kill" if process is not None and command.get("may_unwind"):
+                process.unwind(command["reason"])
             case "abort" if process is not None:
                 process.abort(command["reason"])
             case "kill" if process is not None:
@@ -173,11 +180,13 @@ class AgentProcess:
         arguments += [f"--import-path={folder / one}" for one in command["import_path"]]
         # A killed worker cannot remove its sockets. Their paths would be too long in Dask's folder.
         self._temporary = tempfile.TemporaryDirectory(prefix="fc-", ignore_cleanup_errors=True)
+        environment = {**os.environ, "TMPDIR": self._temporary.name, **command["variables"]}
+        self._leftovers = Leftovers(new_handover(environment))
         self._process = Process(
             [*python("balancer.worker"), *arguments],
             selector,
             lambda line: report({"event": "output", "text": line}),
-            environment={**os.environ, "TMPDIR": self._temporary.name, **command["variables"]},
+            environment=environment | self._leftovers.handover.variables,
             directory=str(folder),
         )
         self._reports = read_reports(self._process.connection, selector, self._on_report)
@@ -188,18 +197,25 @@ class AgentProcess:
 
     def stop(self) -> None:
         """Let the worker close its handler and end."""
-        self._process.signal(STOP_SIGNAL)
+        self.finish()
         self._kill_at = min(self._kill_at, time.monotonic() + self._stop_grace_s)
 
     def finish(self) -> None:
         """Let the worker answer its requests and end, however long that takes."""
+        self._leftovers.note_stop(STOP_SIGNAL)
         self._process.signal(STOP_SIGNAL)
 
     def abort(self, reason: str) -> None:
         """Have the worker print its stack and end."""
         self._reason = reason
         self._process.abort()
-        self._kill_at = time.monotonic() + ABORT_GRACE_S
+        self._kill_at = time.monotonic() + END_GRACE_S
+
+    def unwind(self, reason: str) -> None:
+        """Do the same as ``abort``, but let the handler run its ``finally`` blocks."""
+        self._reason = reason
+        self._process.signal(UNWIND_SIGNAL)
+        self._kill_at = time.monotonic() + END_GRACE_S
 
     def kill(self, reason: str) -> None:
         self._reason = reason
@@ -210,7 +226,10 @@ class AgentProcess:
         once it has ended."""
         if time.monotonic() >= self._kill_at:
             self._process.kill_group()
-        has_ended = self._process.reap()
+        if self._process.exit_code is None:
+            self._process.reap()
+        exit_code = self._process.exit_code
+        has_ended = exit_code is not None and self._leftovers.clear(exit_code)
         if has_ended:
             self._reports.finish()
             self._temporary.cleanup()
@@ -218,5 +237,7 @@ class AgentProcess:
         return not has_ended
 
     def _on_report(self, report: Report | None) -> None:
-        if report is not None:
+        if report is not None and report["event"] == "over_memory":
+            self._reason = report["error"]
+        elif report is not None:
             self._report({**report, "pid": self._process.pid})

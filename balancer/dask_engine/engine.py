@@ -236,10 +236,10 @@ def _change(worker: PlacedWorker, command: KillWorker | RestartRequest) -> None:
         case "hung":
             is_blocked: bool = command.get("is_blocked", False)
             reason = BLOCKED_LOOP if is_blocked else f"hung in request {command['request']}"
-            worker.send("abort", reason=reason)
+            worker.send("abort", reason=reason, may_unwind=command.get("may_unwind", False))
         case "unneeded":
             reason = f"busy with request {command['request']}, which it need not finish"
-            worker.send("kill", reason=reason)
+            worker.send("kill", reason=reason, may_unwind=command.get("may_unwind", False))
 
 
 async def _run(connection: socket.socket) -> None:

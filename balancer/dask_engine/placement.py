@@ -71,6 +71,8 @@ class PlacedWorker:
         config = self.version.config
         pool = next(pool for pool in config.pools if pool.name == self.pool)
         options = ["--name", self.name, *common_arguments(config, pool)]
+        if (limit_bytes := config.for_pool(pool).memory_limit_bytes) is not None:
+            options += ["--memory-limit", str(limit_bytes)]  # for its supervisor on that host
         variables = pool.variables_of(self.number) | {"WORKER_NUMBER": str(self.number)}
         self.send(
             "start",

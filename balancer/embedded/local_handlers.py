@@ -159,7 +159,13 @@ class LocalHandlers:
             handler.begin_stream = watched(handler.begin_stream)
 
     def _ask(self, task: Sequence[Any], handler: Handler) -> WorkerReply:
-        frames = answer(task, handler, self._max_body_bytes)
+        # The caller may be a handler, whose own directory must stay.
+        outer, current_request.temp_dir_owner = current_request.temp_dir_owner, None
+        try:
+            frames = answer(task, handler, self._max_body_bytes)
+        finally:
+            current_request.remove_temp_dir()
+            current_request.temp_dir_owner = outer
         if current_request.spoilt_because is not None:
             current_request.spoilt_because = None
             print("replace_worker() has no effect with workers=0", file=sys.stderr)

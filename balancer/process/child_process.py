@@ -12,11 +12,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import BinaryIO
 
-from balancer.process.output_records import RECORD_BYTES_MAX
+from balancer.process.output_records import RECORD_BYTES_MAX, STACK_VARIABLE
 from balancer.process.process_state import exit_cause, is_frozen
 
-ABORT_GRACE_S = 0.5
-"""Time that a hanging worker gets to write its stack after ``abort``, before it is killed."""
 READ_BYTES = 1 << 18
 """Size of one read. Neither a pipe nor a socket pair holds more by default, so one read gets all
 that a dead process has left."""
@@ -45,6 +43,7 @@ class Process:
         outlives_sigterm: bool = False,
         environment: Mapping[str, str] | None = None,
         directory: str | None = None,
+        on_stack: Callable[[str], None] | None = None,
     ) -> None:
         """Run the command with ``--launcher-fd`` and ``--launcher-pid`` added. Raise NoProcess if
         the system refuses that.
@@ -54,48 +53,68 @@ class Process:
         launcher knows which of them are still needed.
 
         Without ``on_output``, ``environment`` and ``directory`` it has our standard streams, our
-        environment and our working directory.
+        environment and our working directory. With ``on_stack`` it gets a pipe for its stack.
         """
         self.pid: int | None = None
         """None only while a ``ForkedProcess`` waits for its start."""
         self.exit_code: int | None = None
         """The exit code as ``subprocess`` has it: negative for a signal, None while it runs."""
+        self.inherited_bytes = 0
+        """For a memory limit: how much memory it has got from its template."""
         self._command, self._environment, self._directory = command, environment, directory
         self._blocked_signals = [signal.SIGTERM] if outlives_sigterm else []
         self._popen: subprocess.Popen[bytes] | None = None
-        self._output: LineReader | None = None
+        self._pipes: list[LineReader] = []
         try:
             with contextlib.ExitStack() as on_failure, contextlib.ExitStack() as their_ends:
                 ours, theirs = socket.socketpair()
                 self.connection = on_failure.enter_context(ours)
                 descriptors = [their_ends.enter_context(theirs).fileno()]
+                on_failure.callback(self._finish_pipes)
                 if on_output is not None:
-                    reading_end, output = os.pipe()
-                    their_ends.callback(os.close, output)
-                    self._output = _read_output(reading_end, selector, on_output)
-                    on_failure.callback(self._output.finish)
+                    reading_end, output = self._open_pipe(selector, on_output, their_ends)
                     # If the launcher is killed, a handler that prints before it is killed, too,
                     # must not fail with a broken pipe.
                     descriptors += [output, reading_end]
-                self._start(descriptors)
+                stack = self._open_pipe(selector, on_stack, their_ends)[1] if on_stack else None
+                self._start(descriptors, stack)
                 on_failure.pop_all()
         except OSError as error:
             where = f": {error.filename}" if isinstance(error, FileNotFoundError) else ""
             raise NoProcess(f"no process for it ({error.strerror}{where})") from error
 
-    def _start(self, descriptors: Sequence[int]) -> None:
+    def _open_pipe(
+        self,
+        selector: selectors.BaseSelector,
+        on_line: Callable[[str], None],
+        their_ends: contextlib.ExitStack,
+    ) -> tuple[int, int]:
+        reading_end, writing_end = os.pipe()
+        their_ends.callback(os.close, writing_end)
+        self._pipes.append(_read_output(reading_end, selector, on_line))
+        return reading_end, writing_end
+
+    def _finish_pipes(self) -> None:
+        for pipe in self._pipes:
+            pipe.finish()
+
+    def _start(self, descriptors: Sequence[int], stack: int | None) -> None:
         """Run the command. The descriptors are its socket, then the ends of any output pipe."""
         connection, *pipe = descriptors
         output = pipe[0] if pipe else None
+        environment, passed = self._environment, [connection, *pipe[1:]]
+        if stack is not None:
+            environment = {**(environment or os.environ), STACK_VARIABLE: str(stack)}
+            passed.append(stack)
         with _blocking(self._blocked_signals):
             self._popen = subprocess.Popen(
                 [*self._command, *_launcher_arguments(connection)],
                 stdin=subprocess.DEVNULL if pipe else None,
                 stdout=output,
                 stderr=output,
-                pass_fds=[connection, *pipe[1:]],
+                pass_fds=passed,
                 start_new_session=True,
-                env=self._environment,
+                env=environment,
                 cwd=self._directory,
             )
         self.pid = self._popen.pid
@@ -130,7 +149,7 @@ class Process:
         self.signal(signal.SIGABRT)
 
     def kill_group(self) -> None:
-        """Kill the process and its process group, which has the processes that it started."""
+        """Kill the process and its process group. Its children are in it, unless they left."""
         if self.pid and self.exit_code is None:
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)
@@ -151,8 +170,7 @@ class Process:
             self.exit_code = self._popen.wait()
         else:
             self.exit_code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
-        if self._output is not None:
-            self._output.finish()
+        self._finish_pipes()
         return True
 
 

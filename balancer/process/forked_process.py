@@ -26,6 +26,7 @@ class ForkedProcess(Process):
         on_interpreter: Callable[[], None],
         environment: Mapping[str, str],
         directory: str | None,
+        on_stack: Callable[[str], None],
     ) -> None:
         """Create its socket and pipe. A start without a template calls ``on_interpreter``."""
         self.arguments, self.environment = arguments, environment
@@ -40,6 +41,7 @@ class ForkedProcess(Process):
             outlives_sigterm=True,
             environment=environment,
             directory=directory,
+            on_stack=on_stack,
         )
 
     @property
@@ -47,9 +49,10 @@ class ForkedProcess(Process):
         never_began = self.pid is None and self.exit_code is not None
         return "was not forked by its template" if never_began else super().exit_cause
 
-    def _start(self, descriptors: Sequence[int]) -> None:
+    def _start(self, descriptors: Sequence[int], stack: int | None) -> None:
+        assert stack is not None
         try:
-            self._their_ends.extend(map(os.dup, descriptors))
+            self._their_ends.extend(map(os.dup, [*descriptors, stack]))
         except OSError:
             self._close_their_ends()
             raise
@@ -58,7 +61,7 @@ class ForkedProcess(Process):
         """Call ``request``, which sends the descriptors to a template, and wait for the pid."""
         try:
             self._pid_pipe, writer = os.pipe()
-            self._their_ends.append(writer)
+            self._their_ends.insert(-1, writer)  # the pipe for its stack stays the last
             os.set_blocking(self._pid_pipe, False)
             self._loop.selector.register(self._pid_pipe, selectors.EVENT_READ, self._loop.reap)
             request(self, self._their_ends)
@@ -69,7 +72,7 @@ class ForkedProcess(Process):
     def start_interpreter(self) -> None:
         """Start the process as any other, without a template."""
         try:
-            super()._start(self._their_ends)
+            super()._start(self._their_ends[:-1], self._their_ends[-1])
             self._on_interpreter()
         except OSError:
             self._cancel(_NOT_STARTED)
@@ -91,8 +94,8 @@ class ForkedProcess(Process):
             with suppress(ChildProcessError):  # it ended at once, and was reaped as an orphan
                 return super().reap()
             self.exit_code = _NOT_STARTED
-        if self.exit_code is not None and self._output is not None:
-            self._output.finish()
+        if self.exit_code is not None:
+            self._finish_pipes()
         return self.exit_code is not None
 
     def _read_pid(self) -> None:

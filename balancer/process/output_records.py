@@ -14,6 +14,8 @@ from balancer.text.printable_text import excerpt
 
 RECORDS_VARIABLE = "FAILOVER_CLUSTER_RECORDS"
 """Asks a worker for records. It is no flag, so that an older worker on another machine starts."""
+STACK_VARIABLE = "FAILOVER_CLUSTER_STACK_FD"
+"""Names the descriptor of a second pipe, to which a worker writes its stack."""
 MARK = "\x1e"
 """The record separator of RFC 7464. It also ends a line that the handler has left unfinished."""
 RECORD_BYTES_MAX = 64 * 1024

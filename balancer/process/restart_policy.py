@@ -74,6 +74,7 @@ class RestartCause(StrEnum):
     SIGNAL = "signal"
     EXIT = "exit"
     HUNG = "hung"
+    MEMORY = "memory"
     UNRESPONSIVE = "unresponsive"
     STARTUP = "startup"
     BY_HAND = "by_hand"

@@ -221,6 +221,8 @@ class Server:
                 )
             case "dial":
                 self._dial(command)
+            case "over_memory":
+                self._transport.links.record_over_memory(worker_of(command))
             case "exited":
                 self._transport.links.record_exit(worker_of(command), command["cause"])
             case "status":

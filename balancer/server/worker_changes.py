@@ -106,9 +106,10 @@ class WorkerChanges:
                 "incarnation": event.worker.incarnation,
                 "cause": event.cause,
                 "request": names,
+                "is_over_memory": event.is_over_memory,
             }
         )
-        if event.cause is LossCause.ASKED_FOR_REPLACEMENT:
+        if event.cause is LossCause.ASKED_FOR_REPLACEMENT or event.is_over_memory:
             self._endpoint_slots.await_restart(event.worker)
         self._endpoint_slots.on_gone(event.worker)
         self._log_loss(event, was_in_use=member is not None or event.cause is LossCause.GIVEN_UP)
@@ -134,6 +135,7 @@ class WorkerChanges:
                 "request": self._monitoring.names(action.requests),
                 "task_timeout_s": action.task_timeout_s,
                 "is_blocked": action.is_blocked,
+                "may_unwind": action.may_unwind,
                 "is_deadlocked": self._monitoring.inner_calls.was_deadlocked(action.requests),
             }
         )

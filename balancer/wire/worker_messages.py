@@ -5,7 +5,7 @@ modules.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgpack
@@ -84,10 +84,12 @@ def encode_task(
     declined: int = 0,
     keeps_empty: bool = False,
     trace: Trace | None = None,
+    is_deadline: bool = False,
 ) -> list[Any]:
     """Encode one request for a worker. Pass ``expires_at`` only for the cluster's local workers,
     which share the balancer's clock. They get a faster binary header, unless the request has a
-    route, a trace or earlier attempts that were ``declined``."""
+    route, a trace or earlier attempts that were ``declined``. ``is_deadline`` tells a worker with a
+    supervisor that the request is over after ``remaining_s``."""
     is_streamed = type(payload) is StreamedPayload
     if expires_at is not None and route is None and not (declined or is_streamed or trace):
         flags = int(wants_time) | KEEPS_EMPTY * keeps_empty
@@ -104,6 +106,8 @@ def encode_task(
         header["on_empty"] = "answer"
     if trace:
         header["trace"] = trace
+    if is_deadline:
+        header["is_deadline"] = True
     if is_streamed:
         header["stream"] = BEGIN
     elif wants_time:
@@ -141,6 +145,7 @@ def encode_batch(
     declined: Sequence[int] = (),
     keeps_empty: bool = False,
     traces: Sequence[Trace | None] = (),
+    is_deadline: bool = False,
 ) -> list[Any]:
     """Encode two or more requests as one message to a worker. Each header has the first four
     arguments of ``encode_task``; all or none have an ``expires_at``. ``routes``, ``declined``
@@ -160,6 +165,8 @@ def encode_batch(
         fields["declined"] = declined
     if keeps_empty:
         fields["on_empty"] = "answer"
+    if is_deadline:
+        fields["is_deadline"] = True
     if traces:  # beside the longest routes they may not fit, and the requests matter more
         with_traces = {**fields, "traces": traces}
         if len(_pack_header(with_traces)) <= batch_header_bytes_max(len(headers)):
@@ -385,9 +392,12 @@ def encode_idle_answer(background_work: str) -> list[bytes]:
     return [msgpack.packb({"background_work": text}, unicode_errors="replace")]
 
 
-def add_task_timeouts(pong: bytes, timeouts_s: dict[str, float]) -> bytes:
-    """Return the reply to a ping with the time limits of tasks, if they fit into a header."""
-    packed: bytes = msgpack.packb({**msgpack.unpackb(pong), "try_timeouts": timeouts_s})
+def add_task_limits(pong: bytes, key: str, limits: Mapping[str, float]) -> bytes:
+    """Return the reply to a ping with the ``try_timeouts`` or the ``retries`` of tasks, if there
+    are any and they fit into a header."""
+    if not limits:
+        return pong
+    packed: bytes = msgpack.packb({**msgpack.unpackb(pong), key: limits})
     return packed if len(packed) <= HEADER_BYTES_MAX else pong
 
 
@@ -397,9 +407,15 @@ CLEANUP_TIMEOUT_S = 30.0
 """For a ping and the end of a stream. They may close a generator, and may bring no time limit."""
 
 
-def time_limit_s(frames: Sequence[Blob]) -> float:
-    """Return how long a worker has to answer this message; infinite if it names no limit."""
+def time_limit(frames: Sequence[Blob]) -> tuple[float, bool]:
+    """Return how many seconds a worker has to answer this message, infinite if it names no limit,
+    and whether its requests cannot run again after that. A stream that has begun never does."""
     fields = _header(frames)
+    is_final = fields.get("is_deadline") is True or fields.get("stream") in (NEXT, CLOSE)
+    return _time_limit_s(fields), is_final
+
+
+def _time_limit_s(fields: dict[str, Any]) -> float:
     try:
         if "batch" in fields:
             return float(max([entry[2] for entry in fields["batch"]]) / 1000)

@@ -48,12 +48,16 @@ def decode_pong(worker: WorkerId, frames: Sequence[Blob]) -> WorkerReady:
     """Decode a worker's reply to a ping into a WorkerReady event. Ignore invalid fields."""
     fields = _pong_fields(frames)
     kind = fields.get("batch")
-    timeouts_s = fields.get("try_timeouts")
     batching = _PONGS.get(kind, Batching.NONE) if isinstance(kind, str) else Batching.NONE
-    if not isinstance(timeouts_s, dict):
-        return WorkerReady(worker, batching)
+    timeouts_s = _map_in(fields, "try_timeouts")
     valid_s = {name: s for name, s in timeouts_s.items() if isinstance(s, float) and s > 0}
-    return WorkerReady(worker, batching, valid_s or None)
+    retries = {name: n for name, n in _map_in(fields, "retries").items() if type(n) is int}
+    return WorkerReady(worker, batching, valid_s or None, task_retries=retries or None)
+
+
+def _map_in(fields: Mapping[str, Any], key: str) -> dict[Any, Any]:
+    value = fields.get(key)
+    return value if isinstance(value, dict) else {}
 
 
 _PONGS = {kind.value: kind for kind in (Batching.EACH, Batching.WHOLE)}

@@ -2,8 +2,9 @@
 
 With ``--check`` in place of ``--bind`` it only imports the handler. Exit codes: 0 stopped by
 a signal or checked, 2 no such handler or bad arguments, 3 the handler or its socket could not be
-set up, 4 the handler asked to be replaced. With ``--key`` or ``--log-format json`` the process
-becomes a supervisor, which starts this program again.
+set up, 4 the handler asked to be replaced, 5 its attempt was ended and it has unwound. With
+``--key`` or ``--log-format json`` the process becomes a supervisor, which starts this program
+again.
 
 SIGTERM stops it, unless its launcher has named another signal for that. A service manager sends
 SIGTERM to all processes at once, and accepted requests still need their workers.
@@ -24,10 +25,13 @@ from typing import Any, NoReturn
 
 import zmq
 
+from balancer.containment.handover import take_handover
+from balancer.containment.marks import mark_this_process
 from balancer.process import parent_death, running_request
 from balancer.process.memory_allocator import keep_freed_memory
 from balancer.process.output_records import RECORDS_VARIABLE
 from balancer.text.app_names import without_arguments
+from balancer.worker import stack_output, temp_dir
 from balancer.worker.arguments import parse_arguments
 from balancer.worker.handler import (
     Handler,
@@ -53,6 +57,7 @@ from balancer.worker.logs.error_log import log_error, switch_to_json
 from balancer.worker.project_modules import HiddenModule, install
 from balancer.worker.request_loop import serve
 from balancer.worker.sockets.inbox import Poll
+from balancer.worker.unwinding import unwind_on_signal
 
 ALARM_DELAY_S = 1.0
 """The balancer enforces the limit of a task. If it is down, an alarm does so this much later."""
@@ -70,8 +75,7 @@ def main() -> int:
     # The programs that a handler starts must not inherit the variable.
     if (os.environ.pop(RECORDS_VARIABLE, "") or options.log_format == "json") and not options.check:
         switch_to_json(lambda: current().id)
-    # SIGABRT is how a worker that hangs is asked for its stack, even where C code holds the GIL.
-    faulthandler.enable(all_threads=True)
+    stack_output.write_stack_on_crash()
     _handle_signals(options)
     atexit.register(ignore_handled_signals)  # the first one runs last
     atexit.register(end_forked_worker if options.fork_workers else end_fresh_worker)
@@ -83,6 +87,7 @@ def main() -> int:
     if options.fork_workers:
         options, built = _fork_from_template(options)
     _tie_to_launcher(options.launcher_fd, options.launcher_pid)
+    _follow_handover()
     launcher = LauncherPipe(options.launcher_fd)
     try:
         if options.check:
@@ -118,6 +123,15 @@ def main() -> int:
         return _run_handler(handler, context, options, launcher)
 
 
+def _follow_handover() -> None:
+    """Let the supervisor find what this worker leaves behind, get its stack, and have it unwind."""
+    if (handover := take_handover()) is not None:
+        mark_this_process(handover.mark)
+        temp_dir.supervised_prefix.append(handover.temp_prefix)
+    if stack_output.take_stack_pipe():
+        unwind_on_signal(stack_output.descriptor)
+
+
 def _build(options: argparse.Namespace) -> tuple[Any, Any]:
     """Run the user's code that preloaded workers share: import the handler or the application."""
     if not options.app:
@@ -150,6 +164,7 @@ def _start_again_in_event_loop(options: argparse.Namespace, loop_module: str) ->
     print("the import needs a running event loop, so it starts again inside one", flush=True)
     if options.launcher_fd is not None:
         os.set_inheritable(options.launcher_fd, True)
+    os.set_inheritable(stack_output.descriptor, True)
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # as the launcher starts us
     directory, environment, arguments = options.start
     os.chdir(directory)
@@ -288,7 +303,7 @@ def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:
         poll = DescriptorSet(async_handlers.process_loop().run_until_readable)
     if has_alarm:
         # Print the stacks, then do what the signal did before: end the process.
-        faulthandler.register(signal.SIGALRM, all_threads=True, chain=True)
+        faulthandler.register(signal.SIGALRM, stack_output.descriptor, all_threads=True, chain=True)
     return poll
 
 

@@ -51,6 +51,8 @@ def parse_arguments(
     )
     help = "how many requests the worker takes at once (default: 1)"
     parser.add_argument("--concurrency", type=_lanes, default=1, metavar="N", help=help)
+    help = "with --key: kill the worker if it and its programs use more memory (default: off)"
+    parser.add_argument("--memory-limit", type=_size_bytes, metavar="SIZE", help=help)
     help = "json makes each line of the log an object, as in a cluster (default: text)"
     parser.add_argument("--log-format", choices=("text", "json"), default="text", help=help)
     help = "record an OpenTelemetry span for each attempt, for a cluster that has --otel"
@@ -74,6 +76,8 @@ def parse_arguments(
     options = parser.parse_args(arguments)
     if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
         parser.error(f"argument --bind: {quoted(options.bind)} {problem}")
+    if options.memory_limit is not None and options.key is None:
+        parser.error("argument --memory-limit: needs --key, whose supervisor measures the worker")
     if options.otel:
         from balancer.tracing.requirement import missing_api
 

@@ -22,13 +22,13 @@ from types import CoroutineType, FrameType, GeneratorType
 from typing import Any
 
 from balancer.text.printable_text import printable_line
+from balancer.worker import stack_output
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import describe
 
 TASKS_PRINTED_MAX = 10
 FRAMES_PRINTED_MAX = 15
 """The launcher keeps 200 lines of a stack. The frames of the threads come first."""
-STDERR = 2
 LANE_TASK = "Request "
 """How the name of a request's task begins in a worker with lanes."""
 
@@ -188,10 +188,35 @@ def print_tasks_on(number: signal.Signals) -> None:
     # was set before it. The stack of a thread does not show what a task waits for.
     faulthandler.disable()
     signal.signal(number, _print_tasks_and_end)
-    faulthandler.enable(all_threads=True)
+    stack_output.write_stack_on_crash()
+
+
+def unwind_request(on_unwound: Callable[[object], None]) -> bool:
+    """Print where the tasks wait, cancel that of the request, and call ``on_unwound`` at its end.
+
+    Call this in a signal handler. It returns True if user code is running, which a cancellation
+    does not interrupt. The caller must then raise an exception.
+    """
+    task = process_loop().request_task
+    if task is None:
+        return True  # a plain function, beside async ones
+    _print_tasks()
+    if task.done():
+        on_unwound(task)
+    task.add_done_callback(on_unwound)
+    running = asyncio.current_task(task.get_loop())
+    if running is not task:
+        task.get_loop().call_soon_threadsafe(task.cancel)
+    return running is not None
 
 
 def _print_tasks_and_end(number: int, _: FrameType | None) -> None:
+    _print_tasks()
+    signal.signal(number, signal.SIG_DFL)
+    os.kill(os.getpid(), number)
+
+
+def _print_tasks() -> None:
     lines = []
     loop = process_loop()
     for task in loop.tasks()[:TASKS_PRINTED_MAX]:
@@ -200,9 +225,8 @@ def _print_tasks_and_end(number: int, _: FrameType | None) -> None:
             name = task.get_name()
         lines += [f"{name} waits here (most recent call first):"]
         lines += where_task_waits(task)
-    os.write(STDERR, "\n".join([*lines, ""]).encode(errors="replace"))  # as faulthandler does
-    signal.signal(number, signal.SIG_DFL)
-    os.kill(os.getpid(), number)
+    with suppress(OSError):  # user code may have closed the descriptor
+        os.write(stack_output.descriptor, "\n".join([*lines, ""]).encode(errors="replace"))
 
 
 def where_task_waits(task: asyncio.Task[Any]) -> list[str]:

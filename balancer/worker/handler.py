@@ -43,8 +43,11 @@ from balancer.worker.loading.return_statements import (
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import ERROR_CHARS_MAX, describe
 from balancer.worker.task import NO_LIMITS, TaskLimits, limits_of
+from balancer.worker.temp_dir import TempDirOwner, making_lock
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from balancer.tracing.attempt_spans import AttemptSpans
 
 
@@ -69,9 +72,41 @@ class Current(NamedTuple):
         """The ``X-Request-Id`` of an HTTP request, or None."""
         return caller_id_in(self.id)
 
+    @property
+    def temp_dir(self) -> "Path":
+        """A directory of this attempt, made on first use and removed however the attempt ends."""
+        if current_request.make_current is None or current_request.concurrency > 1:
+            raise RuntimeError("temp_dir can only be used until its attempt has ended")
+        with making_lock:
+            owner = current_request.temp_dir_owner or TempDirOwner()
+            current_request.temp_dir_owner = owner
+        return owner.make_temp_dir()
+
     def remaining_s(self) -> float:
         """Return the seconds that the handler has left for this attempt, at least 0."""
         return max(0.0, self.deadline - time.monotonic())
+
+
+class OwnedCurrent(Current):
+    """The ``Current`` of an attempt that may run beside others: in a lane, or in an application."""
+
+    owner: TempDirOwner
+
+    @property
+    def temp_dir(self) -> "Path":
+        return self.owner.make_temp_dir()
+
+    def __repr__(self) -> str:
+        return repr(Current(*self))
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Current, tuple(self)  # the owner has sockets and locks
+
+
+def owned_by(owner: TempDirOwner, described: Current) -> Current:
+    owned = OwnedCurrent(*described)
+    owned.owner = owner
+    return owned
 
 
 def set_alarm(seconds: float, delay_s: float = 0.0) -> None:
@@ -85,11 +120,13 @@ class CurrentRequest:
 
     __slots__ = (
         "concurrency",
+        "is_unwinding",
         "make_current",
         "set_task_timer",
         "spans",
         "spoilt_because",
         "task_ends_at",
+        "temp_dir_owner",
     )
 
     def __init__(self) -> None:
@@ -106,6 +143,16 @@ class CurrentRequest:
         """The reason that the handler gave to ``replace_worker``."""
         self.spans: AttemptSpans | None = None
         """Set with ``--otel``."""
+        self.is_unwinding = False
+        """True once the attempt was ended. The process sends nothing more, and exits."""
+        self.temp_dir_owner: TempDirOwner | None = None
+        """Set if the running attempt of a worker without lanes has asked for ``temp_dir``."""
+
+    def remove_temp_dir(self) -> None:
+        """Remove the directory of the attempt that has just ended, if it has one."""
+        owner, self.temp_dir_owner = self.temp_dir_owner, None
+        if owner is not None:
+            owner.remove_temp_dir()
 
 
 # One per process, not per thread or context: without lanes a worker handles one request at a time,

@@ -34,6 +34,7 @@ from balancer.worker.lifetime import handler_forks
 from balancer.worker.lifetime.recycling import RecycleLimits, requests_in
 from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.inbox import Inbox, Poll
+from balancer.worker.unwinding import exit_if_unwinding
 
 if TYPE_CHECKING:  # most workers have no key
     from balancer.worker.sockets.keyed_inbox import KeyedInbox
@@ -75,10 +76,13 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
         # 3. send
         if not handler_forks.is_original[0]:
             os._exit(0)  # the handler returned in a child that it forked; only the parent replies
-        is_being_replaced = current_request.spoilt_because is not None
-        if is_being_replaced and (last := _as_last_reply(reply, message)) is not None:
-            inbox.send(last)
-            return
+        if current_request.temp_dir_owner is not None:
+            current_request.remove_temp_dir()
+        if current_request.spoilt_because is not None:
+            exit_if_unwinding()
+            if (last := _as_last_reply(reply, message)) is not None:
+                inbox.send(last)
+                return
         inbox.send(reply)
 
         # 4. count

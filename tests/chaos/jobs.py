@@ -9,6 +9,7 @@ import fcntl
 import itertools
 import os
 import signal
+import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -47,6 +48,9 @@ class Execution:
     body: dict[str, Any] | None = None
 
     def do(self, request: dict[str, Any]) -> None:
+        if request["do"] in ("crash", "hang"):
+            # It has CHAOS_RUNS, so it is found at the end if it has outlived its worker.
+            subprocess.Popen(["sleep", "900"], start_new_session=True)
         self.body = {"op": request["op"], "run": self.run, "more": DEEDS[request["do"]](request)}
 
 

@@ -75,7 +75,7 @@ def pool(name: str, workers: int, **fields: Any) -> Message:
 def status(name: str, *workers: Message) -> Message:
     """What a quiet cluster says of itself."""
     pools = Counter(one["pool"] for one in workers)
-    causes = ("signal", "exit", "hung", "unresponsive", "startup", "by_hand", "recycled")
+    causes = ("signal", "exit", "hung", "memory", "unresponsive", "startup", "by_hand", "recycled")
     return {
         "op": "status",
         "cluster": {

@@ -12,7 +12,7 @@ from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply, read_welcome
 from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
 from balancer.wire.request_names import suffix_for
-from balancer.wire.worker_messages import continues_stream, time_limit_s
+from balancer.wire.worker_messages import continues_stream, time_limit
 from tests.fuzz import samples
 from tests.fuzz.damage import damage_frame, damage_message
 
@@ -45,7 +45,7 @@ def workers(dice):
 def _read_task(dice):
     frames = damage_message(dice, samples.task(dice))
     continues_stream(frames)
-    time_limit_s(frames)
+    time_limit(frames)
     try:
         if len(frames) > worker_messages.LONE_FRAMES_MAX:
             tasks = worker_messages.decode_batch(frames)

@@ -5,10 +5,7 @@ from tests.mutants.table_of_requests import Slips
 WORKERS: dict[str, Slips] = {
     "outcomes/workers.py": {
         "a killed worker is not said to be": (
-            "self._core.actions.append(\n"
-            "            Kill(member.worker, requests, is_unneeded, exceeded_s, is_blocked)"
-            "\n"
-            "        )",
+            "self._core.actions.insert(position, kill)",
             "pass",
         ),
         "a ready worker is still waited for": (

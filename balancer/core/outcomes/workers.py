@@ -37,6 +37,7 @@ from balancer.core.events import (
     WorkerReady,
 )
 from balancer.core.outcomes.failover_and_retry import Failover
+from balancer.core.outcomes.unwinding import is_last_run
 from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.lanes import Lanes
@@ -91,6 +92,7 @@ class Workers:
         member.idle_since = now
         member.batching = event.batching
         member.task_timeouts_s = event.task_timeouts_s
+        member.task_retries = event.task_retries
         if event.lanes > 1:
             member.lanes = Lanes(event.lanes)
         older = self._core.pools.take_over_slot(member)
@@ -179,10 +181,12 @@ class Workers:
         member = self._core.pools.find(event.worker)
         if member is None:
             return
-        if member.host:
-            for held in _held_by(member.at_work()):
-                for request in self._requests.open_of(held):
+        for held in _held_by(member.at_work()):
+            for request in self._requests.open_of(held):
+                if member.host:
                     request.placement.lost_hosts |= {member.host}
+                if event.is_over_memory and not event.undelivered:
+                    request.history = replace(request.history, over_memory=member.slot)
         why = Why.UNDELIVERED if event.undelivered else Why.DIED
         self._lose(member, why, now, is_silent=event.is_silent, undelivered=event.undelivered_lanes)
         self._promote_successor(event.worker.slot)
@@ -208,10 +212,14 @@ class Workers:
             return
         if lanes is not None:
             requests = tuple([held.requests[0] for held in _held_by(_causes_of_kill(lanes))])
-        self._core.actions.append(
-            Kill(member.worker, requests, is_unneeded, exceeded_s, is_blocked)
-        )
+        its_requests = self._requests.open_of(held) if held is not None else []
+        may_run_again = [one.id for one in its_requests if not is_last_run(one, member)]
+        worker, position = member.worker, len(self._core.actions)
         self._lose(member, why, now)
+        # The loss may have ended a request, as at its last strike. The kill still comes first.
+        may_unwind = held is not None and not any(map(self._requests.find, may_run_again))
+        kill = Kill(worker, requests, is_unneeded, exceeded_s, is_blocked, may_unwind)
+        self._core.actions.insert(position, kill)
         self._promote_successor(member.slot)
 
     def _cancel(self, lane: Member, order: Cancel, now: float) -> None:

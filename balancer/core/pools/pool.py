@@ -52,6 +52,7 @@ class Member:
         "stalls_at",
         "state",
         "takes_kill_orders",
+        "task_retries",
         "task_timeouts_s",
         "try_alarm",
         "worker",
@@ -75,6 +76,7 @@ class Member:
         self.takes_kill_orders = False
         self.batching = Batching.NONE
         self.task_timeouts_s: Mapping[str, float] | None = None
+        self.task_retries: Mapping[str, int] | None = None
         self.route: str | None = None
         """That of its latest request."""
         self.held: Assignment | None = None

@@ -59,6 +59,10 @@ def explain_last_attempt(request: Request) -> str:
     return f"{died[-1]} died while it had the request" if died else ""
 
 
+def explain_memory(slot: str) -> str:
+    return f"{slot} was killed because it passed its memory limit (--memory-limit)"
+
+
 def explain_missed_deadline(request: Request, core: CoreState) -> str:
     """Return what would have helped the request to meet its deadline, or an empty string."""
     if request.history.tried and request.history.tried[-1].why is Why.TIMEOUT:

@@ -152,6 +152,8 @@ class History:
     overrun: Overrun | None = None
     """The latest attempt that the limit of a task has ended. Its process ends with it, so the
     request then has the same retries as after a death."""
+    over_memory: str = ""
+    """The latest slot whose worker was killed for its memory while it had the request."""
     done: Done | None = None
     """Set if the work is done by a handler that returns nothing. The answer is nil, unless a
     handler that is asked later returns a value."""

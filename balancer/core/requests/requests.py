@@ -23,7 +23,11 @@ from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.routes import Routes
 from balancer.core.pools.session_affinity import Affinity, rate_answer
-from balancer.core.requests.error_texts import explain_last_attempt, explain_missed_deadline
+from balancer.core.requests.error_texts import (
+    explain_last_attempt,
+    explain_memory,
+    explain_missed_deadline,
+)
 from balancer.core.requests.failed_attempts import record_failure
 from balancer.core.requests.once_ids import OnceIds
 from balancer.core.requests.queue import Queue
@@ -201,6 +205,8 @@ class Requests:
             detail = explain_missed_deadline(request, self._core)
         elif request.history.overrun is not None:
             detail = "; ".join(filter(None, [detail, request.history.overrun.explain()]))
+        if request.history.over_memory:
+            detail = "; ".join(filter(None, [detail, explain_memory(request.history.over_memory)]))
         self._close(request, Step.REFUSED)
         retry_s = self._retry_after_s(reason)
         if is_overload:

@@ -164,10 +164,17 @@ class Attempts:
             if deadline < last_deadline:  # in a batch; two calls of min() would be slower
                 expires_at = deadline if deadline < expires_at else expires_at
                 told_at = deadline if deadline < told_at else told_at
-            declined = _count_declined(request, member.pool) if request.history.tried else 0
+            declined = count_declined(request, member.pool) if request.history.tried else 0
             tries.append(
                 Forward(
-                    worker, request.id, attempt, told_at - now, expires_at, wants_time, declined
+                    worker,
+                    request.id,
+                    attempt,
+                    told_at - now,
+                    expires_at,
+                    wants_time,
+                    declined,
+                    told_at >= deadline,
                 )
             )
         return tries
@@ -203,7 +210,7 @@ class Attempts:
             member.try_alarm = self._core.timers.set(due_at, TryTimedOut(member.worker))
 
 
-def _count_declined(request: Request, pool: Pool) -> int:
+def count_declined(request: Request, pool: Pool) -> int:
     """Return how many of a request's earlier attempts did no work, as when a worker declined. An
     attempt that returned None counts as work if its worker belongs to this pool."""
     ran = [slot for slot in request.history.returned_nothing if slot in pool.members]

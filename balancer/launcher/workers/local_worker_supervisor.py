@@ -17,6 +17,7 @@ from balancer.config.pools import (
     with_names_as_routes,
     with_reported_routes,
 )
+from balancer.containment.containment import NO_MEMORY_LIMIT
 from balancer.control.balancer_protocol import WorkerReport
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED, LauncherContext
 from balancer.launcher.workers.arguments_and_environment import why_not_preloaded
@@ -109,6 +110,8 @@ class WorkerSupervisor:
         config = self._context.config
         if config.on is not None and any(map(config.preloads, config.pools)):
             self._context.log(why_not_preloaded(config, config.pools[0]), "warning")
+        if NO_MEMORY_LIMIT and any(config.for_pool(one).memory_limit_bytes for one in config.pools):
+            self._context.log(NO_MEMORY_LIMIT, "warning")
         for slot in self:
             if slot.state is SlotState.SUPERVISED:
                 slot.start()
@@ -265,6 +268,8 @@ class WorkerSupervisor:
         """Pass the balancer's message about a worker process to that worker's ``WorkerSlot``."""
         slot = self._slots.get(message["slot"])
         process = slot.processes.find(message["incarnation"]) if slot is not None else None
+        if slot is None and message["op"] == "lost" and message.get("is_over_memory", False):
+            self.on_restart(RestartCause.MEMORY)  # by its supervisor on another machine
         if slot is None or process is None:
             return
         match message["op"]:
@@ -280,9 +285,12 @@ class WorkerSupervisor:
                 is_deadlocked: bool = message.get("is_deadlocked", False)
                 option = self._context.config.pool_named(slot.pool).where_to_set("try_timeout")
                 fix = fix_for_hang(message["task_timeout_s"], is_deadlocked, option)
-                process.on_hung(message["request"], fix, is_blocked=is_blocked)
+                may_unwind: bool = message.get("may_unwind", False)
+                process.on_hung(
+                    message["request"], fix, is_blocked=is_blocked, may_unwind=may_unwind
+                )
             case "unneeded":
-                process.on_unneeded(message["request"])
+                process.on_unneeded(message["request"], may_unwind=message.get("may_unwind", False))
             case "recycle":
                 process.request_recycling(message["why"])
             case "replace":

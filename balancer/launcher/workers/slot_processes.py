@@ -63,7 +63,8 @@ class SlotProcesses:
 
     @property
     def is_any_alive(self) -> bool:
-        return any(process.is_alive for process in self)
+        """True while a process of the slot runs, or one of the programs that end with it."""
+        return any(process.is_alive or not process.is_cleared for process in self)
 
     @property
     def awaits_successor(self) -> bool:

@@ -6,6 +6,8 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 
 from balancer.config.pools import PoolConfig
+from balancer.containment.handover import HANDOVER_VARIABLE
+from balancer.containment.memory import used_bytes
 from balancer.control.channel import Message, encode_message
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.supervised_process import END_GRACE_S, SupervisedProcess
@@ -41,6 +43,8 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
         self.why_unusable = ""
         self.created_at = time.monotonic()
         self.is_loaded = False
+        self.measures_memory = False
+        """True once a worker with a memory limit, to which its memory does not count, has asked."""
         self._was_ever_loaded = False
         self.waiting: list[ForkedProcess] = []
         if why := why_not_preloaded(context.config, pool):
@@ -83,7 +87,10 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
 
     def _request_fork(self, worker: ForkedProcess, descriptors: list[int]) -> None:
         assert self.process is not None
-        environment = {name: worker.environment.get(name) for name in SET_AFTER_FORK}
+        if self.measures_memory and self.process.pid is not None:
+            worker.inherited_bytes = used_bytes(self.process.pid)
+        names = (*SET_AFTER_FORK, HANDOVER_VARIABLE)
+        environment = {name: worker.environment.get(name) for name in names}
         message = {"op": "fork", "arguments": worker.arguments, "environment": environment}
         socket.send_fds(self.process.connection, [encode_message(message)], descriptors)
 

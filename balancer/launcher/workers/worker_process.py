@@ -6,10 +6,13 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from balancer.config.pools import PoolConfig
+from balancer.containment.containment import Containment
+from balancer.containment.handover import new_handover
+from balancer.containment.leftovers import CLEAR_INTERVAL_S
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL, worker_arguments
 from balancer.launcher.workers.templates import TemplateProcess
-from balancer.process.child_process import ABORT_GRACE_S, Process, python
+from balancer.process.child_process import Process, python
 from balancer.process.event_loop import ResettableTimer
 from balancer.process.forked_process import ForkedProcess
 from balancer.process.restart_policy import RestartCause
@@ -85,7 +88,7 @@ class Ending:
     restart_cause: RestartCause = RestartCause.SIGNAL
     """Cause of its end, once it has ended."""
     stack: list[str] = field(default_factory=list)
-    """Its output since it was told to write its stack."""
+    """Where the user's code was, if it has hung or passed its memory limit."""
     held_request: str | None = None
     died_at: float = 0.0
 
@@ -123,10 +126,13 @@ class WorkerProcess:
         self._timer = ResettableTimer(context.loop)
         """One is enough, because the process waits for one thing at a time."""
         self._stream_path = context.directory.stream_path(endpoint)
-        self._process = self._spawn(environment)
+        self._memory_limit_bytes = context.config.for_pool(pool).memory_limit_bytes
+        self._containment = Containment(context.loop, new_handover(environment), self._on_output)
+        self._process = self._spawn(environment | self._containment.variables)
         selector = context.loop.selector
         self._reports = read_reports(self._process.connection, selector, self._on_report)
-        context.loop.on_exit(self._process, self._on_exit)
+        self._containment.attach(self._process, self._on_exit)
+        self._containment.limit_memory(self._memory_limit_bytes, self._on_over_memory)
         self.limit_start()
 
     def _spawn(self, environment: dict[str, str]) -> Process:
@@ -138,6 +144,7 @@ class WorkerProcess:
             context.config, self._pool, self._name, self.endpoint, self._stream_path
         )
         arguments += [f"--import-path={folder}" for folder in context.worker_import_path]
+        on_stack = self._containment.on_stack_line
         if self.template is None:
             return Process(
                 [*program, *arguments],
@@ -146,9 +153,13 @@ class WorkerProcess:
                 outlives_sigterm=True,
                 environment=environment,
                 directory=directory,
+                on_stack=on_stack,
             )
         callbacks = self._on_output, self.limit_start
-        forked = ForkedProcess(program, arguments, context.loop, *callbacks, environment, directory)
+        forked = ForkedProcess(
+            program, arguments, context.loop, *callbacks, environment, directory, on_stack
+        )
+        self.template.measures_memory |= self._memory_limit_bytes is not None
         self.template.start_worker(forked)
         return forked
 
@@ -165,6 +176,11 @@ class WorkerProcess:
     @property
     def is_alive(self) -> bool:
         return self._process.exit_cause is None
+
+    @property
+    def is_cleared(self) -> bool:
+        """True once the process has ended, and so have the programs that end with it."""
+        return self._containment.is_cleared
 
     @property
     def is_booted(self) -> bool:
@@ -249,8 +265,6 @@ class WorkerProcess:
         self.kill(f"not ready within startup_timeout ({limit_s:g} s)", RestartCause.STARTUP)
 
     def _on_output(self, line: str) -> None:
-        if self.end.restart_cause is RestartCause.HUNG and len(self.end.stack) < STACK_LINES_MAX:
-            self.end.stack.append(line)
         self._context.console.write_output(self._name, line, worker=self._name, pid=self.pid)
 
     # --- trouble ----------------------------------------------------------------------------------
@@ -261,9 +275,9 @@ class WorkerProcess:
         self.link.is_open = False
         self._observer.on_survived_loss(self)
 
-    def on_hung(self, request: str | None, fix: str, *, is_blocked: bool) -> None:
-        """Handle the balancer's report that the worker hangs: log its stack, then kill it."""
-        if not self.is_alive:
+    def on_hung(self, request: str | None, fix: str, *, is_blocked: bool, may_unwind: bool) -> None:
+        """Handle the balancer's report that the worker hangs: end it, and log its stack."""
+        if not self.is_alive or self._containment.is_ending:
             return
         doing = f"request {request}" if request else "an earlier balancer's request"
         if not request and self.link.in_rotation_at is not None:
@@ -284,17 +298,36 @@ class WorkerProcess:
         self.end.restart_cause = RestartCause.HUNG
         self.end.held_request = request
         self.link.is_open = False
-        self._process.abort()
-        self._timer.set(ABORT_GRACE_S, lambda: self.kill(reason, RestartCause.HUNG))
+        self._timer.cancel()
+        self._containment.end(may_unwind=may_unwind)
 
-    def on_unneeded(self, request: str | None) -> None:
-        """Kill the worker because the balancer no longer needs the result that it is computing."""
-        if not self.is_alive:
+    def on_unneeded(self, request: str | None, *, may_unwind: bool) -> None:
+        """End the worker because the balancer no longer needs the result that it is computing."""
+        if not self.is_alive or self._containment.is_ending:
             return
         reason = f"busy with request {request}, which it need not finish"
         self.end.held_request = request
         self.link.is_open = False
-        self.kill(reason, RestartCause.RECYCLED)
+        if may_unwind:
+            self.end.kill_reason = reason
+            self.end.restart_cause = RestartCause.RECYCLED
+            self._timer.cancel()
+            self._containment.end(may_unwind=True)
+        else:
+            self.kill(reason, RestartCause.RECYCLED)
+
+    def _on_over_memory(self, reason: str) -> None:
+        """Report that the worker is about to be killed for its memory. The balancer must know that
+        before it sees the connection close, because it may refuse the request at once."""
+        if self.link.is_open:
+            self._context.send_to_balancer(
+                {"op": "over_memory", "slot": self._name, "incarnation": self.link.incarnation}
+            )
+        text = f"{reason}: its stack follows, then it is killed"
+        self._context.console.write(self._name, text, "warning", event="memory", worker=self._name)
+        self.end.kill_reason = reason
+        self.end.restart_cause = RestartCause.MEMORY
+        self._timer.cancel()
 
     def on_lost(self, request: str | None) -> None:
         """Handle the balancer's report that it lost the connection to this worker. The worker is
@@ -327,7 +360,7 @@ class WorkerProcess:
             # After a boot error it ends by itself. The signal would kill it before it has written
             # its log.
             if not self.boot.error:
-                self._process.signal(STOP_SIGNAL)
+                self._containment.stop(STOP_SIGNAL)
                 self._process.signal(signal.SIGCONT)  # it may be frozen
             grace_s = self._context.config.stop_grace_s
             reason = f"it did not stop within {grace_s:g} s (--stop-grace allows more)"
@@ -339,7 +372,7 @@ class WorkerProcess:
         if self.is_alive:
             self.end.kill_reason = reason
             self.end.restart_cause = restart_cause
-            self._process.kill_group()
+            self._containment.kill()
 
     def _on_exit(self) -> None:
         """Handle the exit of the worker process. ``on_ended`` is called once the balancer has
@@ -347,6 +380,10 @@ class WorkerProcess:
         self.end.died_at = time.monotonic()
         if not self.end.kill_reason:
             self.end.restart_cause = self._cause_of_exit()
+        if self.end.restart_cause in (RestartCause.HUNG, RestartCause.MEMORY):
+            self.end.stack = self._containment.stack[:STACK_LINES_MAX]
+            for line in self.end.stack:
+                self._on_output(line)
         self._reports.finish()  # the last report may say why the worker could not start
         if self.end.is_spoilt:
             self.end.kill_reason = self.end.recycle_reason
@@ -372,6 +409,10 @@ class WorkerProcess:
         return RestartCause.EXIT if (self._process.exit_code or 0) >= 0 else RestartCause.SIGNAL
 
     def _settle(self) -> None:
-        """Report the end of the worker process to its owner, without waiting for the balancer."""
+        """Report the end of the worker process to its owner, without waiting for the balancer.
+        Its programs end first, because they may hold what the next process needs."""
         self._timer.cancel()
-        self._observer.on_ended(self)
+        if self._containment.clear():
+            self._observer.on_ended(self)
+        else:
+            self._timer.set(CLEAR_INTERVAL_S, self._settle)

@@ -65,6 +65,7 @@ def _supervise(options: SimpleNamespace, json_log: JsonLog | None) -> int:
         partial(write, level="warning"),
         on_kill_order,
         has_lanes=options.concurrency > 1,
+        count_memory_kills=lambda: supervisor.memory_kills,
     )
     keys.watch(loop.after, write)
     while supervisor.exit_code is None:

@@ -25,7 +25,12 @@ from balancer.wire.zmtp.curve_handshake import (
     TOO_SLOW,
     CurveHandshake,
 )
-from balancer.wire.zmtp.kill_order import SUPERVISOR_GREETING, token_in
+from balancer.wire.zmtp.kill_order import (
+    MEMORY_NOTICE,
+    SUPERVISOR_GREETING,
+    allows_unwinding,
+    token_in,
+)
 
 HANDSHAKES_MAX = 64
 CONNECTIONS_MAX = 120
@@ -38,11 +43,15 @@ LINGER_S = 2.0
 UNACKNOWLEDGED_MAX_MS = 30_000
 """Keepalive does not detect a vanished host while sent data is unacknowledged (tcp(7))."""
 
+OnKillOrder = Callable[[bytes, bool], None]
+"""Gets the token of a kill order, and whether the handler may unwind."""
+
 
 class PeerConnections:
     """Accepts peers at the worker's port, and relays those that have the key. ``paths`` returns
-    the worker's Unix socket for each current secret. ``on_kill_order`` gets the token of each kill
-    order, in another thread. Without it, balancers send none."""
+    the worker's Unix socket for each current secret. ``on_kill_order`` gets each kill order, in
+    another thread. Without it, balancers send none. ``count_memory_kills`` returns how many workers
+    have been killed for their memory."""
 
     def __init__(
         self,
@@ -50,10 +59,12 @@ class PeerConnections:
         listener: Listener,
         paths: Callable[[], Sequence[str]],
         log: Callable[[str], None],
-        on_kill_order: Callable[[bytes], None] | None = None,
+        on_kill_order: OnKillOrder | None = None,
         *,
         has_lanes: bool = False,
+        count_memory_kills: Callable[[], int] = int,
     ) -> None:
+        self._count_memory_kills = count_memory_kills
         self._on_kill_order = on_kill_order
         self._greeting = SUPERVISOR_GREETING if on_kill_order else GREETING
         if has_lanes:
@@ -113,6 +124,11 @@ class PeerConnections:
 
     def _serve(self, peer: socket.socket, host: str, paths: Sequence[str]) -> None:
         heard = Peer(host, monotonic(), monotonic())
+        earlier_kills = self._count_memory_kills()
+
+        def last_bytes() -> bytes:
+            return MEMORY_NOTICE if self._count_memory_kills() > earlier_kills else b""
+
         try:
             # A peer that just leaves is not logged: health checks and the balancer's diagnosis do.
             handshake = PeerHandshake(peer, self._on_kill_order, self._greeting)
@@ -121,7 +137,7 @@ class PeerConnections:
                     self._handshakes.remove(peer)
                     heard.connected_at = monotonic()
                     self._peers.add(heard)
-                relay(peer, worker, heard)
+                relay(peer, worker, heard, last_bytes)
         except WireError as error:
             self._report(host, str(error))
         finally:
@@ -152,7 +168,7 @@ class PeerHandshake:
     def __init__(
         self,
         peer: socket.socket,
-        on_kill_order: Callable[[bytes], None] | None = None,
+        on_kill_order: OnKillOrder | None = None,
         greeting: bytes = GREETING,
     ) -> None:
         self._peer = peer
@@ -169,7 +185,7 @@ class PeerHandshake:
                 self._wait(self._peer)
                 self._read_peer()
                 if self._on_kill_order and (token := token_in(self._curve.received)):
-                    self._on_kill_order(token)
+                    self._on_kill_order(token, allows_unwinding(self._curve.received))
                     raise ConnectionAbortedError
             return self._find_socket(paths)
         finally:
@@ -249,16 +265,18 @@ def _read(connection: socket.socket) -> bytes:
         return b""
 
 
-def relay(peer: socket.socket, worker: socket.socket, heard: Peer) -> None:
+def relay(
+    peer: socket.socket, worker: socket.socket, heard: Peer, last_bytes: Callable[[], bytes]
+) -> None:
     """Copy bytes between the peer and the worker in both directions, until either side
-    disconnects."""
+    disconnects. After the worker's bytes, the peer gets ``last_bytes``."""
     peer.setblocking(True)
     worker.setblocking(True)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS)
     tasks = threading.Thread(target=_copy, args=(peer, worker, heard), daemon=True)
     tasks.start()
-    _copy(worker, peer)
+    _copy(worker, peer, last_bytes=last_bytes)
     tasks.join(LINGER_S)
     shut_down(peer)
     shut_down(worker)
@@ -271,13 +289,20 @@ def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
         connection.shutdown(how)
 
 
-def _copy(source: socket.socket, target: socket.socket, heard: Peer | None = None) -> None:
+def _copy(
+    source: socket.socket,
+    target: socket.socket,
+    heard: Peer | None = None,
+    last_bytes: Callable[[], bytes] = bytes,
+) -> None:
     buffer = memoryview(bytearray(READ_BYTES))
     with suppress(OSError):
         while size_bytes := source.recv_into(buffer):
             if heard is not None:
                 heard.heard_at = monotonic()
             target.sendall(buffer[:size_bytes])
+    with suppress(OSError):
+        target.sendall(last_bytes())
     shut_down(target, socket.SHUT_WR)
     # Closing with unread data would reset the connection before the last reply has arrived.
     with suppress(OSError):

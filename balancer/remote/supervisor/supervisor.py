@@ -11,6 +11,8 @@ So the supervisor also has limits of its own:
 - ``try_timeout`` plus ``hang_kill_after`` plus 1 s, if that is earlier. This applies without
   ``overtime``, or if the call has its own ``try_timeout``.
 - The limit of a task. The attempt ends as ``died``, or with ``probe = true`` as ``timeout``.
+
+A handler unwinds if the order says so, or if the balancer has sent the limit as the request's last.
 """
 
 import json
@@ -26,7 +28,11 @@ from contextlib import suppress
 from functools import partial
 from time import monotonic
 from types import SimpleNamespace
+from typing import NamedTuple
 
+from balancer.containment.containment import NO_MEMORY_LIMIT, Containment
+from balancer.containment.handover import UNWIND_SIGNAL, new_handover, take_handover
+from balancer.containment.leftovers import CLEAR_INTERVAL_S
 from balancer.process import parent_death, systemd
 from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop
@@ -42,12 +48,18 @@ CHECK_INTERVAL_S = 0.1
 FROZEN_CHECKS_MAX = 50
 """A worker that is found stopped this many times in a row is killed. Checks are counted, not
 seconds, so that a pause of the whole machine counts as one."""
-STACK_TIMEOUT_S = 1.0
 FAILED_START_EXIT_TIMEOUT_S = 5.0
 KILL_ORDERS_MAX = 256
 """The latest orders are kept, because one may arrive before its request does."""
 _TEMPORARY_PATH_BYTES_MAX = 60
 """A longer directory leaves no room for the name of a Unix socket."""
+
+
+class KillOrder(NamedTuple):
+    """A balancer's order to kill the worker if it runs a request of the link with this token."""
+
+    token: bytes
+    may_unwind: bool
 
 
 class KeyedWorker:
@@ -71,37 +83,42 @@ class KeyedWorker:
         self.ready_at: float | None = None
         self.error = ""
         """Why it has not started, as it has reported that."""
-        self.is_given_up = self.is_aborted = self.is_unreachable = False
+        self.is_unreachable = False
+        self.kill_order: KillOrder | None = None
+        """The order that has come while it ran a request of that link."""
         self.frozen_checks = 0
         self.held_request = False
         """True if the process has ended in the middle of a request."""
         self._loop = loop
         self._pass_on = on_report
+        self._write_output = on_output or log
+        # On Dask the agent has chosen the handover, so that it can clean up if it kills us.
+        handover = take_handover() or new_handover(os.environ)
+        self.containment = Containment(loop, handover, self._write_output)
         try:
             self.process = Process(
                 [*command, f"--private-dir={self.directory}"],
                 loop.selector,
                 on_output,
+                environment=os.environ | self.containment.variables,
                 directory=project,
+                on_stack=self.containment.on_stack_line,
             )
         except NoProcess:
             self._remove_directory()
             raise
         self._reports = read_reports(self.process.connection, loop.selector, self._on_report)
 
-    def abort(self) -> None:
-        """Have the worker print its stack and end. Kill it if it does not."""
-        self.is_aborted = True
-        self.process.abort()
-        self._loop.after(STACK_TIMEOUT_S, self.process.kill_group)
-
     def on_failed_start(self, error: str) -> None:
         """Keep the reported error, and kill the process if it does not end, as with a thread."""
         self.error = error
-        self._loop.after(FAILED_START_EXIT_TIMEOUT_S, self.process.kill_group)
+        self._loop.after(FAILED_START_EXIT_TIMEOUT_S, self.containment.kill)
 
     def close(self) -> None:
-        """Read the last reports of a process that has ended, and remove its directory."""
+        """Read the last reports of a process that has ended, log its stack if it was asked for
+        that, and remove its directory."""
+        for line in self.containment.stack:
+            self._write_output(line)
         self._reports.finish()
         self.held_request = self.request.deadline < math.inf
         self._remove_directory()
@@ -130,6 +147,7 @@ class Supervisor:
     ) -> None:
         """Prepare to run ``command`` for the worker with these options, at the tcp ``address``."""
         self.exit_code: int | None = None
+        self.memory_kills = 0
         self.loop = Loop()
         self._log = log if json_log is None else json_log.write
         self._on_output = None if json_log is None else json_log.write_output
@@ -140,8 +158,10 @@ class Supervisor:
         self._worker: KeyedWorker | None = None
         self._project = WorkingDirectory()
         self._was_ready = self._is_stopping = False
-        self._kill_orders = deque[bytes](maxlen=KILL_ORDERS_MAX)
+        self._kill_orders = deque[KillOrder](maxlen=KILL_ORDERS_MAX)
         self._policy = RestartPolicy()
+        if options.memory_limit and NO_MEMORY_LIMIT:
+            self._log(NO_MEMORY_LIMIT, "warning")
 
     def attach(self) -> None:
         """Handle signals from now on, and announce the address. Call this before ``start``."""
@@ -165,7 +185,9 @@ class Supervisor:
         except (NoProcess, OSError) as error:
             self._restart_or_end(EXIT_BOOT_ERROR, f"cannot start: {error}", None)
         else:
-            self.loop.on_exit(self._worker.process, partial(self._on_exit, self._worker))
+            containment = self._worker.containment
+            containment.attach(self._worker.process, partial(self._on_exit, self._worker))
+            containment.limit_memory(self._options.memory_limit, self._on_over_memory)
             self._watch(self._worker)
 
     def paths(self, secrets: Sequence[bytes]) -> list[str]:
@@ -183,16 +205,21 @@ class Supervisor:
             worker.is_unreachable = True
             what = f"has lost its sockets in {worker.directory}"
             self._log(f"worker {self._name} {what}: restarting it", "warning")
-            worker.process.signal(self._options.stop_signal)
+            worker.containment.stop(self._options.stop_signal)
 
-    def on_kill_order(self, token: bytes) -> None:
+    def on_kill_order(self, token: bytes, may_unwind: bool) -> None:
         """Have the worker killed if it runs a request of the link with this token. Thread-safe."""
-        self._kill_orders.append(token)
+        order = KillOrder(token, may_unwind)
+        self._kill_orders.append(order)
         # A worker with lanes may accept the balancer's next link before the next check, and no
         # longer shows this token then.
         with suppress(ValueError):  # the worker has just ended, and its shared memory is closed
             if (worker := self._worker) and worker.request.sender == token:
-                worker.is_given_up = True
+                worker.kill_order = order
+
+    def _on_over_memory(self, reason: str) -> None:
+        self.memory_kills += 1
+        self._log(f"worker {self._name} is killed: {reason}; its stack:", "warning")
 
     def _stop(self) -> None:
         """Let the worker answer its current request and end."""
@@ -201,18 +228,18 @@ class Supervisor:
         if self._worker is None:
             self.exit_code = 0
         else:
-            self._worker.process.signal(signal.SIGTERM)
+            self._worker.containment.stop(signal.SIGTERM)
             self._log(f"worker {self._name} stops")
 
     def _interrupt(self) -> None:
         """Handle Ctrl-C: stop the worker, or kill it at the second one."""
         if self._is_stopping and self._worker is not None:
-            self._worker.process.kill_group()
+            self._worker.containment.kill()
         self._stop()
 
-    def _abort(self) -> None:
+    def _abort(self, *, may_unwind: bool = False) -> None:
         if self._worker is not None:
-            self._worker.abort()
+            self._worker.containment.end(may_unwind=may_unwind)
 
     def _on_report(self, report: Report) -> None:
         assert self._worker is not None
@@ -228,26 +255,33 @@ class Supervisor:
                 self._worker.on_failed_start(f"error: {text}")
 
     def _watch(self, worker: KeyedWorker) -> None:
-        if worker is not self._worker:
+        if worker.process.exit_code is not None:
             return
         worker.frozen_checks = worker.frozen_checks + 1 if worker.process.is_frozen else 0
         if worker.frozen_checks == FROZEN_CHECKS_MAX:
             self._log(f"worker {self._name} is frozen: killing it", "warning")
-            worker.process.kill_group()
-        if not worker.is_aborted and (why := self._why_to_abort(worker)):
-            self._log(f"worker {self._name} {why}; its stack:", "warning")
-            worker.abort()
+            worker.containment.kill()
+        if not worker.containment.is_ending:
+            self._end_if_given_up(worker)
         self.loop.after(CHECK_INTERVAL_S, lambda: self._watch(worker))
 
-    def _why_to_abort(self, worker: KeyedWorker) -> str:
-        if monotonic() > worker.request.deadline:
-            return "hangs: the time of its request is over"
+    def _end_if_given_up(self, worker: KeyedWorker) -> None:
+        sender = worker.request.sender
         orders = self._kill_orders.copy()  # other threads add to it
-        if worker.is_given_up or worker.request.sender in orders:
-            return "is busy with a request that the cluster has given up"
-        return ""
+        order = worker.kill_order or next((one for one in orders if one.token == sender), None)
+        if order is not None:
+            why = "is busy with a request that the cluster has given up"
+        elif monotonic() > worker.request.deadline:
+            why = "hangs: the time of its request is over"
+        else:
+            return
+        self._log(f"worker {self._name} {why}; its stack:", "warning")
+        self._abort(may_unwind=(order or worker.request).may_unwind)
 
     def _on_exit(self, worker: KeyedWorker) -> None:
+        if not worker.containment.clear():
+            self.loop.after(CLEAR_INTERVAL_S, partial(self._on_exit, worker))
+            return
         worker.close()
         self._worker, code = None, worker.process.exit_code or 0
         self._restart_or_end(code, str(worker.process.exit_cause), worker)
@@ -289,18 +323,25 @@ class LaunchedSupervisor(Supervisor):
         for number in (signal.SIGINT, signal.SIGTERM, self._options.stop_signal):
             self.loop.on_signal(number, partial(self._pass_on, number))
         self.loop.on_signal(signal.SIGABRT, self._abort)
+        self.loop.on_signal(UNWIND_SIGNAL, partial(self._abort, may_unwind=True))
 
     def _pass_on(self, number: int) -> None:
-        if self._worker is not None:
+        if self._worker is not None and number == self._options.stop_signal:
+            self._worker.containment.stop(number)
+        elif self._worker is not None:
             self._worker.process.signal(number)
+
+    def _on_over_memory(self, reason: str) -> None:
+        super()._on_over_memory(reason)
+        self._on_report({"event": "over_memory", "error": reason})
 
     def _on_report(self, report: Report) -> None:
         if report["event"] == "ready":
             report["endpoint"] = self._address
         send_report(self._options.launcher_fd, report)
 
-    def _why_to_abort(self, worker: KeyedWorker) -> str:
-        return ""
+    def _end_if_given_up(self, worker: KeyedWorker) -> None:
+        """Do nothing, because the agent gives the order."""
 
     def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
         if worker is not None and worker.held_request:

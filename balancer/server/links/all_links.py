@@ -31,6 +31,7 @@ from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
 from balancer.wire.trace_context import Trace
+from balancer.wire.zmtp.kill_order import encode_order
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
 """Shorter than ``revive_grace``, because descriptors may run out while all workers are being
@@ -263,6 +264,12 @@ class Links:
 
     # --- closing ----------------------------------------------------------------------------------
 
+    def record_over_memory(self, worker: WorkerId) -> None:
+        """Record why a worker's connection is about to close."""
+        link = self.open.get(worker)
+        if link is not None:
+            link.is_over_memory = True
+
     def record_exit(self, worker: WorkerId, cause: str) -> None:
         """Record that a worker's process exited. If its connection does not end by itself soon,
         close it."""
@@ -282,17 +289,17 @@ class Links:
         if link is not None and link.target.kill_token:
             self._close(link)
             self._emit(WorkerLost(link.worker, LossCause.GIVEN_UP))
-            self._order_kill(link.target, KILL_ORDER_TRIES)
+            order = encode_order(link.target.kill_token, may_unwind=action.may_unwind)
+            self._order_kill(link.target.address, order, KILL_ORDER_TRIES)
 
-    def _order_kill(self, target: Target, tries_left: int) -> None:
+    def _order_kill(self, address: str, order: bytes, tries_left: int) -> None:
         def on_result(result: object) -> None:
             if isinstance(result, str) and tries_left > 1:
-                self._after(KILL_ORDER_PAUSE_S, lambda: self._order_kill(target, tries_left - 1))
+                self._after(
+                    KILL_ORDER_PAUSE_S, lambda: self._order_kill(address, order, tries_left - 1)
+                )
 
-        order = Diagnosis(
-            self._selector, self._after, on_result, has_key=True, kill_token=target.kill_token
-        )
-        order.start(target.address)
+        Diagnosis(self._selector, self._after, on_result, has_key=True, order=order).start(address)
 
     def release(self, action: Released) -> None:
         """Close the connection to a worker that will get no further request."""

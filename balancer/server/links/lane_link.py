@@ -231,7 +231,10 @@ class LaneLink(Link):
         if self._is_spoilt:
             cause = LossCause.ASKED_FOR_REPLACEMENT
         lost = super()._loss_event(cause)
-        return WorkerLost(self.worker, lost.cause, False, lost.is_silent, tuple(self._undelivered))
+        lanes = tuple(self._undelivered)
+        return WorkerLost(
+            self.worker, lost.cause, False, lost.is_silent, lanes, lost.is_over_memory
+        )
 
     # --- the worker's event loop ------------------------------------------------------------------
 

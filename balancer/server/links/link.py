@@ -48,6 +48,8 @@ _DECLINED = attrgetter("declined")
 
 _EXTRA_FRAMES = 2
 """A header, and one frame more to detect a message with too many."""
+_MEMORY_NOTICE = (zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.PROTOCOL_ERROR_ZMTP_UNEXPECTED_COMMAND)
+"""What libzmq reports when it gets a supervisor's ``kill_order.MEMORY_NOTICE``."""
 
 
 class Link:
@@ -83,6 +85,9 @@ class Link:
         batch."""
         self.loss_cause: LossCause | None = None
         """Why the link is lost, or None."""
+        self.is_over_memory = False
+        """True if the worker is killed because it has passed its memory limit."""
+        self._is_supervised = bool(target.kill_token)
         self._was_undelivered = False
         """The last task was certainly not delivered."""
         self._exit_cause: str | None = None
@@ -124,6 +129,7 @@ class Link:
             attempt.declined,
             self.keeps_empty,
             trace,
+            self._is_supervised and attempt.is_until_deadline,
         )
 
     def send_batch(
@@ -147,8 +153,9 @@ class Link:
                 for name, one in zip(names, attempts, strict=True)
             ]
             declined = [*map(_DECLINED, attempts)] if has_declined else []
+            is_deadline = self._is_supervised and all(one.is_until_deadline for one in attempts)
             frames = worker_messages.encode_batch(
-                headers, payloads, routes, declined, self.keeps_empty, traces
+                headers, payloads, routes, declined, self.keeps_empty, traces, is_deadline
             )
         return self.send(frames, len(payloads))
 
@@ -298,9 +305,10 @@ class Link:
         exit_cause = self._exit_cause if cause is LossCause.EXITED else None
         return WorkerLost(
             self.worker,
-            exit_cause or cause,
+            LossCause.OVER_MEMORY if self.is_over_memory else exit_cause or cause,
             undelivered=self._was_undelivered and not self._has_asked,
             is_silent=cause is LossCause.SILENT,
+            is_over_memory=self.is_over_memory,
         )
 
     def watch(self) -> None:
@@ -310,6 +318,8 @@ class Link:
             if event == zmq.EVENT_CONNECTED and self.counts_bytes:
                 self._liveness = LivenessCheck(value, worker_heartbeat.SILENCE_MAX_S)
             else:
+                if (event, value) == _MEMORY_NOTICE and self.is_accepted and self.target.secret:
+                    self.is_over_memory = True
                 self._on_monitor_event(event)
 
     def watch_silence(

@@ -33,6 +33,7 @@ class LossCause(StrEnum):
     CLOSED = "its connection closed"
     ALREADY_DISCONNECTED = "it had already disconnected"
     SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
+    OVER_MEMORY = "it has passed its memory limit, and was killed"
     EXITED = "its process has ended"
     """The event has the launcher's text instead, which says how the process ended."""
 

@@ -27,8 +27,8 @@ _CONNECT_ERRORS: dict[int | None, LossCause] = {
 
 class Diagnosis:
     """One probe of a worker's address. Unless it is closed before, it calls ``on_result`` once:
-    with the worker's capabilities, or with the reason why the worker cannot be used. With a
-    ``kill_token``, the probe carries a kill order to the worker's supervisor."""
+    with the worker's capabilities, or with the reason why the worker cannot be used. With an
+    ``order``, the probe carries that kill order to the worker's supervisor."""
 
     def __init__(
         self,
@@ -36,12 +36,12 @@ class Diagnosis:
         after: Callable[[float, Callable[[], None]], None],
         on_result: Callable[[Capabilities | str], None],
         has_key: bool = False,
-        kill_token: bytes = b"",
+        order: bytes = b"",
     ) -> None:
         self._selector = selector
         self._after = after
         self._on_result = on_result
-        self._handshake = examine(has_key, kill_token)
+        self._handshake = examine(has_key, order)
         self._socket: socket.socket | None = None
         self._step: HandshakeStep | None = None
         """What the handshake waits for; None until the socket is connected."""

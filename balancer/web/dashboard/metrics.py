@@ -39,7 +39,7 @@ STATES = (
     *("stopping", "down", "failed", "unknown"),
 )
 OUTCOMES = ("answer", *(why.value for why in Why))
-CAUSES = ("signal", "exit", "hung", "unresponsive", "startup", "by_hand", "recycled")
+CAUSES = ("signal", "exit", "hung", "memory", "unresponsive", "startup", "by_hand", "recycled")
 REASONS = {
     "malformed": 400,
     "handler_error": 500,

@@ -3,12 +3,16 @@
 Such a worker reads nothing, and its supervisor cannot decrypt. So the order has a connection of its
 own, and is a ZMTP greeting that ends with a token. The token is the random identity of the link
 whose request the worker runs. It was only ever sent encrypted, and that link is closed, so the
-order is of no use to anyone who reads it.
+order is of no use to anyone who reads it. The byte before the token says whether the handler may
+unwind. An older supervisor does not read that byte, and an older balancer leaves it zero.
+
+In the other direction, a supervisor can say one thing: MEMORY_NOTICE.
 """
 
 import os
 
 from balancer.wire.zmtp.curve_handshake import GREETING
+from balancer.wire.zmtp.zmtp_frames import encode_command
 
 TOKEN_BYTES = 24
 _PREFIX = b"kill"
@@ -17,6 +21,10 @@ _SIGNATURE = b"\xffkillable\x7f"
 """ZeroMQ libraries ignore the eight bytes in the middle (https://rfc.zeromq.org/spec/37/)."""
 SUPERVISOR_GREETING = _SIGNATURE + GREETING[len(_SIGNATURE) :]
 """The greeting of a supervisor that takes kill orders."""
+_UNWIND_AT = len(GREETING) - TOKEN_BYTES - 1
+MEMORY_NOTICE = encode_command(b"ERROR", b"\x0cmemory_limit")
+"""The last bytes on a link whose worker was killed for its memory. They are not encrypted, so
+libzmq closes the link and reports an unexpected command. That only changes the text of an error."""
 
 
 def takes_kill_orders(greeting: bytes) -> bool:
@@ -27,9 +35,13 @@ def new_token() -> bytes:
     return _PREFIX + os.urandom(TOKEN_BYTES - len(_PREFIX))
 
 
-def encode_order(token: bytes) -> bytes:
+def encode_order(token: bytes, *, may_unwind: bool = False) -> bytes:
     """Return the greeting that orders the kill of the worker that is busy for this token's link."""
-    return GREETING[:-TOKEN_BYTES] + token
+    return GREETING[:_UNWIND_AT] + bytes([may_unwind]) + token
+
+
+def allows_unwinding(order: bytes) -> bool:
+    return order[_UNWIND_AT] == 1
 
 
 def token_in(received: bytes) -> bytes | None:

@@ -61,15 +61,15 @@ class HandshakeStep(NamedTuple):
 
 
 def examine(
-    has_key: bool = False, kill_token: bytes = b""
+    has_key: bool = False, order: bytes = b""
 ) -> Generator[HandshakeStep, bytes, Capabilities]:
     """Run a handshake with a worker, as a generator of Steps, and return its capabilities. Raise
-    WireError with the reason if the peer cannot be a worker. With a ``kill_token``, the handshake
-    is also a kill order."""
+    WireError with the reason if the peer cannot be a worker. An ``order`` is the greeting of a
+    kill order, which replaces the usual one."""
     try:
         start = yield from _read_start()
         if has_key:
-            return (yield from _examine_curve(start, kill_token))
+            return (yield from _examine_curve(start, order))
         if start[0] != GREETING[0]:
             return (yield from _examine_1(start))
         if not (yield HandshakeStep(_SIGNATURE_BYTES - len(start)))[-1] & 1:
@@ -91,13 +91,11 @@ def _read_start() -> Generator[HandshakeStep, bytes, bytes]:
         raise WireError(_HTTP if start == b"HT" else _SILENT) from None
 
 
-def _examine_curve(
-    start: bytes, kill_token: bytes
-) -> Generator[HandshakeStep, bytes, Capabilities]:
+def _examine_curve(start: bytes, order: bytes) -> Generator[HandshakeStep, bytes, Capabilities]:
     """Check that a worker offers encryption (CURVE). No key is tried, so it logs no refusal."""
     if start[0] != GREETING[0]:
         raise WireError(_HTTP if start == b"HT" else curve_handshake.NOT_CURVE)
-    ours = kill_order.encode_order(kill_token) if kill_token else curve_handshake.GREETING
+    ours = order or curve_handshake.GREETING
     version_bytes = curve_handshake.FIRST_BYTES
     start += yield HandshakeStep(version_bytes - len(start), ours[_SIGNATURE_BYTES:version_bytes])
     curve_handshake.check_opening(start)

@@ -64,6 +64,7 @@ class AsgiCall:
                 is_expected = exchange.is_ended or self.is_cancelled
                 if not (is_expected and isinstance(error, asyncio.CancelledError)):
                     exchange.fail(error)
+        exchange.remove_temp_dir()
         if not exchange.is_ended:
             self._end()
 

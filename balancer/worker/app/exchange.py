@@ -57,10 +57,11 @@ from balancer.worker.app.flush_thread import TICK_S
 from balancer.worker.app.response import AppResponse
 from balancer.worker.app.response_file import ResponseFile, whole_body
 from balancer.worker.calls.replies import current_for, reply_to_error, reply_to_too_large
-from balancer.worker.handler import Current
+from balancer.worker.handler import Current, owned_by
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import describe
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
+from balancer.worker.temp_dir import TempDirOwner
 
 CHUNK_BYTES_MAX = 2 * 1024 * 1024
 """An application waits while it is this far ahead of its client."""
@@ -164,7 +165,7 @@ class Sockets(Protocol):
     def finish(self, reply: list[bytes] | None) -> None: ...
 
 
-class Exchange:
+class Exchange(TempDirOwner):
     """One request to an application, from its arrival until the worker's last reply to it.
 
     Call the methods that change it with the lane's lock.
@@ -206,7 +207,7 @@ class Exchange:
 
     def current(self) -> Current:
         """Describe the request for ``balancer.current()``. Each chunk has its own deadline."""
-        return current_for(self.task, self._began_at)
+        return owned_by(self, current_for(self.task, self._began_at))
 
     # --- the application --------------------------------------------------------------------------
 

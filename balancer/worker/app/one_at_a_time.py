@@ -100,7 +100,8 @@ class Lane:
 
     def send(self, reply: list[bytes]) -> None:
         exit_if_forked()
-        self._inbox.send(reply)
+        if not current_request.is_unwinding:
+            self._inbox.send(reply)
 
     def finish(self, reply: list[bytes] | None) -> None:
         """End the open exchange with its last reply, if anybody waits for one."""

@@ -24,6 +24,7 @@ from balancer.worker.handler import current_request
 from balancer.worker.request_loop import Listen
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
 from balancer.worker.sockets.polls import poll_for_main_thread
+from balancer.worker.unwinding import exit_if_unwinding
 
 
 def serve(app: WSGIApplication, listen: Listen) -> None:
@@ -58,6 +59,8 @@ class WsgiCall:
             except BaseException as error:
                 exchange.fail(error)
         current_request.make_current = None
+        exchange.remove_temp_dir()
+        exit_if_unwinding()
         with exchange.lock:
             exchange.end()
             while not exchange.is_over:

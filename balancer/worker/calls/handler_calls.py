@@ -25,6 +25,8 @@ from balancer.worker.handler import Current, Decline, Handler, Retry, current_re
 from balancer.worker.lifetime import handler_forks
 from balancer.worker.lifetime.background_work import background_work
 from balancer.worker.logs.exception_text import describe, format_traceback
+from balancer.worker.task import TaskLimits
+from balancer.worker.unwinding import is_from_unwinding
 
 _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 0.001)
 """For the rest of a batch, after the handler has called ``replace_worker``."""
@@ -35,15 +37,21 @@ class _SpoiltBatch(Exception):
 
 
 def pong(handler: Handler) -> list[bytes]:
-    """Return the worker's reply to the balancer's ping: how it takes batches, and its timeouts."""
-    timeouts_s = task_timeouts_s(handler)
+    """Return the reply to the balancer's ping: how it takes batches, and its tasks' limits."""
     usual = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
-    return [worker_messages.add_task_timeouts(usual[0], timeouts_s)] if timeouts_s else usual
+    reply = worker_messages.add_task_limits(usual[0], "try_timeouts", task_timeouts_s(handler))
+    tasks = _limits_by_method(handler)
+    retries = {name: one.retries for name, one in tasks.items() if one.retries is not None}
+    return [worker_messages.add_task_limits(reply, "retries", retries)]
+
+
+def _limits_by_method(handler: Handler) -> dict[str, TaskLimits]:
+    return {name: one.limits for name, one in (handler.methods or {"": handler}).items()}
 
 
 def task_timeouts_s(handler: Handler) -> dict[str, float]:
     """Return each ``@task(try_timeout=…)`` by method. The name is empty for a plain function."""
-    tasks = {name: one.limits for name, one in (handler.methods or {"": handler}).items()}
+    tasks = _limits_by_method(handler)
     return {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
 
 
@@ -116,6 +124,8 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
             replies.append(_NOT_BEGUN_REPLY)
         if not handler_forks.is_original[0]:
             os._exit(0)  # a child that the handler forked came back: the rest is not its own
+        if current_request.temp_dir_owner is not None:
+            current_request.remove_temp_dir()
     return replies
 
 
@@ -244,7 +254,7 @@ def _log_batch_error(batch: list[Task], error: BaseException) -> str:
     """Log that ``batch()`` failed. Return the traceback if that must still be logged: the retries
     show which request it belongs to."""
     _let_child_exit(error)
-    if isinstance(error, Decline | Retry) or _is_bad_request(error):
+    if isinstance(error, Decline | Retry) or _is_bad_request(error) or is_from_unwinding(error):
         return ""
     if current_request.spoilt_because is not None:
         log_in_request(batch[0], _failure_of(batch), error)
@@ -266,6 +276,7 @@ def _respond_one_by_one(
     replies = []
     for task in batch:
         handler_forks.exit_if_forked()
+        current_request.remove_temp_dir()
         if current_request.spoilt_because is not None:
             replies.append(_NOT_BEGUN_REPLY)
             continue

@@ -30,6 +30,7 @@ from balancer.worker.logs.exception_text import (
     format_traceback,
     message_of,
 )
+from balancer.worker.unwinding import is_from_unwinding
 
 
 def current_for(task: Task, began_at: float) -> Current:
@@ -90,7 +91,7 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
     Any exception counts as an answer, including SystemExit and an uncaught CancelledError. For a
     traceback in ``logged`` only a warning of one line is logged.
     """
-    if isinstance(error, Decline):
+    if isinstance(error, Decline) or is_from_unwinding(error):
         return worker_messages.EMPTY_REPLY
     _let_child_exit(error)
     if isinstance(error, Retry):

@@ -39,12 +39,15 @@ class GeneratorStream:
         self._chunks = chunks
         self._handler = handler
         self._has_begun = False
+        self._temp_dir_owner = current_request.temp_dir_owner
+        """Kept here between two chunks, so that the directory lasts as long as the stream."""
 
     def next_reply(self, task: Task, max_body_bytes: int) -> tuple[list[bytes], bool]:
         """Advance the handler's generator, and return the reply (a chunk, the end or an error) and
         whether more may follow."""
         about = self._task._replace(remaining_s=task.remaining_s)
         current_request.make_current = partial(current_for, about, time.monotonic())
+        current_request.temp_dir_owner = self._temp_dir_owner
         try:
             chunk = self._handler.take_chunk(self._chunks)
         except StopIteration as end:
@@ -55,6 +58,7 @@ class GeneratorStream:
         finally:
             current_request.make_current = None
         self._has_begun = True
+        self._temp_dir_owner, current_request.temp_dir_owner = current_request.temp_dir_owner, None
         reply, is_chunk = reply_with_chunk(about, chunk, max_body_bytes)
         if not is_chunk:
             self.close()
@@ -71,12 +75,15 @@ class GeneratorStream:
     def close(self) -> None:
         """Close the generator, so that its ``finally`` runs. An exception is only logged."""
         current_request.make_current = partial(current_for, self._task, time.monotonic())
+        other, current_request.temp_dir_owner = current_request.temp_dir_owner, self._temp_dir_owner
         try:
             self._chunks.close()  # type: ignore[attr-defined]  # it is a generator
         except BaseException as error:
             log_failure(self._task, error=error)
         finally:
             current_request.make_current = None
+            current_request.remove_temp_dir()
+            current_request.temp_dir_owner = other  # with ``workers=0``, of the calling handler
 
 
 def reply_with_chunk(task: Task, chunk: Any, max_body_bytes: int) -> tuple[list[bytes], bool]:

@@ -12,9 +12,10 @@ from typing import NamedTuple, Protocol
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
 from balancer.worker.calls.replies import current_for
-from balancer.worker.handler import Current, own_request
+from balancer.worker.handler import Current, own_request, owned_by
 from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.sockets.rep_socket import RouterSocket
+from balancer.worker.temp_dir import TempDirOwner
 
 WORK_CHECK_S = 0.25
 own_lane = ContextVar["Lane | None"]("own_lane", default=None)
@@ -44,7 +45,7 @@ def _nothing(*_: object) -> None:
     pass
 
 
-class Lane:
+class Lane(TempDirOwner):
     """Passes messages between the balancer and the task or thread that runs one request."""
 
     def __init__(self, owner: Owner, address: Address, task: Task) -> None:
@@ -128,7 +129,7 @@ class Lane:
         own_request.set(self._current)
 
     def _current(self) -> Current:
-        return current_for(self.task, self.began_at)
+        return owned_by(self, current_for(self.task, self.began_at))
 
     def leave_loop(self) -> None:
         """Note that a thread uses this lane from now on."""
@@ -169,4 +170,5 @@ class Lane:
         if self.has_work_left():
             self._loop.call_later(WORK_CHECK_S, self.finish, reply)
         else:
+            self.remove_temp_dir()
             self.in_loop(self._owner.finish, self, reply)

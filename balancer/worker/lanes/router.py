@@ -64,9 +64,8 @@ class Router:
         """``start`` begins the work of a new lane. ``timeouts_s`` are the limits of tasks."""
         self._setup = setup
         self._start = start
-        self._pong = lane_messages.encode_pong(setup.concurrency)
-        if timeouts_s:
-            self._pong = worker_messages.add_task_timeouts(self._pong, timeouts_s)
+        pong = lane_messages.encode_pong(setup.concurrency)
+        self._pong = worker_messages.add_task_limits(pong, "try_timeouts", timeouts_s)
         self._loop = asyncio.get_running_loop()
         self._context = copy_context()
         """Reading runs in this, so that no request sees the context variables of another."""

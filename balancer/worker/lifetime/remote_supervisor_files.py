@@ -9,7 +9,8 @@ from balancer.wire.zmtp.kill_order import TOKEN_BYTES
 
 _REQUEST_FILE = "deadline"
 _DOUBLE_BYTES = 8
-_SHARED_BYTES = _DOUBLE_BYTES + TOKEN_BYTES
+_UNWIND_AT = _DOUBLE_BYTES + TOKEN_BYTES
+_SHARED_BYTES = _UNWIND_AT + 1
 
 
 def socket_path(directory: str, secret: bytes) -> str:
@@ -48,11 +49,20 @@ class SharedRequest:
     @property
     def sender(self) -> bytes:
         """The identity of the request's connection, in the length of a kill token."""
-        return self._memory[_DOUBLE_BYTES:]
+        return self._memory[_DOUBLE_BYTES:_UNWIND_AT]
 
     @sender.setter
     def sender(self, identity: bytes) -> None:
-        self._memory[_DOUBLE_BYTES:] = identity[:TOKEN_BYTES].ljust(TOKEN_BYTES, b"\0")
+        self._memory[_DOUBLE_BYTES:_UNWIND_AT] = identity[:TOKEN_BYTES].ljust(TOKEN_BYTES, b"\0")
+
+    @property
+    def may_unwind(self) -> bool:
+        """True if the request cannot run again after ``deadline``."""
+        return bool(self._memory[_UNWIND_AT])
+
+    @may_unwind.setter
+    def may_unwind(self, may_unwind: bool) -> None:
+        self._memory[_UNWIND_AT] = may_unwind
 
     def clear(self) -> None:
         """Note that the worker has no request."""

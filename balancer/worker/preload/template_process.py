@@ -17,6 +17,7 @@ from os import fork, waitpid  # those of gevent would start its event loop, and 
 from typing import Any, NamedTuple
 
 from balancer.control.channel import Message, decode_message, encode_message
+from balancer.process.output_records import STACK_VARIABLE
 from balancer.process.parent_death import kill_group_on_hangup
 from balancer.process.working_directory import WorkingDirectory
 from balancer.text.number_format import plural
@@ -43,6 +44,8 @@ class Descriptors(NamedTuple):
     """Kept open, so that a print cannot fail with a broken pipe if the launcher is killed."""
     pid: int
     """A pipe for the worker's pid."""
+    stack: int = -1
+    """A pipe for its stack. The launcher of an older release sends none."""
 
 
 class Template:
@@ -99,7 +102,7 @@ class Template:
                 launcher.sendall(encode_message(message))
             elif message["op"] == "stop":
                 break
-            elif len(descriptors) == len(Descriptors._fields) and _fork_orphan():
+            elif len(descriptors) >= len(Descriptors._fields) - 1 and _fork_orphan():
                 launcher.close()
                 self._become_worker(message, Descriptors(*descriptors))
                 return message["arguments"], descriptors[0]
@@ -129,6 +132,8 @@ class Template:
                 os.environ.pop(name, None)
             else:
                 os.environ[name] = value
+        if descriptors.stack >= 0:
+            os.environ[STACK_VARIABLE] = str(descriptors.stack)
         shared = self._leftovers.descriptors().keys() - {*descriptors}
         make_private(shared, shared & self._connections)  # a library may close its own at a fork
         for lock, address in self._locks:

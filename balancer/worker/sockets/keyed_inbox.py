@@ -19,7 +19,7 @@ from balancer.wire.worker_messages import (
     KEY_REMOVED_REPLY,
     WAIT_MESSAGE,
     continues_stream,
-    time_limit_s,
+    time_limit,
 )
 from balancer.worker.handler import current_request, set_alarm
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest
@@ -34,6 +34,9 @@ from balancer.worker.sockets.keyed_sockets import (
 
 HANG_GRACE_S = 1.0
 """How long a handler may run after the balancer has given up its worker."""
+TASK_GRACE_S = 0.25
+"""The same after the limit of its task. The balancer's kill order is to come first, because only
+that tells whether the handler may unwind."""
 
 
 class KeyedInbox:
@@ -55,6 +58,8 @@ class KeyedInbox:
         """True if the last reply has left its request open."""
         self._runs_between_messages = False
         self._limit_s = math.inf
+        self._is_final = False
+        """True if the request cannot run again after its limit."""
         self._main_thread = get_ident()
         self._poll: Poll = select.poll() if poll is None else poll
         self._request = SharedRequest(directory)
@@ -100,7 +105,8 @@ class KeyedInbox:
                 else:
                     self._awaits_balancer = False
                     if frames != WAIT_MESSAGE:
-                        self._limit_s = time_limit_s(frames)
+                        self._limit_s, self._is_final = time_limit(frames)
+                        self._request.may_unwind = self._is_final
                         self._given_up_at = monotonic() + self._limit_s + HANG_GRACE_S
                     self._request.deadline, self._request.sender = self._given_up_at, rep.sender
                     self._sender = rep
@@ -115,7 +121,9 @@ class KeyedInbox:
 
     def _set_task_timer(self, seconds: float) -> None:
         """Have the supervisor end this process at the ``try_timeout`` of a task; 0 cancels that."""
-        self._request.deadline = min(self._given_up_at, monotonic() + (seconds or math.inf))
+        task_ends_at = monotonic() + (seconds or math.inf) + TASK_GRACE_S
+        self._request.may_unwind = self._is_final and self._given_up_at <= task_ends_at
+        self._request.deadline = min(self._given_up_at, task_ends_at)
 
     def send(self, reply: bytes | list[bytes]) -> None:
         """Send the reply to the sender of the last message."""

@@ -7,6 +7,7 @@ const CAUSES = {
   signal: "killed",
   exit: "exited",
   hung: "hung",
+  memory: "too much memory",
   unresponsive: "frozen",
   startup: "failed to start",
   by_hand: "by hand",

@@ -1,0 +1,5 @@
+"""End what a bad request has started, together with its worker: programs, files and memory.
+
+The launcher and the supervisor of a remote worker each keep a ``Containment`` for every worker
+process. Start with ``containment.py``.
+"""

@@ -1,0 +1,54 @@
+"""Clear away what a worker process has left: its programs, and its temporary directories."""
+
+import math
+import time
+
+from balancer.containment.handover import Handover
+from balancer.containment.marks import kill_all_marked, still_runs
+from balancer.containment.temp_dirs import remove_all
+
+CLEAR_INTERVAL_S = 0.005
+"""How soon to call ``clear`` again."""
+WAIT_S_MAX = 5.0
+"""A killed program may be stuck in the kernel, as on a lost network drive. The next worker waits
+for it only this long."""
+
+
+class Leftovers:
+    """The programs and directories of one worker process."""
+
+    def __init__(self, handover: Handover) -> None:
+        self.handover = handover
+        self.is_cleared = False
+        self._stop_signal: int | None = None
+        self._has_failed = False
+        self._dying: set[int] | None = None
+        self._wait_ends_at = math.inf
+
+    def note_stop(self, signal_number: int) -> None:
+        """Note that the worker was asked to stop. If it does so, its detached programs live on."""
+        self._stop_signal = signal_number
+
+    def note_failure(self) -> None:
+        """Note that the worker is ended because something is wrong, whatever its exit code."""
+        self._has_failed = True
+
+    def clear(self, exit_code: int) -> bool:
+        """Kill the programs of the worker, which has ended, and then remove its directories.
+        Return False while a program is still dying; then call this again."""
+        mark = self.handover.mark
+        if self._dying is None:
+            self._dying = set() if self._has_stopped(exit_code) else kill_all_marked(mark)
+            self._wait_ends_at = time.monotonic() + WAIT_S_MAX
+        self._dying = {pid for pid in self._dying if still_runs(pid, mark)}
+        if not self.is_cleared and (not self._dying or time.monotonic() > self._wait_ends_at):
+            remove_all(self.handover.temp_prefix)
+            self.is_cleared = True
+        return self.is_cleared
+
+    def _has_stopped(self, exit_code: int) -> bool:
+        """Return True if the worker has ended as it was asked to. While it loads its handler, the
+        stop signal itself ends it."""
+        if self._has_failed or self._stop_signal is None:
+            return False
+        return exit_code in (0, -self._stop_signal)

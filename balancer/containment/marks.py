@@ -1,0 +1,131 @@
+"""Mark a worker, so that every process that it starts can be found, even after it has crashed.
+
+The mark is a random number in RLIMIT_LOCKS, a resource limit that Linux has not enforced since
+2.4.25 (getrlimit(2)). Each child inherits it, whatever its session, parent or environment, and no
+other process gets it. That needs neither root nor cgroups.
+
+A handler may start a cluster of its own. So the soft limit has the mark of the innermost worker,
+and the hard limit keeps that of the outermost. A process belongs to both.
+
+Outside Linux, or if the system has set this limit, the mark is NO_MARK, which no process has.
+"""
+
+import os
+import resource
+import signal
+import sys
+import time
+from contextlib import ExitStack, suppress
+
+NO_MARK = 0
+KILLING_S_MAX = 1.0
+"""The search ends after this time, even if new processes keep appearing on the machine."""
+_RLIMIT_LOCKS = 10
+_OUTERMOST_MIN = 1 << 62
+_INNER_MIN = 1 << 61
+"""An inner mark is below every outermost one, because a soft limit cannot exceed the hard one."""
+
+
+def new_mark() -> int:
+    """Return a mark for a worker that this process is about to start."""
+    if sys.platform != "linux":
+        return NO_MARK
+    _, hard = resource.getrlimit(_RLIMIT_LOCKS)
+    number = int.from_bytes(os.urandom(8)) % _INNER_MIN
+    if hard == resource.RLIM_INFINITY:
+        return _OUTERMOST_MIN + number
+    return _INNER_MIN + number if hard >= _OUTERMOST_MIN else NO_MARK
+
+
+def mark_this_process(mark: int) -> None:
+    if mark != NO_MARK:
+        with suppress(OSError, ValueError):  # some sandboxes refuse it
+            hard = mark if mark >= _OUTERMOST_MIN else resource.getrlimit(_RLIMIT_LOCKS)[1]
+            resource.setrlimit(_RLIMIT_LOCKS, (mark, hard))
+
+
+def all_pids() -> set[int]:
+    """Return the pids of all processes that /proc shows."""
+    try:
+        return {int(name) for name in os.listdir("/proc") if name.isdigit()}
+    except OSError:
+        return set()
+
+
+def marks_of(pid: int) -> list[int] | None:
+    """Return the marks of a process, or None if it is gone."""
+    if sys.platform != "linux":
+        return []
+    try:
+        limits = [*resource.prlimit(pid, _RLIMIT_LOCKS)]
+    except ProcessLookupError:
+        return None
+    except OSError:  # it runs as another user, but a worker may still have started it
+        limits = _read_limits(pid)
+    return [limit for limit in limits if limit >= _INNER_MIN]
+
+
+def _read_limits(pid: int) -> list[int]:
+    with suppress(OSError), open(f"/proc/{pid}/limits", "rb") as file:
+        words = file.read().partition(b"Max file locks")[2].split()[:2]
+        return [int(word) for word in words if word.isdigit()]
+    return []
+
+
+def has_mark(pid: int, mark: int) -> bool:
+    return mark in (marks_of(pid) or ())
+
+
+def kill_if_marked(pid: int, mark: int) -> bool:
+    """Kill the process if it has the mark. Return True if the signal was sent."""
+    if sys.platform != "linux":
+        return False
+    with suppress(OSError), ExitStack() as stack:
+        # The descriptor is opened before the check. So the signal cannot reach another process
+        # that gets this pid after the check. Linux before 5.3 has no such descriptors.
+        descriptor = None
+        with suppress(OSError, AttributeError):
+            descriptor = os.pidfd_open(pid)
+            stack.callback(os.close, descriptor)
+        if not has_mark(pid, mark):
+            return False
+        if descriptor is None:
+            os.kill(pid, signal.SIGKILL)
+        else:
+            signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+        return True
+    return False
+
+
+def kill_all_marked(mark: int) -> set[int]:
+    """Kill every process that has the mark, and return their pids.
+
+    A process may fork after the list was read, and before it is killed or ends. So the list is read
+    again, until none of its new entries has the mark or is gone.
+    """
+    seen: set[int] = set()
+    killed: set[int] = set()
+    ends_at = time.monotonic() + KILLING_S_MAX
+    may_have_forked = mark != NO_MARK
+    while may_have_forked:
+        may_have_forked = False
+        # On a machine that is busy with these processes, one round may outlast the whole time.
+        is_last_round = time.monotonic() > ends_at
+        for pid in sorted(all_pids() - seen, reverse=True):
+            seen.add(pid)
+            marks = marks_of(pid)
+            if marks is None or mark in marks:
+                may_have_forked = not is_last_round
+                if kill_if_marked(pid, mark):
+                    killed.add(pid)
+    return killed
+
+
+def still_runs(pid: int, mark: int) -> bool:
+    """Return True until a killed process has released its files and locks. Its main thread may be
+    a zombie before its other threads have ended."""
+    with suppress(OSError, IndexError), open(f"/proc/{pid}/stat", "rb") as file:
+        fields = file.read().rpartition(b") ")[2].split()
+        state, threads = fields[0], int(fields[17])
+        return (state != b"Z" or threads > 1) and has_mark(pid, mark)
+    return False

@@ -1,0 +1,49 @@
+"""Name and remove the directories of ``current().temp_dir``.
+
+All those of one worker process begin with the same random prefix. So its supervisor finds what a
+crash has left, and nothing exists until a handler asks for it.
+"""
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+
+_VARIABLES = ("TMPDIR", "TEMP", "TMP")
+_USUAL_PARENTS = ("/tmp", "/var/tmp")
+
+
+def new_prefix(environment: Mapping[str, str]) -> str:
+    """Return a new beginning for paths, in the temporary directory of this environment."""
+    parents = [*(environment.get(name, "") for name in _VARIABLES), *_USUAL_PARENTS]
+    usable = (one for one in parents if os.path.isdir(one) and os.access(one, os.W_OK | os.X_OK))
+    parent = os.path.abspath(next(usable, _USUAL_PARENTS[0]))
+    return os.path.join(parent, f"failover-{os.urandom(6).hex()}-")
+
+
+def remove_all(prefix: str) -> None:
+    """Remove every directory whose path begins with the prefix."""
+    parent, beginning = os.path.split(prefix)
+    with suppress(OSError):
+        for name in os.listdir(parent):
+            if name.startswith(beginning):
+                remove_tree(os.path.join(parent, name))
+
+
+def remove_tree(path: str) -> None:
+    """Remove a directory with its content, as far as that is possible. Follow no symbolic link."""
+    import shutil  # Slow to import, and most workers never need it.
+
+    with suppress(RecursionError):  # an archive may unpack to any depth
+        shutil.rmtree(path, ignore_errors=True)
+        if os.path.lexists(path):
+            _allow_writing(path)
+            shutil.rmtree(path, ignore_errors=True)
+
+
+def _allow_writing(path: str) -> None:
+    """Make our directories in a tree writable. An archive may unpack to read-only ones."""
+    with suppress(OSError):
+        if os.path.isdir(path) and not os.path.islink(path) and os.stat(path).st_uid == os.getuid():
+            os.chmod(path, 0o700)
+            for name in os.listdir(path):
+                _allow_writing(os.path.join(path, name))

@@ -1,0 +1,45 @@
+"""Make the directory of ``current().temp_dir`` on first use, and remove it after its attempt."""
+
+import os
+from _thread import allocate_lock
+from typing import TYPE_CHECKING
+
+from balancer.containment.temp_dirs import new_prefix, remove_tree
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+supervised_prefix: list[str] = []
+"""Has one item if a supervisor removes the directories with this prefix after a crash."""
+making_lock = allocate_lock()
+"""Several threads of one request may ask for its directory at the same time."""
+
+
+class TempDirOwner:
+    """An attempt that may have a temporary directory. Until it has one, it stores nothing."""
+
+    _temp_dir: "Path | None" = None
+    _temp_dir_pid = 0
+    _has_removed_temp_dir = False
+
+    def make_temp_dir(self) -> "Path":
+        """Return the directory, which the first call makes. Raise RuntimeError after its end."""
+        import tempfile  # Both are slow to import, and most workers never need them.
+        from pathlib import Path
+
+        with making_lock:
+            if self._has_removed_temp_dir:
+                raise RuntimeError("temp_dir can only be used until its attempt has ended")
+            if self._temp_dir is None:
+                prefix = supervised_prefix[0] if supervised_prefix else new_prefix(os.environ)
+                parent, beginning = os.path.split(prefix)
+                self._temp_dir = Path(tempfile.mkdtemp(prefix=beginning, dir=parent))
+                self._temp_dir_pid = os.getpid()
+            return self._temp_dir
+
+    def remove_temp_dir(self) -> None:
+        """Remove the directory, if there is one. A child that the handler has forked leaves it."""
+        self._has_removed_temp_dir = True
+        if self._temp_dir is not None and self._temp_dir_pid == os.getpid():
+            remove_tree(str(self._temp_dir))
+            self._temp_dir = None

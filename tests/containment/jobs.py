@@ -1,0 +1,199 @@
+"""Handlers that start programs, write files and use memory, and then end badly."""
+
+import asyncio
+import itertools
+import mmap
+import os
+import signal
+import subprocess
+import time
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from balancer import current, replace_worker, task
+
+MIB = 1 << 20
+SLEEP = "echo $$ >> $0; exec sleep 600"
+"""A script that adds its pid to the file that it is given."""
+PROGRAMS = 5
+MODEL = b"m" * (int(os.environ.get("MODEL_MIB", "0")) * MIB)
+
+
+def start_programs(folder):
+    """Start one program in each way of leaving a worker. The file ``pids`` lists them."""
+    pids = Path(folder, "pids")
+    pids.touch()
+    script = ["/bin/sh", "-c", SLEEP, str(pids)]
+    subprocess.Popen(script)
+    subprocess.Popen(script, process_group=0)
+    subprocess.Popen(script, start_new_session=True, env={})
+    subprocess.run(["/bin/sh", "-c", '"$@" &', "-", *script], start_new_session=True, check=True)
+    frozen = subprocess.Popen(script, start_new_session=True)
+    while len(pids.read_text().split()) < PROGRAMS:
+        time.sleep(0.005)
+    frozen.send_signal(signal.SIGSTOP)
+
+
+def write_temp_file(folder):
+    (current().temp_dir / "input").touch()
+    with open(f"{folder}/temp_dirs", "a") as file:
+        print(current().temp_dir, file=file)
+
+
+@contextmanager
+def working(folder):
+    """Leave the file ``begun`` at the start, and ``unwound`` at the end."""
+    write_temp_file(folder)
+    try:
+        Path(folder, "begun").write_text(str(os.getpid()))
+        yield
+    finally:
+        Path(folder, "unwound").touch()
+
+
+def hang(how):
+    if how == "in C":
+        all(itertools.repeat(True))
+    elif how == "in os.system":
+        os.system("sleep 600")
+    elif how == "in Popen":
+        with subprocess.Popen(["sleep", "600"]) as program:
+            program.wait()
+    elif how == "and answer":
+        with suppress(BaseException):
+            time.sleep(600)
+        return
+    elif how == "in finally":
+        try:
+            time.sleep(600)
+        finally:
+            time.sleep(600)
+    while True:
+        with suppress(BaseException if how == "in a bare except" else Exception):
+            time.sleep(600)
+
+
+def grow(mib):
+    """Take memory at 1 GB a second, and return it."""
+    blocks, began_at = [], time.monotonic()
+    for number in range(mib // 10):
+        blocks.append(b"x" * (10 * MIB))
+        time.sleep(max(0, began_at + number * 10 * MIB / 1e9 - time.monotonic()))
+    return blocks
+
+
+class Jobs:
+    def pid(self, request):
+        return os.getpid()
+
+    @task
+    def end_with_programs(self, folder, how):
+        start_programs(folder)
+        write_temp_file(folder)
+        Path(folder, "begun").write_text(str(os.getpid()))
+        if how == "replace":
+            replace_worker()
+        elif how == "exit":
+            os._exit(0)
+        elif how == "crash":
+            os.kill(os.getpid(), signal.SIGSEGV)
+        elif how == "hang":
+            time.sleep(600)
+        return os.getpid()
+
+    @task
+    def hang(self, folder, how):
+        with working(folder):
+            hang(how)
+        return "too late"
+
+    @task(try_timeout=1, retries=0)
+    def hang_without_retries(self, folder):
+        with working(folder):
+            hang("")
+
+    @task(try_timeout=1)
+    def hang_once(self, folder):
+        if current().attempt > 1:
+            return Path(folder, "input").read_text()
+        try:
+            time.sleep(600)
+        finally:
+            Path(folder, "input").unlink()
+
+    def hang_in_stream(self, folder):
+        with working(folder):
+            yield "first"
+            hang("")
+
+    def list_temp_dir(self, folder):
+        before = os.listdir(current().temp_dir)
+        write_temp_file(folder)
+        return [before, os.listdir(current().temp_dir)]
+
+    def stream_temp_dir(self, folder):
+        write_temp_file(folder)
+        for _ in range(2):
+            yield os.listdir(current().temp_dir)
+
+    @task
+    def use_memory(self, folder, how):
+        with working(folder):
+            if how == "in a program":
+                subprocess.run(["sh", "-c", "head -c 600000000 /dev/zero | tail"], check=False)
+            elif how == "in a shared mapping":
+                kept = mmap.mmap(-1, 300 * MIB)
+                kept[:: mmap.PAGESIZE] = bytes(len(kept) // mmap.PAGESIZE)
+            else:
+                kept = grow(600 if how == "itself" else 60)
+                if os.fork() == 0:
+                    kept += grow(80)
+                    time.sleep(600)
+            time.sleep(600)
+
+    def share_memory(self, folder):
+        """Use 60 MiB in four processes, and map a file of 200 MiB, for several checks."""
+        kept = grow(60)
+        with open(f"{folder}/large", "w+b") as file:
+            file.truncate(200 * MIB)
+            mapped = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
+        sum(mapped[:: mmap.PAGESIZE])
+        for _ in range(3):
+            if os.fork() == 0:
+                time.sleep(0.6)
+                os._exit(0)
+        for _ in range(3):
+            os.wait()
+        return os.getpid() if kept else None
+
+
+class AsyncJobs:
+    @task
+    async def hang(self, folder, how):
+        with working(folder):
+            if how == "blocks":
+                hang("")
+            await asyncio.Event().wait()
+
+    async def list_temp_dir(self, folder):
+        write_temp_file(folder)
+        await asyncio.sleep(0.05)
+        return os.listdir(current().temp_dir)
+
+
+def wsgi(environ, start_response):
+    with working(environ["QUERY_STRING"]):
+        if environ["PATH_INFO"] == "/hang":
+            hang("")
+    start_response("200 OK", [])
+    return [b"ok"]
+
+
+async def asgi(scope, receive, send):
+    if scope["type"] != "http":
+        return
+    with working(scope["query_string"].decode()):
+        if scope["path"] == "/hang":
+            await asyncio.Event().wait()
+    await send({"type": "http.response.start", "status": 200})
+    await send({"type": "http.response.body", "body": b"ok"})
