@@ -7,10 +7,11 @@ import os
 import signal
 import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 from balancer.containment.marks import new_mark
-from balancer.containment.temp_dirs import new_prefix
+from balancer.containment.temp_dirs import is_prefix, new_prefix
 
 HANDOVER_VARIABLE = "FAILOVER_CLUSTER_CONTAINMENT"
 UNWIND_SIGNAL = signal.SIGRTMAX - 2 if sys.platform == "linux" else signal.SIGXCPU
@@ -25,8 +26,13 @@ class Handover(NamedTuple):
     """How the path of each of its temporary directories begins."""
 
     @property
+    def text(self) -> str:
+        """The handover as ``read_handover`` reads it. It is ASCII, whatever the path."""
+        return f"{self.mark}:{os.fsencode(self.temp_prefix).hex()}"
+
+    @property
     def variables(self) -> dict[str, str]:
-        return {HANDOVER_VARIABLE: f"{self.mark}:{self.temp_prefix}"}
+        return {HANDOVER_VARIABLE: self.text}
 
 
 def new_handover(environment: Mapping[str, str]) -> Handover:
@@ -36,5 +42,13 @@ def new_handover(environment: Mapping[str, str]) -> Handover:
 
 def take_handover() -> Handover | None:
     """Return what this process was told, if anything. The programs that it starts are not told."""
-    mark, _, temp_prefix = os.environ.pop(HANDOVER_VARIABLE, "").partition(":")
-    return Handover(int(mark), temp_prefix) if temp_prefix else None
+    return read_handover(os.environ.pop(HANDOVER_VARIABLE, ""))
+
+
+def read_handover(text: str) -> Handover | None:
+    """Return the handover with this text. Return None if it is cut off, as by a full disk."""
+    mark, _, encoded = text.partition(":")
+    with suppress(ValueError):
+        if is_prefix(temp_prefix := os.fsdecode(bytes.fromhex(encoded))):
+            return Handover(int(mark), temp_prefix)
+    return None

@@ -1,9 +1,11 @@
 """Clear away what a worker process has left: its programs, and its temporary directories."""
 
 import math
+import signal
 import time
+from collections.abc import Iterable
 
-from balancer.containment.handover import Handover
+from balancer.containment.handover import Handover, read_handover
 from balancer.containment.marks import kill_all_marked, still_runs
 from balancer.containment.temp_dirs import remove_all
 
@@ -52,3 +54,10 @@ class Leftovers:
         if self._has_failed or self._stop_signal is None:
             return False
         return exit_code in (0, -self._stop_signal)
+
+
+def clear_after_killed_launcher(handover_texts: Iterable[str]) -> None:
+    """Clear away what the workers of an earlier launcher have left, and wait until that is done."""
+    left = [Leftovers(one) for one in map(read_handover, handover_texts) if one is not None]
+    while left := [one for one in left if not one.clear(-signal.SIGKILL)]:
+        time.sleep(CLEAR_INTERVAL_S)

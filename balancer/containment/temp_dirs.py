@@ -5,6 +5,7 @@ crash has left, and nothing exists until a handler asks for it.
 """
 
 import os
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 
@@ -18,6 +19,11 @@ def new_prefix(environment: Mapping[str, str]) -> str:
     usable = (one for one in parents if os.path.isdir(one) and os.access(one, os.W_OK | os.X_OK))
     parent = os.path.abspath(next(usable, _USUAL_PARENTS[0]))
     return os.path.join(parent, f"failover-{os.urandom(6).hex()}-")
+
+
+def is_prefix(text: str) -> bool:
+    """Return True for a whole prefix. A part of one would also match the directories of others."""
+    return re.search(r"/failover-[0-9a-f]{12}-\Z", text) is not None
 
 
 def remove_all(prefix: str) -> None:

@@ -22,6 +22,7 @@ from balancer.text.run_and_install_commands import TO_TYPE
 CONTROL = "control.sock"
 _TMP = "/tmp"
 _OWNER = "pid"
+_NOTE_SUFFIX = ".note"
 _PATH_BYTES_MAX = 80
 """Longest path of a runtime directory that leaves room for the names of its sockets."""
 
@@ -59,6 +60,8 @@ class RuntimeDirectory:
         self._usual: RuntimeDirectory | None = None
         self._files = {_OWNER: f"{os.getpid()}\n"}
         """The text of each plain file, by its name."""
+        self.inherited_notes: list[str] = []
+        """The notes that a killed launcher of the same name has left."""
         _check_length(self.path)
         self._lock = self._create()
         try:
@@ -91,6 +94,7 @@ class RuntimeDirectory:
         _make_private(self.path.parent)
         lock = self._take_lock(self.path.name)
         try:
+            self.inherited_notes = [one.read_text() for one in self.path.glob(f"*{_NOTE_SUFFIX}")]
             self._sweep()
         except OSError:
             os.close(lock)
@@ -160,9 +164,15 @@ class RuntimeDirectory:
             self.restore()
         return self.path / name
 
+    def leave_note(self, endpoint: str, text: str) -> None:
+        """Keep a text about a worker for the next launcher, in case this one is killed."""
+        self.write_secret(os.path.basename(endpoint) + _NOTE_SUFFIX, text)
+
     def discard(self, endpoint: str) -> None:
-        """Remove the socket files of a dead worker."""
-        for path in (endpoint, self.stream_path(endpoint)):
+        """Remove the socket files of a dead worker, and its note."""
+        note = os.path.basename(endpoint) + _NOTE_SUFFIX
+        self._files.pop(note, None)
+        for path in (endpoint, self.stream_path(endpoint), note):
             self._unlink(os.path.basename(path))
 
     def _unlink(self, name: str) -> None:

@@ -17,6 +17,7 @@ from typing import Any
 
 from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.containment.leftovers import clear_after_killed_launcher
 from balancer.control.balancer_protocol import Command
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.announcements import Announcements
@@ -65,6 +66,7 @@ def run(
         directory = RuntimeDirectory(config.name, config.runtime_dir)
     except (ConfigError, NameTaken, PermissionError) as error:
         return _print_error(config, str(error), BAD_CONFIGURATION)
+    clear_after_killed_launcher(directory.inherited_notes)
     launcher = Launcher(config, read_again, directory, import_path, http_socket)
     if owner is not None:
         launcher.end_with(owner)

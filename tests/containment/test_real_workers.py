@@ -124,6 +124,21 @@ def test_only_the_programs_of_the_failed_worker_end(folder):
     assert len([*filter(is_alive, programs(folder))]) == PROGRAMS - 1, "one was in its group"
 
 
+def test_the_next_cluster_of_that_name_clears_up_after_a_killed_launcher(folder):
+    with local(f"{JOBS}:Jobs") as site:
+        call = submit(site, "end_with_programs", folder, "hang", once=True)
+        worker_of(folder)
+        site.cluster.launcher.kill()
+        site.cluster.launcher.wait()
+        call.cancel()
+    assert any(map(is_alive, programs(folder)))
+    successor = Cluster(f"{JOBS}:Jobs", "-w", "1")
+    successor.name = site.cluster.name
+    with successor:
+        assert not [*filter(is_alive, programs(folder))]
+        assert not any(map(Path.exists, temp_dirs(folder)))
+
+
 # --- unwinding ------------------------------------------------------------------------------------
 
 

@@ -127,8 +127,10 @@ class WorkerProcess:
         """One is enough, because the process waits for one thing at a time."""
         self._stream_path = context.directory.stream_path(endpoint)
         self._memory_limit_bytes = context.config.for_pool(pool).memory_limit_bytes
-        self._containment = Containment(context.loop, new_handover(environment), self._on_output)
+        handover = new_handover(environment)
+        self._containment = Containment(context.loop, handover, self._on_output)
         self._process = self._spawn(environment | self._containment.variables)
+        context.directory.leave_note(endpoint, handover.text)
         selector = context.loop.selector
         self._reports = read_reports(self._process.connection, selector, self._on_report)
         self._containment.attach(self._process, self._on_exit)
