@@ -14,6 +14,9 @@ from tests.support.processes import PROJECT
 
 pytestmark = pytest.mark.system
 
+PROGRAMS = {"balancer/docs/bad-code.md": ("ffmpeg", "chromedriver")}
+"""The programs that a page asks its reader to install."""
+
 
 @pytest.fixture(scope="module")
 def clone(tmp_path_factory):
@@ -38,5 +41,7 @@ def clone(tmp_path_factory):
 @pytest.mark.parametrize("page", [p for p in PAGES if p != MODELS], ids=lambda page: page.name)
 def test_a_page_does_what_it_shows(clone: Path, tmp_path: Path, page: Page) -> None:
     """Only the README is read in the clone. The other pages begin in an empty directory."""
+    if not all(map(shutil.which, PROGRAMS.get(page.name, ()))):
+        pytest.skip(f"the page needs {' and '.join(PROGRAMS[page.name])}")
     with closing(Reader(clone if page is README else tmp_path, clone / ".venv")) as reader:
         reader.follow(page)
