@@ -241,7 +241,7 @@ def test_an_error_of_a_handler_is_in_the_log_with_its_traceback(
 ) -> None:
     reply = client.ask("fail")
     assert (reply["status"], reply["error"]) == (500, "ValueError: no good")
-    assert "Traceback" not in json.dumps(reply)
+    assert reply["traceback"].endswith("ValueError: no good")
     cluster.wait_for_log("failed (try 1): Traceback (most recent call last):")
     cluster.wait_for_log("| ValueError: no good")
 
