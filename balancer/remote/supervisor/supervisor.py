@@ -276,7 +276,12 @@ class Supervisor:
         else:
             return
         self._log(f"worker {self._name} {why}; its stack:", "warning")
-        self._abort(may_unwind=(order or worker.request).may_unwind)
+        if order is None:
+            self._abort(may_unwind=worker.request.may_unwind)
+        else:
+            # Since the order came, the worker may have begun a request of another link. That one
+            # may run again, so its ``finally`` must not delete its input.
+            self._abort(may_unwind=order.may_unwind and order.token == sender)
 
     def _on_exit(self, worker: KeyedWorker) -> None:
         if not worker.containment.clear():
