@@ -25,8 +25,8 @@ def parse_arguments(
     started under its older name."""
     parser = _WorkerParser(
         prog="failover-cluster worker" if is_own_command else "python -m workers",
-        description="Run one worker until SIGTERM. It serves one handler on a ZeroMQ REP socket, "
-        "for a cluster that has its address among the endpoints of a pool.",
+        description="Run one worker, or several with -w, until SIGTERM. Each serves the handler on "
+        "a ZeroMQ REP socket, for a cluster that has its address among the endpoints of a pool.",
     )
     parser.add_argument("handler", metavar="module:attribute", help="for example jobs:resize")
     help = "the handler is an ASGI or WSGI application, for a cluster that has --app"
@@ -43,6 +43,8 @@ def parse_arguments(
         metavar="FILE",
         help="the key file of the cluster: encrypt, allow any tcp address, restart after a hang",
     )
+    help = "with --key: run N workers on consecutive ports, each with its share of the CPUs"
+    parser.add_argument("-w", "--workers", type=_workers, metavar="N", help=help)
     parser.add_argument("--private-dir", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--name", help="what this worker is called in its messages")
     help = "largest request or reply; give the --max-body of the cluster (default: 16MiB)"
@@ -50,7 +52,7 @@ def parse_arguments(
         "--max-body", type=_size_bytes, default=MAX_BODY_BYTES, metavar="SIZE", help=help
     )
     help = "how many requests the worker takes at once (default: 1)"
-    parser.add_argument("--concurrency", type=_lanes, default=1, metavar="N", help=help)
+    parser.add_argument("--concurrency", type=_count, default=1, metavar="N", help=help)
     help = "with --key: kill the worker if it and its programs use more memory (default: off)"
     parser.add_argument("--memory-limit", type=_size_bytes, metavar="SIZE", help=help)
     help = "json makes each line of the log an object, as in a cluster (default: text)"
@@ -76,6 +78,8 @@ def parse_arguments(
     options = parser.parse_args(arguments)
     if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
         parser.error(f"argument --bind: {quoted(options.bind)} {problem}")
+    if options.bind and (options.workers or 1) > 1 and (problem := _several_problem(options)):
+        parser.error(f"argument -w/--workers: {problem}")
     if options.memory_limit is not None and options.key is None:
         parser.error("argument --memory-limit: needs --key, whose supervisor measures the worker")
     if options.otel:
@@ -90,6 +94,8 @@ def _address_problem(text: str, key: str | None) -> str:
     if key is not None:
         found = re.fullmatch(r"tcp://(?:\*|[\w.-]+|\[[\w:.%]+\]):(?:([0-9]{1,5})|\*)", text)
         is_valid = found is not None and int(found[1] or 0) <= 65535
+        if re.search(r":[0-9]+-[0-9]+$", text):
+            return "is a range: give its first port, and the number of workers with -w"
         return "" if is_valid else "is not tcp://HOST:PORT, which --key needs"
     if re.fullmatch(r"ipc://.+|tcp://(127\.[0-9.]+|localhost|\[::1\]):([0-9]+|\*)", text):
         return ""
@@ -102,9 +108,24 @@ def _address_problem(text: str, key: str | None) -> str:
     )
 
 
-def _lanes(text: str) -> int:
-    if not (text.isdecimal() and len(text) < 10 and 1 <= int(text) <= LANES_MAX):
-        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number from 1 to {LANES_MAX}")
+def _several_problem(options: argparse.Namespace) -> str:
+    if options.key is None:
+        return "several workers need --key FILE and --bind tcp://HOST:PORT; add them, or omit -w"
+    port = options.bind.rpartition(":")[2]
+    if port != "*" and int(port) + options.workers - 1 > 65535:
+        return f"{options.workers} ports from {port} on go beyond 65535; give --bind a lower port"
+    return ""
+
+
+def _workers(text: str) -> int:
+    from balancer.config.value_types_and_ranges import WORKERS_MAX  # slow to import
+
+    return _count(text, WORKERS_MAX)
+
+
+def _count(text: str, highest: int = LANES_MAX) -> int:
+    if not (text.isdecimal() and len(text) < 10 and 1 <= int(text) <= highest):
+        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number from 1 to {highest}")
     return int(text)
 
 

@@ -10,10 +10,12 @@ from contextlib import closing
 from functools import partial
 from types import SimpleNamespace
 
+from balancer.launcher.text_and_json_log import Console
 from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.net.listener import CannotBind, Listener
 from balancer.remote.supervisor.connections import PeerConnections
-from balancer.remote.supervisor.json_log import JsonLog, run_worker
+from balancer.remote.supervisor.json_log import CLOSE_TIMEOUT_S, JsonLog, WorkerLog, run_worker
+from balancer.remote.supervisor.several_workers import ParentLink, SeveralWorkers, addresses_of
 from balancer.remote.supervisor.supervisor import (
     LaunchedSupervisor,
     Supervisor,
@@ -27,7 +29,11 @@ from balancer.worker.lifetime.exit_codes import EXIT_BAD_ARGUMENTS, EXIT_BOOT_ER
 def main() -> int:
     """Run the worker, and end as it does. Return the exit code."""
     options = SimpleNamespace(**json.loads(sys.argv[1]))
-    if options.log_format == "json":
+    if hasattr(options, "has_siblings"):
+        code = _supervise(options, ParentLink())
+    elif (options.workers or 1) > 1:
+        code = _run_several(options)
+    elif options.log_format == "json":
         with closing(JsonLog(options)) as json_log:
             has_key = options.key is not None
             code = _supervise(options, json_log) if has_key else run_worker(sys.argv[2:], json_log)
@@ -38,7 +44,23 @@ def main() -> int:
     return code
 
 
-def _supervise(options: SimpleNamespace, json_log: JsonLog | None) -> int:
+def _run_several(options: SimpleNamespace) -> int:
+    """Run ``-w N``, unless the key file or one of the ports is unusable. Return the exit code."""
+    console = Console(options.log_format)
+    console.release()
+    try:
+        KeyFile(options.key)
+        for address in addresses_of(options):
+            Listener(address).close()
+        return SeveralWorkers(options, sys.argv[2:], console).run()
+    except (KeyFileError, CannotBind) as error:
+        console.write("workers", f"error: {error}", "error")
+        return EXIT_BOOT_ERROR if isinstance(error, CannotBind) else EXIT_BAD_ARGUMENTS
+    finally:
+        console.close(CLOSE_TIMEOUT_S)
+
+
+def _supervise(options: SimpleNamespace, json_log: WorkerLog | None) -> int:
     """Serve until a signal, or until the first start of the worker fails. Return the exit code."""
     write = log if json_log is None else json_log.write
     try:
@@ -53,6 +75,8 @@ def _supervise(options: SimpleNamespace, json_log: JsonLog | None) -> int:
     kind = Supervisor if options.launcher_fd is None else LaunchedSupervisor
     supervisor = kind(options, sys.argv[2:], listener.address, json_log)
     loop = supervisor.loop
+    if isinstance(json_log, ParentLink):
+        supervisor.on_first_ready = json_log.report_ready
     supervisor.attach()
     supervisor.start()
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])  # a launcher has blocked it

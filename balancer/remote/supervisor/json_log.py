@@ -7,6 +7,7 @@ option a worker without a key has a parent, too, but one that restarts nothing.
 import signal
 from collections.abc import Sequence
 from types import SimpleNamespace
+from typing import Protocol
 
 from balancer.launcher.text_and_json_log import Console
 from balancer.process import systemd
@@ -17,6 +18,14 @@ from balancer.text.app_names import without_arguments
 from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
 
 CLOSE_TIMEOUT_S = 1.0
+
+
+class WorkerLog(Protocol):
+    """A log that takes a supervisor's own lines, and those that its worker prints."""
+
+    def write(self, text: str, level: str = "info") -> None: ...
+
+    def write_output(self, line: str) -> None: ...
 
 
 class JsonLog:

@@ -39,7 +39,7 @@ from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 from balancer.process.worker_reports import Report, read_reports
 from balancer.process.working_directory import WorkingDirectory
-from balancer.remote.supervisor.json_log import JsonLog
+from balancer.remote.supervisor.json_log import WorkerLog
 from balancer.text.app_names import without_arguments
 from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets, socket_path
@@ -143,12 +143,13 @@ class Supervisor:
         options: SimpleNamespace,
         command: Sequence[str],
         address: str,
-        json_log: JsonLog | None,
+        json_log: WorkerLog | None,
     ) -> None:
         """Prepare to run ``command`` for the worker with these options, at the tcp ``address``."""
         self.exit_code: int | None = None
         self.memory_kills = 0
         self.loop = Loop()
+        self.on_first_ready: Callable[[], None] = partial(systemd.notify, "READY=1")
         self._log = log if json_log is None else json_log.write
         self._on_output = None if json_log is None else json_log.write_output
         self._options = options
@@ -246,7 +247,7 @@ class Supervisor:
         match report:
             case {"event": "ready"}:
                 if not self._was_ready:
-                    systemd.notify("READY=1")
+                    self.on_first_ready()
                 self._was_ready = True
                 self._log(f"worker {self._name} is ready on {self._address}")
             case {"traceback": text}:

@@ -1,0 +1,166 @@
+"""Run ``failover-cluster worker -w N``: N supervisors, each with its own port and worker.
+
+Each supervisor is a process, because it copies all bytes of its worker. Their parent passes signals
+on, tells systemd the state of all, and is the only one to write the log. If several processes wrote
+to one pipe, their long lines would be mixed.
+"""
+
+import json
+import os
+import signal
+import sys
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from time import monotonic
+from types import SimpleNamespace
+
+from balancer.launcher.text_and_json_log import Console
+from balancer.process import parent_death, systemd
+from balancer.process.child_process import LineReader, NoProcess, Process, python
+from balancer.process.event_loop import Loop
+from balancer.process.restart_policy import RestartPolicy, describe_delay
+from balancer.process.working_directory import WorkingDirectory
+from balancer.text.app_names import without_arguments
+from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
+
+
+def addresses_of(options: SimpleNamespace) -> list[str]:
+    """Return the address of each worker. With the port ``*`` or 0, each takes a free port."""
+    host, _, port = options.bind.rpartition(":")
+    first = 0 if port == "*" else int(port)
+    return [
+        f"{host}:{first + index}" if first else options.bind for index in range(options.workers)
+    ]
+
+
+class ParentLink:
+    """The log of one of several supervisors: JSON lines on the socket to their parent."""
+
+    def __init__(self) -> None:
+        """Also have this process die with the parent."""
+        self._socket = parent_death.attach_to_launcher()
+        self._lock = threading.Lock()
+        parent_death.watch(self._socket.fileno())
+
+    def write(self, text: str, level: str = "info") -> None:
+        self._send("log", text, level)
+
+    def write_output(self, line: str) -> None:
+        self._send("output", line)
+
+    def report_ready(self) -> None:
+        self._send("ready")
+
+    def _send(self, *message: str) -> None:
+        with self._lock, suppress(OSError):
+            self._socket.sendall(f"{json.dumps(message)}\n".encode())
+
+
+class SeveralWorkers:
+    """Keep one supervisor running for each address. If the first start of one fails, all stop."""
+
+    def __init__(self, options: SimpleNamespace, command: Sequence[str], console: Console) -> None:
+        self._options = options
+        self._command = command
+        self._console = console
+        self._name = options.name or without_arguments(options.handler)
+        self._addresses = dict(enumerate(addresses_of(options), 1))
+        self._project = WorkingDirectory()
+        self._loop = Loop()
+        self._never_ready = set(self._addresses)
+        self._ready_at: dict[int, float] = {}
+        self._policies = {number: RestartPolicy() for number in self._addresses}
+        self._exit_code: int | None = None
+        """Set when the stop begins."""
+
+    def run(self) -> int:
+        """Run until a signal or a failed start, and until all have ended. Return the exit code."""
+        self._loop.on_signal(signal.SIGTERM, self._stop)
+        self._loop.on_signal(signal.SIGINT, self._interrupt)
+        self._loop.on_signal(signal.SIGABRT, partial(self._signal_all, signal.SIGABRT))
+        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores it
+            self._loop.on_signal(signal.SIGHUP, self._stop)
+        for number in self._addresses:
+            self._start(number)
+        while self._exit_code is None or self._loop.children:
+            self._loop.turn()
+        return self._exit_code
+
+    def _start(self, number: int) -> None:
+        if self._exit_code is not None:
+            return
+        name, address = f"{self._name}-{number}", self._addresses[number]
+        options = vars(self._options) | {"name": name, "bind": address, "has_siblings": True}
+        # The worker's spans are named by --name or else by --bind. The last of two flags counts.
+        flags = [f"--name={name}" if self._options.name else f"--bind={address}"]
+        worker = [self._command[0], "-u", *self._command[1:], *flags]
+        environment = os.environ | {"WORKER_NUMBER": str(number), "NOTIFY_SOCKET": ""}
+        if systemd.is_journal():
+            environment[systemd.JOURNAL_VARIABLE] = "1"
+        try:
+            process = Process(
+                [*python("balancer.remote.supervisor"), json.dumps(options), *worker],
+                self._loop.selector,
+                partial(self._console.write_output, name, worker=name),
+                environment=environment,
+                directory=self._project.path,
+            )
+        except NoProcess as error:
+            self._on_end(number, EXIT_BOOT_ERROR, f"cannot start: {error}")
+            return
+        on_message = partial(self._on_message, number)
+        messages = LineReader(process.connection, self._loop.selector, on_message, sys.maxsize)
+
+        def on_exit() -> None:
+            messages.finish()
+            self._on_end(number, process.exit_code or 0, str(process.exit_cause))
+
+        self._loop.on_exit(process, on_exit)
+
+    def _on_message(self, number: int, line: bytes) -> None:
+        name = f"{self._name}-{number}"
+        match json.loads(line):
+            case ["log", text, level]:
+                self._console.write(name, text, level, worker=name)
+            case ["output", text]:
+                self._console.write_output(name, text, worker=name)
+            case ["ready"]:
+                is_last = self._never_ready == {number}
+                self._never_ready.discard(number)
+                self._ready_at[number] = monotonic()
+                if is_last and self._exit_code is None:
+                    self._console.write(self._name, f"all {len(self._addresses)} workers are ready")
+                    systemd.notify("READY=1")
+
+    def _on_end(self, number: int, code: int, what: str) -> None:
+        if self._exit_code is not None:
+            return
+        text = f"the supervisor of worker {self._name}-{number} {what}"
+        if number in self._never_ready:
+            self._console.write(self._name, f"{text}; all workers stop", "error")
+            self._stop(code if code > 0 else EXIT_BOOT_ERROR)
+        else:
+            now, ready_at = monotonic(), self._ready_at.pop(number, None)
+            delay_s = self._policies[number].delay_s(now, now - ready_at if ready_at else None)
+            next_step = f"restarting {describe_delay(delay_s)}"
+            self._console.write(self._name, f"{text}; {next_step}", "warning")
+            self._loop.after(delay_s, partial(self._start, number))
+
+    def _stop(self, exit_code: int = 0) -> None:
+        """Let each worker answer its current request and end."""
+        if self._exit_code is None:
+            self._exit_code = exit_code
+            systemd.notify("STOPPING=1")
+            self._signal_all(signal.SIGTERM)
+
+    def _interrupt(self) -> None:
+        """Handle Ctrl-C: stop the workers, or have them killed at the second one."""
+        if self._exit_code is not None:
+            self._signal_all(signal.SIGINT)
+        self._stop()
+
+    def _signal_all(self, signal_number: int) -> None:
+        for process in self._loop.children:
+            process.signal(signal_number)
