@@ -24,13 +24,11 @@ WELCOME_BYTES = 64 * 1024
 """A larger payload is sent only after the balancer has told its max_body. Compared with the time
 for sending such a payload, the wait for the answer to a hello is short."""
 
-
 LOSSES_MAX = 3
 LARGE_BYTES = 16 * 1024 * 1024
 LARGE_LOSSES_MAX = 2
 """A balancer closes the connection of a message above its hard limit. A call that large therefore
 ends one loss earlier; otherwise it would use up the allowed losses of all other calls in flight."""
-
 
 DRAINING = b"draining"
 REFUSAL_BYTES = 1024
@@ -326,10 +324,11 @@ def read_refusal(answer: bytes) -> Reply | None:
     return reply if reply.status in (503, 504) else None
 
 
-def hello_frames() -> list[bytes]:
+def hello_frames(*, recall: bool = False) -> list[bytes]:
     """Return the hello: a message that asks a balancer for its limits and its run id, which changes
-    when the cluster is started again."""
-    return [HELLO_ID, b"", *client_request.encode_request(None, hello=True)]
+    when the cluster is started again. With ``recall``, a cluster that is not ready refuses the
+    calls of this client that wait there."""
+    return [HELLO_ID, b"", *client_request.encode_request(None, hello=True, recall=recall or None)]
 
 
 def _check_id(id: bytes | str) -> None:

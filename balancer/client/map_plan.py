@@ -65,8 +65,7 @@ class MapPlan:
     def add_next(self, payloads: Iterator[Any]) -> None:
         """Queue the next payload, or note that there is none. If it cannot be packed, raise the
         exception, or with ``return_exceptions`` make that its result."""
-        payload = next(payloads, _NO_MORE)
-        if payload is _NO_MORE:
+        if (payload := next(payloads, _NO_MORE)) is _NO_MORE:
             self._is_complete = True
             return
         if not self._is_ordered:

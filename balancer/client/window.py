@@ -90,9 +90,8 @@ class Window(Generic[Key]):
         """Record a reply, and return True if it ends its request. Otherwise that waits again."""
         sent_at = self.in_flight.pop(key, now)
         if reply.status == 200:
-            self._refused_since = math.inf
             self._grow((now - sent_at) / call.timeout_s)
-        elif (reply.status, reply.reason) not in self._refusals or reply.may_have_run:
+        if (reply.status, reply.reason) not in self._refusals or reply.may_have_run:
             self._refused_since = math.inf
         elif call.request.item_of is not None:
             self._refused_since = min(self._refused_since, now)

@@ -91,6 +91,7 @@ class Dispatcher:
             ev.RequestsArrived: arrivals.on_requests,
             ev.RequestUnreadable: self._on_request_unreadable,
             ev.RequestCancelled: cancellation.on_cancelled,
+            ev.RequestsRecalled: cancellation.on_recalled,
             ev.ClientGone: self._on_client_gone,
             # From workers.
             ev.WorkerConnected: workers.on_connected,

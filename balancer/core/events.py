@@ -209,6 +209,13 @@ class RequestCancelled:
 
 
 @record
+class RequestsRecalled:
+    """A client wants back its requests that wait and have not run, to send them elsewhere."""
+
+    client: ClientId
+
+
+@record
 class ClientGone:
     client: ClientId
 
@@ -544,6 +551,7 @@ Event = (
     | RequestUnreadable
     | OnceIdsRestored
     | RequestCancelled
+    | RequestsRecalled
     | ClientGone
     | ChunkAsked
     | StreamClosed

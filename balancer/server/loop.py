@@ -47,6 +47,7 @@ from balancer.process.descriptor_limit import descriptors_for_clients, raise_des
 from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.launcher_channel import LauncherChannel, worker_of
 from balancer.server.links.worker_socket import Target
+from balancer.server.readiness import Readiness
 from balancer.server.reports import log_messages
 from balancer.server.reports.lost_attempts import LostAttempts
 from balancer.server.reports.monitoring import Monitoring
@@ -99,6 +100,8 @@ class Server:
         settings = config.pool_settings()
         self._dispatcher = Dispatcher(config.limits, list(settings), settings)
         self._transport.links.ends_streams = self._dispatcher.ends_streams
+        self._readiness = Readiness(self._dispatcher.pools)
+        self._transport.frontend.control.is_ready = self._readiness.is_ready
         self._monitoring = Monitoring(
             self._transport.request_name,
             has_access_log=config.access_log,
@@ -173,6 +176,7 @@ class Server:
             self._launcher.log(messages)
         if is_link_event:
             self._changes.after_link_event(event)
+            self._readiness.on_worker_changed()
 
     def _expire(self, now: float) -> None:
         actions = self._dispatcher.expire(now)

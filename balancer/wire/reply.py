@@ -125,6 +125,7 @@ class Welcome:
     """In bytes. None if the answer has none."""
     deadline_s: float = 0.0
     """The time of a request without a timeout. 0 if the answer has none."""
+    is_ready: bool = True
 
 
 def read_welcome(frame: bytes) -> Welcome:
@@ -141,4 +142,5 @@ def read_welcome(frame: bytes) -> Welcome:
         cluster_run_id if isinstance(cluster_run_id, str) else "",
         max_body if type(max_body) is int and max_body > 0 else None,
         deadline_ms / 1000 if type(deadline_ms) is int else 0.0,
+        body.get("ready") is not False,
     )

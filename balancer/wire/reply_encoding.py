@@ -130,10 +130,13 @@ def encode_welcome(
     id: ClientRequestId,
     max_body_bytes: int | None = None,
     deadline_s: float | None = None,
+    is_ready: bool = True,
 ) -> bytes:
     """Encode what the balancer tells a client that connects: the id of this run of the cluster, the
-    size limit for requests, and the deadline for calls without a timeout."""
+    size limit for requests, the deadline for calls without a timeout, and if it is not ready."""
     body: dict[str, Any] = {"life": cluster_run_id}
+    if not is_ready:
+        body["ready"] = False
     if max_body_bytes is not None:
         body["max_body"] = max_body_bytes
     if deadline_s is not None:

@@ -68,3 +68,42 @@ def test_a_stream_and_a_once_call_leave_a_cluster_without_workers(key, second):
             assert [*client.stream(7)] == [7]
         with Client([first.address, second.address], key=key) as client:
             assert client.call(7, once=True) == 7
+
+
+LOADS_SLOWLY = """
+import os, time
+class Model:
+    def setup(self):
+        while not os.path.exists(os.environ["SIDE"]):
+            time.sleep(0.01)
+    def __call__(self, request):
+        return os.environ["SIDE"]
+"""
+
+
+def test_a_cluster_that_still_loads_is_asked_last_and_gives_its_calls_back(key, tmp_path):
+    (tmp_path / "model.py").write_text(LOADS_SLOWLY)
+    with ExitStack() as stack:
+        clusters = []
+        for side in "ab":
+            options = "model:Model", "-w", "1", "--key", key, *LONG_LIMITS
+            clusters.append(cluster := Cluster(*options, cwd=tmp_path, env={"SIDE": side}))
+            cluster.start()
+            stack.callback(cluster.close)
+        addresses = [cluster.address for cluster in clusters]
+        for address in addresses:
+            with Client(address, key=key) as alone:
+                wait_until(lambda: alone.send(0, timeout=0.1).reason == "deadline")
+        client = Client(addresses, key=key, timeout=PATIENCE_S)
+        stack.callback(client.close)
+        waiting = [client.submit(0), client.submit(0, once=True)]
+        wait_until(lambda: clusters[0].look()["queue"]["length"] == 2)
+        (tmp_path / "b").touch()
+        assert [call.result() for call in waiting] == ["b", "b"]
+
+        requests = clusters[0].look()["totals"]["requests"]
+        with Client(addresses, key=key) as new:
+            assert new.call(0) == "b"
+        assert clusters[0].look()["totals"]["requests"] == requests
+        (tmp_path / "a").touch()
+        wait_until(lambda: client.call(0) == "a")

@@ -57,8 +57,7 @@ class LoopConnection:
         self._watched_generation = 0
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
-        self._is_advancing = False
-        self._will_advance = False
+        self._is_advancing = self._will_advance = False
         self._written_at = -math.inf
         self._gathered: list[AsyncCall] = []
         """The calls that wait for their common write."""

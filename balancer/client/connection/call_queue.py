@@ -39,7 +39,7 @@ class CallQueue(Generic[Owner]):
         """Calls that wait for the balancer's answer to the hello."""
         self.cancelled: deque[Call[Owner]] = deque()
         """Calls that were sent and then cancelled. Their balancer must still be told."""
-        self._welcome: Welcome | None = None
+        self.welcome: Welcome | None = None
         self._is_hello_sent = False
         self._next_hello_at = 0.0
         self._holds_all = False
@@ -55,7 +55,7 @@ class CallQueue(Generic[Owner]):
     def add(self, call: Call[Owner]) -> None:
         """Queue a call."""
         request = call.request
-        lacks_deadline = self._welcome is None and _needs_only_deadline(request)
+        lacks_deadline = self.welcome is None and _needs_only_deadline(request)
         self._holds_all = lacks_deadline or (self._holds_all and bool(self.held))
         (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
 
@@ -63,7 +63,7 @@ class CallQueue(Generic[Owner]):
         """Return a new queue with this balancer's limits, and with the calls that only ``dealer``
         may send."""
         queue: CallQueue[Owner] = CallQueue()
-        queue._welcome = self._welcome
+        queue.welcome = self.welcome
         for call in (*self.unsent.values(), *self.held.values()):
             if call.request.only_dealer is dealer:
                 queue.unsent[call.id] = call
@@ -81,12 +81,12 @@ class CallQueue(Generic[Owner]):
                 (held if holds_all or call.request.needs_welcome else unsent)[call.id] = call
         # Assign both at the end, so that no call is lost if a signal handler raises an exception.
         self.held, self.unsent, self._holds_all = held, unsent, holds_all
-        self._welcome, self._is_hello_sent = None, False
+        self.welcome, self._is_hello_sent = None, False
 
     def set_welcome(self, welcome: Welcome | None) -> None:
         """Store the limits and the run id that the balancer has told. None means that its answer
         was lost, so the client asks again."""
-        self._welcome = welcome or self._welcome
+        self.welcome = welcome or self.welcome
         self._is_hello_sent = welcome is not None
 
     def release(self, dealer: Dealer, now: float) -> Iterator[tuple[Call[Owner], Reply]]:
@@ -94,11 +94,10 @@ class CallQueue(Generic[Owner]):
 
         Yield each call that this balancer must not get, with the reply that ends it.
         """
-        if not self._is_hello_sent:
-            self._is_hello_sent = self._send_hello(dealer, now)
-        if self._welcome is None:
+        self.greet(dealer, now)
+        if self.welcome is None:
             return
-        cluster_run_id, max_body = self._welcome.cluster_run_id, self._welcome.max_body
+        cluster_run_id, max_body = self.welcome.cluster_run_id, self.welcome.max_body
         for call in list(self.held.values()):
             if max_body is not None and len(call.request.payload) > max_body:
                 yield call, too_large_reply(call.may_have_run, len(call.request.payload), max_body)
@@ -109,21 +108,22 @@ class CallQueue(Generic[Owner]):
                 self.unsent[call.id] = call
                 self.held.pop(call.id, None)
 
-    def _send_hello(self, dealer: Dealer, now: float) -> bool:
-        self._next_hello_at = now + HELLO_INTERVAL_S
-        is_sent = dealer.send(hello_frames())
-        dealer.is_half_sent = False
-        return is_sent
+    def greet(self, dealer: Dealer, now: float, again: bool = False, recall: bool = False) -> None:
+        """Send the first hello of this connection if that is still due, or ``again`` another."""
+        if again or not self._is_hello_sent:
+            self._next_hello_at = now + HELLO_INTERVAL_S
+            self._is_hello_sent |= dealer.send(hello_frames(recall=recall))
+            dealer.is_half_sent = False
 
     def send_unsent(self, dealer: Dealer, now: float) -> None:
         """Send unsent calls until the socket has no more room."""
         needs_deadline = False
         while self.unsent:
             call = next(iter(self.unsent.values()))
-            if type(call.request.timeout_s) is DefaultTimeout and self._welcome is not None:
+            if type(call.request.timeout_s) is DefaultTimeout and self.welcome is not None:
                 needs_deadline = True
-                if self._welcome.deadline_s > DEFAULT_TIMEOUT_S:
-                    call.extend(self._welcome.deadline_s)
+                if self.welcome.deadline_s > DEFAULT_TIMEOUT_S:
+                    call.extend(self.welcome.deadline_s)
             if now < call.deadline and call.dealer is None:
                 frames, had_run = call.frames(now), call.may_have_run
                 # Set this before the attempt: a message that was interrupted while it was sent may
@@ -137,7 +137,7 @@ class CallQueue(Generic[Owner]):
                     return
             self.unsent.pop(call.id, None)
         if needs_deadline and now >= self._next_hello_at:
-            self._send_hello(dealer, now)
+            self.greet(dealer, now, again=True)
 
     def send_cancelled(self, dealer: Dealer) -> None:
         """Tell the balancer which calls were cancelled, until the socket has no more room. Calls
@@ -190,11 +190,11 @@ class CallDeadlines(Generic[Owner]):
         """Yield the calls past their deadline. End each call before you ask for the next."""
         while self._heap and self._heap[0][0] <= now:
             call = self._calls.get(self._heap[0][1])
-            if call is not None and call.is_sent and call.request.item_of is not None:
-                call.deadline = now + call.left_s  # its balancer ends it
-            if call is not None and call.ends_at > now:  # it was extended
-                heapreplace(self._heap, (call.ends_at, call.id))
-                continue
             if call is not None:
+                if call.is_sent and call.request.item_of is not None:
+                    call.deadline = now + call.left_s  # its balancer ends it
+                if call.ends_at > now:  # it was extended
+                    heapreplace(self._heap, (call.ends_at, call.id))
+                    continue
                 yield call
             heappop(self._heap)

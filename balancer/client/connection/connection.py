@@ -70,7 +70,23 @@ class _Retired(Generic[Owner]):
     """Calls that were seen in flight on it. They save searching all calls after each reply."""
 
 
-class Connection(Generic[Owner]):
+class OfOneProcess:
+    """A connection that only the process ``_pid`` may use."""
+
+    _pid: int
+
+    @property
+    def is_foreign(self) -> bool:
+        """Return True if this process is a fork of the one that opened the connection."""
+        return getpid() != self._pid
+
+    def check_process(self) -> None:
+        """Raise RuntimeError if the connection belongs to another process."""
+        if getpid() != self._pid:
+            raise RuntimeError(FORKED)
+
+
+class Connection(OfOneProcess, Generic[Owner]):
     """A client's connection to a balancer. It reconnects, and sends unanswered calls again. It is
     not thread-safe.
 
@@ -161,22 +177,22 @@ class Connection(Generic[Owner]):
             return min(end_at, self._reconnect.times_out_at)
         return end_at
 
-    @property
-    def is_foreign(self) -> bool:
-        """Return True if this process is a fork of the one that opened the connection."""
-        return getpid() != self._pid
-
-    def check_process(self) -> None:
-        """Raise RuntimeError if the connection belongs to another process."""
-        if getpid() != self._pid:
-            raise RuntimeError(FORKED)
-
     # --- questions of a client with several addresses ---------------------------------------------
 
     @property
     def is_ready(self) -> bool:
         """Return True if a new call would be sent now."""
         return self._dealer is not None and self._dealer.is_ready
+
+    @property
+    def is_cluster_ready(self) -> bool | None:
+        """Return what the balancer has last said about its cluster, or None if it has not."""
+        return None if self._queue.welcome is None else self._queue.welcome.is_ready
+
+    def greet(self, now: float, *, again: bool, recall: bool) -> None:
+        """Ask the balancer whether its cluster is ready."""
+        if self._dealer is not None and self.is_ready and not self._dealer.is_half_sent:
+            self._queue.greet(self._dealer, now, again, recall)
 
     def has_socket(self, dealer: object) -> bool:
         return dealer in self._dealers()

@@ -5,10 +5,11 @@ call with ``no_workers``, ``queue_full`` or ``draining``, and only a call that h
 The caller gets that refusal when every other address has refused, too, or is gone. While all are
 gone or stopping, the call waits for the next cluster, as it does with one address.
 
-An address that has just refused a call is asked last for a while, because each refusal may take a
-second. At the start, calls wait briefly for an address that is still connecting, so that the order
-of the list decides and not the speed of a handshake. A ``once`` call that repeats an id goes first
-to the address that got that id, because only that cluster can recognize it.
+A cluster that is not ready is asked last, and gives back the calls that wait there when another one
+is ready. An address that has just refused a call is asked late for a while, because each refusal
+may take a second. At the start, calls wait briefly for an address that is still connecting, so that
+the order of the list decides and not the speed of a handshake. A ``once`` call that repeats an id
+goes first to the address that got that id, because only that cluster can recognize it.
 
 Each address has a ``Connection``, which decides whether a call may be sent again. This module only
 moves the calls that are not in flight. A host name stands for all its IP addresses.
@@ -32,7 +33,7 @@ from balancer.client.call import (
 )
 from balancer.client.connection.addresses import Address, as_list, host_name_in
 from balancer.client.connection.call_queue import CallDeadlines
-from balancer.client.connection.connection import FORKED, Connection
+from balancer.client.connection.connection import Connection, OfOneProcess
 from balancer.client.connection.dial_and_reconnect import KeyPath, read_keys
 from balancer.client.error_replies import (
     CLOSED,
@@ -49,6 +50,8 @@ ASKED_LAST_S = 5.0
 FIRST_WAIT_S = 1.0
 RECONNECT_S = 1.0
 """How often a lost address is tried while another one takes the calls."""
+GREET_S = 0.5
+"""How often a busy client asks each cluster whether it is ready."""
 POLL_S = 0.01
 """How often calls that wait look for a connection. A look-up has no descriptor to poll."""
 PLACE_AGAIN_S = 0.1
@@ -74,7 +77,7 @@ def connect(
     return Connection(first, now, read_keys(key), may_be_plain=may_be_plain)
 
 
-class SeveralAddresses(Generic[Owner]):
+class SeveralAddresses(OfOneProcess, Generic[Owner]):
     """The connections to several addresses, with the methods of one ``Connection``."""
 
     blocked: tuple[int, ...] = ()
@@ -95,8 +98,8 @@ class SeveralAddresses(Generic[Owner]):
         self._warned: set[str] = set()
         self._sent_ids: OrderedDict[object, Connection[Owner]] = OrderedDict()
         self._first_call_at = math.inf
-        self._advanced_at = self._active_since = self._place_at = now
-        self._states: list[tuple[bool, bool, float]] = []
+        self._advanced_at = self._active_since = self._place_at = self._greet_at = now
+        self._states: list[object] = []
         self._reconnect_at = now + RECONNECT_S
         self._earlier_generations = 0
         self._connections: list[Connection[Owner]] = []
@@ -141,15 +144,8 @@ class SeveralAddresses(Generic[Owner]):
     def next_deadline(self) -> float:
         if self._waiting:
             return self._advanced_at + POLL_S
-        return min(map(Connection.next_deadline, self._connections), default=math.inf)
-
-    @property
-    def is_foreign(self) -> bool:
-        return getpid() != self._pid
-
-    def check_process(self) -> None:
-        if getpid() != self._pid:
-            raise RuntimeError(FORKED)
+        due_at = min(map(Connection.next_deadline, self._connections), default=math.inf)
+        return due_at if due_at == math.inf else min(due_at, self._greet_at)
 
     # --- calls and progress -----------------------------------------------------------------------
 
@@ -202,6 +198,7 @@ class SeveralAddresses(Generic[Owner]):
         self._advance_connections(now)
         if self._waiting or now >= self._reconnect_at:
             self._reconnect(now)
+        self._greet(now)
         if self._waiting:
             self._place_waiting(now)
             self._advance_connections(now)
@@ -268,7 +265,10 @@ class SeveralAddresses(Generic[Owner]):
     def _place_waiting(self, now: float) -> None:
         for call in self._deadlines.due(now):
             self._end(call, _final_refusal(call) or call.refusal or self._unreachable(call))
-        states = [(c.is_ready, c.dialer.is_first, c.dialer.failed_at) for c in self._connections]
+        states: list[object] = [
+            (one.is_ready, one.is_cluster_ready, one.dialer.is_first, one.dialer.failed_at)
+            for one in self._connections
+        ]
         if now < self._place_at and states == self._states:
             return
         self._place_at, self._states = now + PLACE_AGAIN_S, states
@@ -297,14 +297,26 @@ class SeveralAddresses(Generic[Owner]):
             for text, connection in address.connections.items():
                 if call.refused_by and text in call.refused_by:
                     continue
-                if not connection.is_ready:
-                    if is_start and connection.dialer.is_first:
-                        return None
-                elif now >= self._asked_last_until.get(connection, now):
+                if self._is_preferred(connection, now):
                     return connection
-                else:
+                if is_start and connection.dialer.is_first and connection.is_cluster_ready is None:
+                    return None
+                if connection.is_ready:
                     asked_last.append(connection)
-        return min(asked_last, key=self._asked_last_until.__getitem__, default=None)
+        asked_last.sort(key=lambda c: (not c.is_cluster_ready, self._asked_last_until.get(c, 0)))
+        return asked_last[0] if asked_last else None
+
+    def _is_preferred(self, connection: Connection[Owner], now: float) -> bool:
+        is_ready = connection.is_ready and bool(connection.is_cluster_ready)
+        return is_ready and now >= self._asked_last_until.get(connection, now)
+
+    def _greet(self, now: float) -> None:
+        """Ask new connections, and at intervals all, whether their clusters are ready."""
+        if is_due := now >= self._greet_at:
+            self._greet_at = now + GREET_S
+        ready = [one for one in self._connections if is_due and self._is_preferred(one, now)]
+        for connection in self._connections:
+            connection.greet(now, again=is_due, recall=bool(ready) and ready != [connection])
 
     def _has_address_left(self, call: Call[Owner], now: float) -> bool:
         """Return True if an address that has not refused the call may still take it."""

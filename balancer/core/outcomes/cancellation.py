@@ -5,7 +5,7 @@ does a worker that cannot be killed. In a worker with lanes, only the request is
 """
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import RequestCancelled, Why
+from balancer.core.events import Reason, RequestCancelled, RequestsRecalled, Why
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.pool import Member
 from balancer.core.pools.worker_states import State
@@ -31,6 +31,12 @@ class Cancellation:
         self._requests.drop(request, is_cancelled=event.stops_work)
         for member in holders:
             self._workers.kill(member, Why.DIED, now, is_unneeded=True)
+
+    def on_recalled(self, event: RequestsRecalled, now: float) -> None:
+        """Refuse the requests of a client that no worker has worked on."""
+        for request in self._requests.of(event.client):
+            if not request.has_begun and not request.history.may_have_run:
+                self._requests.refuse(request, Reason.NO_WORKERS, now)
 
     def _holders(self, request: Request) -> list[Member]:
         """Return the killable workers that run the cancelled request and no other. There are

@@ -5,7 +5,7 @@ answers the hello. So no such message reaches a worker of an older cluster, and 
 no field for it.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from balancer.core.default_limits import Limits
@@ -17,6 +17,7 @@ from balancer.core.events import (
     RequestArrived,
     RequestCancelled,
     RequestId,
+    RequestsRecalled,
     StreamClosed,
     StreamId,
     StreamKept,
@@ -40,6 +41,7 @@ class ControlMessages:
         self.events: list[Event] = []
         """The events of messages that are answered at once, such as a cancellation. The caller
         takes them."""
+        self.is_ready: Callable[[], bool] = lambda: True
         self._cluster_run_id = cluster_run_id
         self._open_requests = open_requests
         self._boot = boot
@@ -77,9 +79,12 @@ class ControlMessages:
         elif (stops_work := fields.get("cancel") is True) or fields.get("withdraw") is True:
             found = _find_named(self._open_requests, hello)
             self.events += [RequestCancelled(one, stops_work) for one in found]
-        welcome = reply_encoding.encode_welcome(
-            self._cluster_run_id, hello.header.id, limits.max_body_bytes, limits.deadline_s
-        )
+        is_ready = self.is_ready()
+        is_direct = len(frames) <= 4  # the connection of a proxy has requests of other clients
+        if fields.get("recall") is True and is_direct and not is_ready:
+            self.events.append(RequestsRecalled(hello.connection.id))
+        told = limits.max_body_bytes, limits.deadline_s, is_ready
+        welcome = reply_encoding.encode_welcome(self._cluster_run_id, hello.header.id, *told)
         return None, welcome
 
     def _begin_stream(

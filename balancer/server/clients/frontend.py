@@ -100,7 +100,7 @@ class Frontend:
         the worker gets its next request first."""
 
         self.recent = RecentRequests(self.open_requests)
-        self._control = ControlMessages(cluster_run_id, self.open_requests, boot)
+        self.control = ControlMessages(cluster_run_id, self.open_requests, boot)
         self._refusal_log = RefusalLog(log_refusal)
         self._returning = ReturningClients(
             after,
@@ -194,18 +194,18 @@ class Frontend:
         self, request: RequestId, message: ClientRequest, frames: Sequence[Blob]
     ) -> None:
         """Handle a greeting, a cancellation or a message about a stream."""
-        event, reply = self._control.handle(request, message, frames, self.limits)
+        event, reply = self.control.handle(request, message, frames, self.limits)
         if reply is not None:
             self._queue_reply(message.connection, message.envelope, reply)
         if type(event) is RequestArrived:
             self._arrivals.append(event)
         elif event is not None:
             self._events.append(event)
-        elif self._control.events:
+        elif self.control.events:
             # A cancellation may end earlier arrivals, and later ones may need the room.
             self._group_arrivals()
-            self._events.extend(self._control.events)
-            self._control.events.clear()
+            self._events.extend(self.control.events)
+            self.control.events.clear()
 
     def _on_unreadable(
         self, connection: ClientConnection, envelope: bytes, message: client_request.Unreadable
