@@ -5,6 +5,7 @@ import contextlib
 import io
 import math
 import os
+import pickle
 import selectors
 import shutil
 import tempfile
@@ -32,7 +33,7 @@ END_GRACE_S = UNWIND_S + 1.0
 """The supervisor of a worker ends it, and logs its stack. After this time, both are killed."""
 
 
-def install(operation: str, dask_worker: Any) -> None:
+async def install(operation: str, dask_worker: Any) -> None:
     """Register the agent, which starts worker processes, in a Dask worker. It serves one connection
     that asks for ``operation``. Dask may log these arguments, so none is the secret."""
 
@@ -52,6 +53,33 @@ def install(operation: str, dask_worker: Any) -> None:
 
     dask_worker.handlers[operation] = serve
     asyncio.get_running_loop().call_later(SILENCE_MAX_S, dask_worker.handlers.pop, operation, None)
+    if dask_worker.nanny:
+        await _run_in(dask_worker.nanny, _install_in_nanny, dask_worker)
+
+
+def _install_in_nanny(dask_worker: Any) -> None:
+    """Add the plugin to a nanny, which Dask passes as ``dask_worker``. All clusters share it."""
+    dask_worker.plugins["failover-cluster"] = NannyRetirement()
+
+
+async def _retire_agents(dask_worker: Any) -> None:
+    ours = [one for one in dask_worker.plugins.values() if isinstance(one, Retirement)]
+    await asyncio.gather(*(one.teardown(dask_worker) for one in ours))
+
+
+async def _run_in(address: str, function: Callable[[Any], object], caller: Any) -> None:
+    """Run the function in the Dask worker or the nanny at this address, unless that has ended."""
+    with contextlib.suppress(OSError):
+        await caller.rpc(address).run(function=pickle.dumps(function))
+
+
+class NannyRetirement:
+    """A plugin of the nanny. A nanny that is stopped kills its Dask worker after a few seconds,
+    which is too early for long calls. But it first waits for ``teardown``."""
+
+    async def teardown(self, nanny: Any) -> None:
+        if nanny.is_alive() and nanny.worker_address:
+            await _run_in(nanny.worker_address, _retire_agents, nanny)
 
 
 class Retirement:
@@ -116,7 +144,7 @@ class Agent:
                 self._start(command)
             case "stop" if process is not None:
                 process.stop()
-            case "finish" if process is not None:
+            case "finish" if process is not None:  # only earlier versions send this
                 process.finish()
             case "abort" | "kill" if process is not None and command.get("may_unwind"):
                 process.unwind(command["reason"])

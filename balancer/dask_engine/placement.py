@@ -94,6 +94,7 @@ class PoolPlacement:
     """Keep all workers of one pool running, spread evenly over the Dask hosts.
 
     A replaced worker stops only after its replacement is ready and the balancer has released it.
+    One on a retiring host leaves its slot at once, so that no request begins as its time runs out.
     The launcher says which slots of a pool with a range are spare, and so have no worker.
     """
 
@@ -218,18 +219,12 @@ class PoolPlacement:
             if is_lost:
                 self._log(worker, f"Dask worker {worker.host.address} is silent", "warning", "died")
             elif worker.host.is_retiring:
-                self._on_retiring(worker)
+                text = f"Dask worker {worker.host.address} is retiring"
+                self._launcher.log(text, "info", worker.name)
             if is_lost or worker.host.is_retiring or worker.number > self.size:
                 self._vacate(worker)
             elif not worker.address:
                 worker.abort_if_late(waited_s)
-
-    def _on_retiring(self, worker: PlacedWorker) -> None:
-        """The balancer uses a worker until a successor is ready. Do not wait for one that has no
-        host."""
-        self._launcher.log(f"Dask worker {worker.host.address} is retiring", "info", worker.name)
-        if self._best_host(self._load()) is None:
-            worker.send("finish")
 
     def _vacate(self, worker: PlacedWorker) -> bool:
         """Remove a worker process from the pool's running or starting workers. Return False if it
@@ -312,7 +307,8 @@ class PoolPlacement:
                 self._launcher.log_output(worker.name, text)
             case {"event": "ready"} if self._starting.get(worker.number) is worker:
                 self._on_ready(worker, report)
-            case {"event": "worn"}:
+            case {"event": "worn", "why": why}:
+                self._launcher.log(f"is replaced: {why}", "info", worker.name)
                 worker.needs_successor = True
                 worker.is_blameless = True
             case {"event": "interrupted"}:

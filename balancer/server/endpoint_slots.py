@@ -2,7 +2,14 @@
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.core.events import SlotAdded, SlotRetired, StartWorker, StopWorker, WorkerId
+from balancer.core.events import (
+    SlotAdded,
+    SlotRetired,
+    SlotVacated,
+    StartWorker,
+    StopWorker,
+    WorkerId,
+)
 from balancer.server.transport import Transport
 
 
@@ -73,6 +80,13 @@ class EndpointSlots:
                 self._stopped.discard(slot)
                 self.on_demand.discard(slot)
                 self._transport.emit(SlotRetired(slot))
+            elif address and not self.addresses[slot]:
+                self._vacate(slot)
+
+    def _vacate(self, slot: str) -> None:
+        """Give no more requests to a worker that an engine has taken out of its slot."""
+        if linked := [worker for worker in self._transport.links.open if worker.slot == slot]:
+            self._transport.emit(SlotVacated(max(linked, key=lambda one: one.incarnation)))
 
     def _on_start(self, action: StartWorker) -> None:
         if action.slot in self.addresses:

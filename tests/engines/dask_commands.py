@@ -11,8 +11,8 @@ def scheduler_command(host, port):
     return [*_DASK, "scheduler", "--port", str(port), *_listening(host)]
 
 
-def worker_command(host, scheduler, folder):
-    options = ["--no-nanny", "--nthreads", "1", "--local-directory", str(folder)]
+def worker_command(host, scheduler, folder, nanny="--no-nanny"):
+    options = [nanny, "--nthreads", "1", "--local-directory", str(folder)]
     return [*_DASK, "worker", scheduler, *options, *_listening(host)]
 
 

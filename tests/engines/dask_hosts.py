@@ -17,13 +17,21 @@ from pathlib import Path
 from balancer.control.queries import ask
 from balancer.control.readiness import IN_ROTATION
 from tests.cluster import jobs
-from tests.cluster.stream import stream
+from tests.cluster.stream import TIMEOUTS, stream
 from tests.engines.dask_commands import runs_handler, scheduler_command, worker_command
 from tests.hosts.network import Network, why_unavailable
 from tests.support.cluster import Cluster
+from tests.support.load import Load, plain_sender
 from tests.support.waiting import wait_until
 
 RATE_PER_S = 50
+_RETIRE = """
+import sys
+from distributed import Client
+with Client(sys.argv[1]) as client:
+    [address] = [one for one in client.nthreads() if f"//{sys.argv[2]}:" in one]
+    client.retire_workers([address])
+"""
 
 
 class DaskHosts:
@@ -49,6 +57,12 @@ class DaskHosts:
     def remove(self, host):
         del self.pids[host]
         host.vanish()
+
+    def retire(self, host):
+        """Have Dask close the worker of this host, and wait until the host has no process."""
+        self.head.run([sys.executable, "-P", "-c", _RETIRE, self.scheduler, host.address])
+        wait_until(lambda: not host.pids(), what="the end of the retired Dask worker")
+        del self.pids[host]
 
     def processes(self):
         return [pid for host, own in self.pids.items() for pid in host.pids() - {own}]
@@ -102,6 +116,23 @@ def change(cluster, dask, load):
         ask(cluster.name, "restart")
         wait_until(lambda: old.isdisjoint(dask.processes()))
         settle(0, 1, 1)
+    with step("a Dask worker is retired, under calls with once"), calls_with_once(cluster):
+        dask.retire(busiest_host())
+        settle(1, 1)
+
+
+@contextmanager
+def calls_with_once(cluster):
+    """Keep each worker busy during the block. Each call must be answered at its first attempt."""
+    with (
+        plain_sender(cluster.address) as send,
+        Load(lambda _: send({"sleep_s": 0.1}, once=True, **TIMEOUTS)) as load,
+    ):
+        load.wait_for_more(4)
+        yield
+        load.wait_for_more(4)
+    assert load.endings == {"200": load.sent}, load.endings
+    assert not any(reply.tried for reply in load.replies)
 
 
 def play(cluster, dask, folder):
@@ -115,7 +146,7 @@ def play(cluster, dask, folder):
     print(f"{load.sent} requests, {lost} lost, {repeated} run twice")
     assert lost == 0, load.endings
     assert repeated <= 3, "more than one for each worker of the host that vanished"
-    assert len(dask.files()) == 3
+    assert len(dask.files()) == 2
     with step("kill -9 of the launcher, until the hosts are clean"):
         cluster.launcher.kill()
         wait_until(lambda: not dask.processes() and not dask.files())

@@ -3,6 +3,8 @@
 import os
 import re
 import shutil
+import subprocess
+import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
@@ -22,6 +24,15 @@ from tests.support.processes import is_alive, process_tree, running
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
+
+NANNY_KILLS_AFTER_S = 8
+"""``dask worker`` gives its process this long after SIGTERM."""
+LEAK = """import os
+kept = []
+def work(size_bytes):
+    kept.append(b"x" * size_bytes)
+    return os.getpid()
+"""
 
 
 @contextmanager
@@ -177,6 +188,48 @@ def test_a_dask_worker_that_is_retired_lets_its_call_finish(project):
         (project / "go").touch()
         assert client.reply(held).status == 200
         wait_until(lambda: not is_alive(dask.pid))
+
+
+def test_a_stopped_dask_worker_finishes_a_long_call_while_its_successor_serves(dask, project):
+    scheduler = dask.on.removeprefix("dask://")
+    command = worker_command("127.0.0.1", scheduler, project / "dask", "--nanny")
+    runs = Record(project / "runs")
+    with (
+        running(command, cwd=project, stderr=subprocess.DEVNULL) as nanny,
+        Cluster("jobs:work", "--on", dask.on, "-w", "2", *LONG_TIMEOUTS, cwd=project) as cluster,
+        asker(cluster.address) as client,
+    ):
+        [leaving] = wait_until(lambda: processes(nanny))
+        wait_until(lambda: len(processes(dask)) == 1)
+        cluster.wait_for_workers(2)
+        job = {"until": str(project / "go"), "record": runs.path}
+        held = [client.send(job, once=True) for _ in range(2)]
+        wait_until(lambda: leaving in {run["pid"] for run in runs.every_run()})
+        nanny.terminate()
+        assert client.ask({}, once=True).body["pid"] in processes(dask)
+        time.sleep(NANNY_KILLS_AFTER_S + 1)
+        (project / "go").touch()
+        assert [client.reply(one).status for one in held] == [200, 200]
+        nanny.wait(PATIENCE_S)
+
+
+@pytest.mark.parametrize("limit", [("--max-requests", "3"), ("--max-rss", "150MiB")])
+def test_a_worker_is_recycled_at_its_limit_and_no_call_fails(dask, project, limit):
+    (project / "leak.py").write_text(LEAK)
+    with (
+        Cluster("leak:work", "--on", dask.on, "-w", "1", *limit, cwd=project) as cluster,
+        asker(cluster.address) as client,
+    ):
+        first = client.ask(150 << 20, once=True).body
+
+        def is_replaced():
+            reply = client.ask(0, once=True)
+            assert reply.status == 200
+            return reply.body != first
+
+        wait_until(is_replaced)
+        wait_until(lambda: not is_alive(first))
+        cluster.wait_for_log("is replaced: ")
 
 
 def test_the_scheduler_is_not_idle_while_the_cluster_runs(project):
