@@ -20,7 +20,7 @@ def check_handlers(config: Config) -> int:
     results = check(config, _show_output)
     lines = {result.handler: _line(result) for result in results}
     for pool in config.pools:
-        if not pool.handler:
+        if pool.endpoints or not pool.handler:
             lines[pool.name] = f"ok, {plural(len(pool.endpoints), 'endpoint')}, not contacted"
     width = max(map(len, lines))
     for name, line in lines.items():

@@ -31,8 +31,20 @@ def is_dns_name(endpoint: str) -> bool:
     return endpoint.startswith("dns://")
 
 
-def read_endpoint(text: str) -> str:
-    """Return the text if it is a worker's address or ``dns://NAME:PORT``, else raise ValueError."""
+def read_endpoint(text: str, ports_max: int) -> list[str]:
+    """Return the addresses that an endpoint names, or raise ValueError. It is a worker's address or
+    ``dns://NAME:PORT``, and may have a range of ports such as ``6001-6008``."""
+    found = re.fullmatch(r"((?:tcp|dns)://.*):([0-9]{1,5})-([0-9]{1,5})", text)
+    if not found:
+        return [_read_single_endpoint(text)]
+    ports = range(int(found[2]), int(found[3]) + 1)
+    if not 1 <= len(ports) <= ports_max:
+        fix = f"write the first and the last of at most {ports_max}, like 6001-6008"
+        raise ValueError(f"{text!r} has no valid range of ports; {fix}")
+    return [_read_single_endpoint(f"{found[1]}:{port}") for port in ports]
+
+
+def _read_single_endpoint(text: str) -> str:
     if not is_dns_name(text):
         return read_address(text)
     found = re.fullmatch(r"dns://[\w.-]{1,254}:([0-9]{1,5})", text, re.ASCII)

@@ -120,7 +120,7 @@ class Config(Settings):
             (slot, pool.name, pool.handler)
             for pool in self.pools
             if pool.handler is not None and self.on is None
-            for slot in pool.slots
+            for slot in pool.own_slots
         ]
 
 
@@ -165,7 +165,7 @@ def to_toml(config: Config) -> str:
             line = option_line(option, config)
             lines.append(f"# {line}" if option.name in unset else line)
     plain = PoolConfig(name="", handler=None)
-    optional = ["concurrency", "routes", "weight", "policy", "overflow", "on_empty"]
+    optional = ["endpoints", "concurrency", "routes", "weight", "policy", "overflow", "on_empty"]
     optional += ["preload", "stop_first"]
     for pool in config.pools:
         keys = ["name", "handler", "workers"] if pool.handler else ["name", "endpoints", "probe"]
@@ -345,8 +345,8 @@ def check_workers(config: Config) -> None:
     """Raise ConfigError if the pools are misconfigured, or an address needs a missing key file."""
     _check_pools(config)
     _check_key(config)
-    if config.on is not None and not all(pool.handler for pool in config.pools):
-        raise ConfigError("on needs a handler in every pool: remove the pools with endpoints")
+    if config.on is not None and any(pool.endpoints or not pool.handler for pool in config.pools):
+        raise ConfigError("on needs a handler in every pool, and no endpoints: remove these")
     if config.on is not None and not config.restart:
         raise ConfigError("workers on an engine are always restarted: remove --no-restart")
     if config.on is not None and any(map(config.stops_first, config.pools)):

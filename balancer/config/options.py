@@ -401,7 +401,7 @@ OPTIONS = tuple(option for group in GROUPS.values() for option in group)
 FILE_KINDS = {option.name: option.kind for option in OPTIONS if option.name != "config"}
 """The type of each option that a TOML file may set."""
 PROCESS_LIMITS = ("max_requests", "max_rss", "memory_limit")
-"""The limits that only the workers which the cluster starts can have."""
+"""The limits at which a worker's process is replaced."""
 _POOL_LIMITS = (*PROCESS_LIMITS, "startup_timeout", "try_timeout", "batch_max", "batch_wait")
 POOL_OPTIONS = {option.name: option for option in OPTIONS if option.name in _POOL_LIMITS}
 """The options whose value a pool may replace. ``Config.for_pool`` gives the result."""

@@ -10,7 +10,7 @@ from typing import Any
 from balancer.config.addresses import is_dns_name
 from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
 from balancer.config.cpus_and_thread_limits import usable_cpus
-from balancer.config.options import FILE_KINDS, ON_EMPTY, POOL_OPTIONS, PROCESS_LIMITS
+from balancer.config.options import FILE_KINDS, ON_EMPTY, POOL_OPTIONS
 from balancer.config.value_types_and_ranges import (
     CONCURRENCY,
     ENDPOINT,
@@ -53,7 +53,7 @@ CONCURRENCY_OF_ENDPOINTS = (
     "and start each with 'worker --concurrency N'"
 )
 
-_KEYS_OF_A_HANDLER = ("workers", "env", "worker", "preload", "stop_first", *PROCESS_LIMITS)
+_KEYS_OF_A_HANDLER = ("workers", "env", "worker", "preload", "stop_first")
 _OWN_KEYS = ("workers", "env", "worker")
 """The keys in which ``[[pool]]`` tables of the same name may differ."""
 
@@ -67,19 +67,21 @@ VARIABLE_BYTES_MAX = 128 * 1024 - 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PoolConfig:
-    """The configuration of one pool: a handler to start workers for, or endpoints to connect to."""
+    """The configuration of one pool: a handler to start workers for, endpoints to connect to, or
+    both."""
 
     name: str
     handler: str | None
     workers: int = 0
-    """The number of workers; with a range, its upper bound."""
+    """The number of workers that the cluster starts; with a range, its upper bound."""
     workers_min: int | None = None
     """The lower bound of a range; None if the number is fixed."""
     concurrency: int | None = None
     """How many requests each worker may hold at once; None to use the cluster's ``concurrency``."""
     endpoints: tuple[str, ...] = ()
-    slot_numbers: tuple[int, ...] | None = None
-    """The slot number of each endpoint, which stays the same when the list changes at run time."""
+    endpoint_names: tuple[str, ...] | None = None
+    """The worker's name at each endpoint, which stays the same when the list changes at run time.
+    On an engine, these are the names of the pool's own workers."""
     probe: bool = False
     """True if static endpoints are pinged before use."""
     routes: tuple[str, ...] = ()
@@ -135,9 +137,23 @@ class PoolConfig:
     @property
     def slots(self) -> tuple[str, ...]:
         """The names of the pool's workers. A worker keeps its name when its process is replaced."""
-        places = len(self.endpoints) if self.handler is None else self.workers
-        numbers = self.slot_numbers or range(1, places + 1)
-        return tuple(slot_name(self.name, number) for number in numbers)
+        return tuple(dict.fromkeys([*self.own_slots, *self.endpoint_slots]))
+
+    @property
+    def own_slots(self) -> tuple[str, ...]:
+        """The names of the workers that the cluster starts, on this machine or on an engine."""
+        return tuple(slot_name(self.name, number + 1) for number in range(self.workers))
+
+    @property
+    def endpoint_slots(self) -> dict[str, str]:
+        """The address of each worker at an endpoint or on an engine, by its name."""
+        names = self.endpoint_names or map(self.endpoint_name, range(1, len(self.endpoints) + 1))
+        return dict(zip(names, self.endpoints, strict=True))
+
+    def endpoint_name(self, number: int) -> str:
+        """Return the name of the worker at an endpoint. Beside a handler, its number follows an
+        ``r`` for remote, because ``scale`` may need any plain number for a local worker."""
+        return f"{self.name}-r{number}" if self.handler else slot_name(self.name, number)
 
     @property
     def awaits_endpoints(self) -> bool:
@@ -173,16 +189,20 @@ def read_pool(table: Mapping[str, Any], source: str) -> Mapping[str, Any]:
             text = f"{name} holds for all pools; write it above the first [[pool]]"
             raise ConfigError(f"{source}: {text}")
     check_keys(source, table, POOL_KEYS)
-    is_static = bool(table.get("endpoints")) or ("endpoints" in table and "handler" not in table)
-    if is_static == ("handler" in table):
-        raise ConfigError(f"{source}: write either a handler or a list of endpoints")
+    is_static = "handler" not in table
+    if is_static and "endpoints" not in table:
+        raise ConfigError(f"{source}: write a handler, a list of endpoints, or both")
     if is_static and "concurrency" in table:
         raise ConfigError(f"{source}: {CONCURRENCY_OF_ENDPOINTS}")
-    for misplaced in _KEYS_OF_A_HANDLER if is_static else ("probe",):
-        if misplaced in table:
-            owner = "handler" if is_static else "endpoints"
-            raise ConfigError(f"{source}: {misplaced} goes with {owner}; remove it")
-    return {key: _read_key(key, value, f"{source}: {key}") for key, value in table.items()}
+    for misplaced in _KEYS_OF_A_HANDLER:
+        if is_static and misplaced in table:
+            raise ConfigError(f"{source}: {misplaced} goes with handler; remove it")
+    if "probe" in table and "endpoints" not in table:
+        raise ConfigError(f"{source}: probe goes with endpoints; remove it")
+    values = {key: _read_key(key, value, f"{source}: {key}") for key, value in table.items()}
+    if not is_static and not values.pop("probe", True):
+        raise ConfigError(f"{source}: endpoints beside a handler are always probed; remove probe")
+    return values
 
 
 def _read_key(key: str, value: object, source: str) -> Any:
@@ -190,8 +210,15 @@ def _read_key(key: str, value: object, source: str) -> Any:
         return read_env(value, source)
     if key == "worker":
         return read_workers(value, source)
-    read = read_all if key in ("endpoints", "routes") else read_value
+    if key == "endpoints":
+        return read_endpoints(value, source)
+    read = read_all if key == "routes" else read_value
     return read(_VALUE_TYPES[key], value, source)
+
+
+def read_endpoints(texts: object, source: str) -> tuple[str, ...]:
+    """Parse a list of endpoints. A range of ports becomes one address for each port."""
+    return tuple(address for one in read_all(ENDPOINT, texts, source) for address in one)
 
 
 def read_env(table: object, source: str) -> Variables:
@@ -276,7 +303,8 @@ def _join(tables: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
     name = tables[0]["name"]
     handlers = {table.get("handler") for table in tables}
     if len(handlers) > 1 or None in handlers:
-        raise ConfigError(f"two pools are called {name!r}; give each a name of its own")
+        other = ", or write the endpoints of both in one" if None in handlers else ""
+        raise ConfigError(f"two pools are called {name!r}; give each a name of its own{other}")
     joined: dict[str, Any] = {}
     for table in tables:
         for key, value in table.items():

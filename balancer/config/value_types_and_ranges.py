@@ -212,7 +212,7 @@ _SWITCH_TEXTS = {"true": True, "false": False, "1": True, "0": False, "yes": Tru
 
 NAME = ValueType("NAME", _read_name, str)
 ADDRESS = ValueType("ADDRESS", read_address, str)
-ENDPOINT = ValueType("ADDRESS", read_endpoint, str)
+ENDPOINT = ValueType("ADDRESS", lambda text: read_endpoint(text, WORKERS_MAX), " ".join)
 ENGINE = ValueType("ENGINE", read_engine, str)
 WEB_ADDRESS = ValueType("HOST:PORT", read_web_address, str)
 HTTP_ADDRESS = ValueType("HOST:PORT|unix:PATH", read_http_address, str)

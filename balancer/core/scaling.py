@@ -6,6 +6,8 @@ The rule: a request that waits for busy workers gets a new one, and a worker tha
 Only the worker knows whether it has background work. So it is asked before it is stopped, and gets
 no request until it has answered.
 
+- A range counts only the pool's own workers. Those at endpoints are never stopped, and one that is
+  down is not expected back.
 - No more workers start than requests wait for them. Hedging starts none.
 - With lanes, the workers up to the lower bound share the requests. Each further one gets what finds
   those before it full.
@@ -68,15 +70,15 @@ class Scaling:
         """Start workers until the pool has its lower bound, and each request that waits has a
         place in a worker that is about to come."""
         bounds = pool.settings.range
-        is_too_small = bounds is None or len(pool.members) < bounds.least
+        is_too_small = bounds is None or pool.own < bounds.least
         if not (is_too_small or self._queue.places or self._own_process.without_process):
             return
         free = sorted([one for one in pool.spares if pool.spares[one] is Spare.FREE], key=by_number)
-        while free and (bounds is None or len(pool.members) < bounds.least):
+        while free and (bounds is None or pool.own < bounds.least):
             self._start(pool, free.pop(0))
         if bounds is None or not free:
             return
-        coming = [one for one in pool.members.values() if one.state in _COMING]
+        coming = [one for one in pool.members.values() if one.is_ours and one.state in _COMING]
         places = len(coming) * bounds.concurrency
         for request in self._waiting_for(pool):
             if places:
@@ -156,7 +158,7 @@ class Scaling:
         member.alarm = None
         pool = member.pool
         bounds = pool.settings.range
-        is_needed = bounds is None or pool.serving < bounds.least or self._is_awaited(member)
+        is_needed = bounds is None or pool.own_serving < bounds.least or self._is_awaited(member)
         if is_needed or event.background_work:
             self._keep(member, now)
             self._core.pools.move(member, Signal.READY)
@@ -209,12 +211,13 @@ def _has_idle_for(request: Request, pool: Pool) -> bool:
 
 def _has_surplus(pool: Pool) -> bool:
     bounds = pool.settings.range
-    return bounds is not None and pool.serving > bounds.least
+    return bounds is not None and pool.own_serving > bounds.least
 
 
 def _idle_workers(pool: Pool) -> list[Member]:
-    """Return the workers without any request. One with lanes is in ``idle`` while it has room."""
-    return [member for member in pool.idle.values() if not member.load]
+    """Return the pool's own workers that have no request. One with lanes is in ``idle`` while it
+    has room."""
+    return [member for member in pool.idle.values() if member.is_ours and not member.load]
 
 
 def _number_of(member: Member) -> tuple[int, str]:

@@ -37,7 +37,7 @@ class LauncherProcess:
         """Set when the cluster is ready or has ended."""
         # A command may add workers during the start, so each pool lists all that it can have.
         self._unready_pools = [
-            replace(pool, workers=WORKERS_MAX).slots for pool in config.pools if pool.handler
+            replace(pool, workers=WORKERS_MAX).own_slots for pool in config.pools if pool.handler
         ]
         """For each pool with a handler that has had no worker yet: the names of its workers."""
         self._is_announced = False

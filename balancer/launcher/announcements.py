@@ -85,7 +85,9 @@ class Announcements:
     def on_worker_ready(self, slot: str) -> None:
         """Note that the balancer can now send requests to this worker."""
         if not self._is_start_over:
-            self._served_pools.update(pool.name for pool in self._pools() if slot in pool.slots)
+            # A worker at an endpoint does not show that the pool's own workers can start.
+            served = (one.name for one in self._pools() if slot in (one.own_slots or one.slots))
+            self._served_pools.update(served)
             self._is_start_over = not self.starting_pools
         self.on_ready("worker")
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import count
+from itertools import chain, count
 
 from balancer.config.addresses import is_dns_name
 from balancer.config.cluster import Config
@@ -16,19 +16,25 @@ class EndpointLists:
 
     def __init__(self) -> None:
         self.entries: dict[str, tuple[str, ...]] = {}
-        """By pool of endpoints: its tcp, ipc and dns addresses."""
+        """By pool: its tcp, ipc and dns addresses."""
         self.found: dict[str, Sequence[str]] = {}
-        """By dns address: the tcp addresses of its latest successful look-up."""
+        """By ``dns://NAME``: the tcp addresses, without a port, of its latest successful
+        look-up."""
         self.placed: Mapping[str, Sequence[str]] = {}
         """By pool on an engine: the address of each slot, empty while it has no ready worker."""
         self._config = Config()
         self._numbers: dict[str, dict[str, int]] = {}
-        """By pool of endpoints: the slot number of each address."""
+        """By pool: the slot number of each address."""
         self._changing: set[str] = set()
 
     @property
-    def dns_names(self) -> list[str]:
-        return [one for entries in self.entries.values() for one in entries if is_dns_name(one)]
+    def dns_names(self) -> dict[str, list[int]]:
+        """The listed ports of each ``dns://NAME``. A name is looked up once for all of them."""
+        ports: dict[str, list[int]] = {}
+        for entry in filter(is_dns_name, chain(*self.entries.values())):
+            name, _, port = entry.rpartition(":")
+            ports.setdefault(name, []).append(int(port))
+        return ports
 
     def configure(self, config: Config) -> None:
         """Apply the worker addresses of a new configuration. A pool whose list is unchanged there
@@ -39,9 +45,9 @@ class EndpointLists:
         for name in before.keys() - after.keys():
             del self.entries[name], self._numbers[name]
         for pool in config.pools:
-            if pool.handler is None and before.get(pool.name) != pool.endpoints:
+            if before.get(pool.name) != pool.endpoints:
                 self.entries[pool.name] = pool.endpoints
-                if pool.awaits_endpoints:
+                if pool.handler or pool.awaits_endpoints:
                     self._changing.add(pool.name)
                 else:
                     self._changing.discard(pool.name)
@@ -61,12 +67,17 @@ class EndpointLists:
         """Return the pool's configuration with its current worker addresses filled in."""
         if self._config.on is not None:
             addresses = (*self.placed.get(pool.name, ()), *[""] * pool.workers)
-            return replace(pool, endpoints=addresses[: pool.workers], probe=True)
-        if pool.handler is not None or pool.name not in self._changing:
+            names = pool.own_slots
+            return replace(
+                pool, endpoints=addresses[: len(names)], endpoint_names=names, probe=True
+            )
+        if pool.name not in self._changing:
             return pool
         numbers = self._numbers[pool.name]
         ordered = tuple(sorted(numbers, key=numbers.__getitem__))
-        return replace(pool, endpoints=ordered, slot_numbers=tuple(sorted(numbers.values())))
+        names = tuple(pool.endpoint_name(numbers[address]) for address in ordered)
+        probe = pool.probe or pool.handler is not None
+        return replace(pool, endpoints=ordered, endpoint_names=names, probe=probe)
 
     def _assign_slots(self) -> None:
         """Give each address of a pool a worker number. Leave out those that another pool uses, and
@@ -83,12 +94,16 @@ class EndpointLists:
                 taken.update(addresses)
 
     def _expand(self, entries: Iterable[str]) -> Iterable[str]:
-        groups = (self.found.get(one, ()) if is_dns_name(one) else [one] for one in entries)
-        return dict.fromkeys(address for group in groups for address in group)
+        addresses: list[str] = []
+        for entry in entries:
+            name, _, port = entry.rpartition(":")
+            found = [f"{host}:{port}" for host in self.found.get(name, ())]
+            addresses += found if is_dns_name(entry) else [entry]
+        return dict.fromkeys(addresses)
 
 
 def _lists_of(config: Config) -> dict[str, tuple[str, ...]]:
-    return {pool.name: pool.endpoints for pool in config.pools if pool.handler is None}
+    return {pool.name: pool.endpoints for pool in config.pools}
 
 
 def _renumber(before: Mapping[str, int], addresses: Iterable[str]) -> dict[str, int]:

@@ -59,18 +59,18 @@ class EndpointSlots:
         # Add new workers first. If a pool had no worker in between, its waiting requests would be
         # refused.
         for pool in config.pools:
-            for slot, address in zip(pool.slots, pool.endpoints, strict=False):
+            for slot, address in pool.endpoint_slots.items():
                 if not address:
                     self._stopped.discard(slot)
                 self.addresses[slot] = "" if slot in self._stopped else address
                 self._pools[slot] = pool
                 if slot not in before:
-                    is_ours = pool.handler is not None
+                    is_ours = config.on is not None
                     self._transport.emit(SlotAdded(slot, pool.name, is_ours=is_ours))
                 if self.addresses[slot]:
                     endpoints.add(slot, address, pool.probe)
         self._changing_pools = {
-            pool.name for pool in config.pools if pool.slot_numbers is not None and not pool.handler
+            one.name for one in config.pools if one.endpoint_names is not None and not one.handler
         }
         self._update_placeholders()
         for slot, address in before.items():

@@ -67,8 +67,8 @@ def test_a_pool_may_complete_the_options_of_the_cluster() -> None:
     assert config.for_pool(config.pools[0]).limits.batch_wait_s == 0.005
 
 
-def test_endpoints_have_time_limits_but_no_limits_for_their_processes() -> None:
+def test_endpoints_have_time_limits_and_limits_for_their_processes() -> None:
     pool = {"endpoints": ["ipc:///tmp/worker"]}
     assert from_options([pool | {"try_timeout": "1s"}], {}).pools[0].sets("try_timeout")
-    with pytest.raises(ConfigError, match="memory_limit goes with handler"):
-        from_options([pool | {"memory_limit": "1GiB"}], {})
+    config = from_options([pool | {"memory_limit": "1GiB"}], {})
+    assert config.for_pool(config.pools[0]).memory_limit_bytes == 1 << 30

@@ -44,11 +44,11 @@ def test_pools_and_limits_may_change(new: Config) -> None:
         (replace(OLD, http="127.0.0.1:80"), "http cannot change"),
         (
             replace(OLD, pools=(PoolConfig(name="s", handler="m:a"),)),
-            "pool 's' cannot change between",
+            "pool 's' cannot gain or lose its handler",
         ),
         (
             replace(OLD, pools=(PoolConfig(name="a", handler=None),)),
-            "pool 'a' cannot change between",
+            "pool 'a' cannot gain or lose its handler",
         ),
     ],
 )

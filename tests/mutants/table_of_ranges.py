@@ -13,12 +13,12 @@ RANGES: dict[str, Slips] = {
             "is Spare.FREE], key=by_number)[::-1]",
         ),
         "range: a pool stays below its lower bound": (
-            "while free and (bounds is None or len(pool.members) < bounds.least):",
+            "while free and (bounds is None or pool.own < bounds.least):",
             "while free and bounds is None:",
         ),
         "range: a pool that has lost its range keeps spare slots": (
-            "while free and (bounds is None or len(pool.members) < bounds.least):",
-            "while free and bounds is not None and len(pool.members) < bounds.least:",
+            "while free and (bounds is None or pool.own < bounds.least):",
+            "while free and bounds is not None and pool.own < bounds.least:",
         ),
         "range: a connecting worker is not counted as coming": (
             "_COMING = {State.DOWN, State.CONNECTING}",
@@ -66,15 +66,15 @@ RANGES: dict[str, Slips] = {
         "range: the lowest number is asked first": (", reverse=True):", "):"),
         "range: a worker is asked at the lower bound": ("elif _has_surplus(pool) and ", "elif "),
         "range: one worker too many stays": (
-            "pool.serving > bounds.least",
-            "pool.serving > bounds.least + 1",
+            "pool.own_serving > bounds.least",
+            "pool.own_serving > bounds.least + 1",
         ),
-        "range: a worker with busy lanes is asked": (" if not member.load]", "]"),
+        "range: a worker with busy lanes is asked": (" and not member.load]", "]"),
         "range: a worker stops with background work": (
             "if is_needed or event.background_work:",
             "if is_needed:",
         ),
-        "range: a worker stops below the lower bound": (" or pool.serving < bounds.least", ""),
+        "range: a worker stops below the lower bound": (" or pool.own_serving < bounds.least", ""),
         "range: a worker stops although a request waits": (
             "bounds.least or self._is_awaited(member)",
             "bounds.least",

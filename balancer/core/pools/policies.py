@@ -40,7 +40,8 @@ def _load(member: Member) -> int:
 def _fill_in_order(idle: list[Member], pool: Pool, least: int) -> list[Member]:
     """Put the workers above the lower bound last, by their numbers. If they shared the requests
     evenly, none would ever be idle and stop."""
-    further = sorted(pool.members, key=by_number)[least:]
+    own = [member.slot for member in pool.members.values() if member.is_ours]
+    further = sorted(own, key=by_number)[least:]
     places = {slot: place for place, slot in enumerate(further)}
     return sorted(idle, key=lambda member: places.get(member.slot, -1))
 

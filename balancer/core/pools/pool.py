@@ -185,6 +185,9 @@ class Pool:
         on. New and readmitted workers are put first, because the others are known to be good."""
         self.serving = 0
         """How many workers are in rotation, idle or busy."""
+        self.own = 0
+        """How many members the cluster starts itself. A range does not count the endpoints."""
+        self.own_serving = 0
         self.ejected = 0
         self.concurrency = 1
         """How many requests a worker takes at once; the highest number if they differ."""
@@ -342,6 +345,7 @@ class Pools:
             member = Member(slot, pool, is_ours)
             self._members[slot] = member
             pool.members[slot] = member
+            pool.own += is_ours
             if slot in pool.spares:
                 pool.spares[slot] = Spare.STARTING
                 pool.backlog = None  # with one more worker it may keep up
@@ -357,6 +361,7 @@ class Pools:
         if member is None:
             return []
         del member.pool.members[slot]
+        member.pool.own -= member.is_ours
         member.pool.replaced_slots.discard(slot)
         self._note_change(member.pool)
         self._newest.pop(slot, None)
@@ -528,10 +533,12 @@ class Pools:
         self._note_change(pool)
         if before in IN_ROTATION:
             pool.serving -= 1
+            pool.own_serving -= member.is_ours
         elif before is State.EJECTED:
             pool.ejected -= 1
         if state in IN_ROTATION:
             pool.serving += 1
+            pool.own_serving += member.is_ours
         elif state is State.EJECTED:
             pool.ejected += 1
         if state is _IDLE and pool.spares:

@@ -87,7 +87,7 @@ def _without_balancer(config: Config, supervisor: WorkerSupervisor) -> Figures:
         and process.link.was_ever_in_rotation
     ]
     for pool in config.pools:
-        names += (name for name, at in zip(pool.slots, pool.endpoints, strict=False) if at)
+        names += (name for name, at in pool.endpoint_slots.items() if at)
     return {
         "workers": dict.fromkeys(names, _UNKNOWN),
         "pools": [],
@@ -188,7 +188,7 @@ def _endpoint_statuses(
             "stack": "",
         }
         for pool in config.pools
-        for slot, endpoint in zip(pool.slots, pool.endpoints, strict=False)
+        for slot, endpoint in pool.endpoint_slots.items()
         if not supervisor.is_spare(slot)
     ]
     for row in rows:
@@ -214,7 +214,8 @@ def _pool_statuses(
 
 
 def _pool_sizes(pool: PoolConfig, supervisor: WorkerSupervisor) -> dict[str, int]:
-    slots = pool.slots
+    """Count a pool's workers as ``scale`` does. Endpoints count only in a pool without others."""
+    slots = pool.own_slots or pool.slots
     spare = [slot for slot in slots if supervisor.is_spare(slot)]
     return {
         "workers": len(slots) - len(spare),

@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from balancer.config.cluster import check_workers
-from balancer.config.config_error_and_checks import ConfigError, read_all
-from balancer.config.pools import PoolConfig
-from balancer.config.value_types_and_ranges import ENDPOINT, WORKERS_MAX, WorkerCount
+from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.pools import PoolConfig, read_endpoints
+from balancer.config.value_types_and_ranges import WORKERS_MAX, WorkerCount
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown
@@ -178,7 +178,8 @@ class Operations:
         self._refuse_in_reload()
         config = self._context.config
         pool = self._pool(pool_name)
-        others = sum(one.workers for one in config.pools) - pool.workers
+        others = sum(len(one.slots) for one in map(self._context.endpoints.apply, config.pools))
+        others -= pool.workers
         if not 1 <= count.most <= WORKERS_MAX - others:
             raise CommandRefused(
                 f"{count} workers are not possible: 1 to {WORKERS_MAX - others} are"
@@ -207,8 +208,7 @@ class Operations:
         lists = self._context.endpoints
         if pool_name not in lists.entries:
             known = ", ".join(lists.entries)
-            fix = f", but {known}" if known else ": configure a [[pool]] with endpoints = []"
-            raise CommandRefused(f"there is no pool {quoted(pool_name)} of endpoints here{fix}")
+            raise CommandRefused(f"there is no pool {quoted(pool_name)} here, but {known}")
         entries = self._read_endpoints(pool_name, texts)
         before = set(lists.entries[pool_name])
         after = set(entries)
@@ -229,7 +229,7 @@ class Operations:
         them."""
         config = self._context.config
         try:
-            entries = read_all(ENDPOINT, texts, "endpoints")
+            entries = read_endpoints(texts, "endpoints")
             lists = {**self._context.endpoints.entries, pool_name: entries}
             pools = (replace(pool, endpoints=lists.get(pool.name, ())) for pool in config.pools)
             check_workers(replace(config, pools=tuple(pools)))

@@ -220,6 +220,6 @@ def refuse_what_cannot_change(old: Config, new: Config) -> None:
         is_static = pool.handler is None
         if was_static.get(pool.name, is_static) != is_static:
             raise ConfigError(
-                f"pool {pool.name!r} cannot change between a handler and endpoints while the "
-                "cluster runs: give the new one another name"
+                f"pool {pool.name!r} cannot gain or lose its handler while the cluster runs: "
+                "give the new one another name"
             )

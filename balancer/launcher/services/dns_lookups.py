@@ -67,8 +67,8 @@ class KnownAddresses:
 
 
 def look_up(name: str) -> Message:
-    """Return the tcp addresses of ``dns://NAME:PORT``, or the error."""
-    host, _, port = name.removeprefix("dns://").rpartition(":")
+    """Return the tcp addresses of ``dns://NAME``, without a port, or the error."""
+    host = name.removeprefix("dns://")
     try:
         records = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
@@ -76,7 +76,7 @@ def look_up(name: str) -> Message:
     # A worker with addresses of both kinds must not count as two.
     hosts = {str(address[0]) for family, *_, address in records if family == socket.AF_INET}
     hosts = hosts or {f"[{address[0]}]" for *_, address in records}
-    return {"addresses": [f"tcp://{one}:{port}" for one in sorted(hosts)]}
+    return {"addresses": [f"tcp://{one}" for one in sorted(hosts)]}
 
 
 def follow(

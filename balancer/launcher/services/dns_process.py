@@ -40,20 +40,21 @@ class DnsProcess(SupervisedProcess[Message, Message]):
 
     def _on_message(self, message: Message) -> None:
         name = message["name"]
-        if name not in self._lists.dns_names:
+        if not (ports := self._lists.dns_names.get(name)):
             return
-        if error := message.get("error") or self._refusal(message["addresses"]):
+        shown = f"{name}:{ports[0]}" if len(ports) == 1 else name
+        if error := message.get("error") or self._refusal(message["addresses"], ports[0]):
             kept = plural(len(self._lists.found.get(name, ())), "address", "addresses")
-            self._log(f"cannot look up {name} ({error}); it keeps its {kept}", "warning")
+            self._log(f"cannot look up {shown} ({error}); it keeps its {kept}", "warning")
             return
-        self._log(f"{name} has {plural(len(message['addresses']), 'address', 'addresses')}")
+        self._log(f"{shown} has {plural(len(message['addresses']), 'address', 'addresses')}")
         self._lists.set_found(name, message["addresses"])
         self._on_change()
 
-    def _refusal(self, addresses: list[str]) -> str:
+    def _refusal(self, addresses: list[str], port: int) -> str:
         try:
             for address in addresses if self._context.config.key is None else ():
-                check_is_local(address)
+                check_is_local(f"{address}:{port}")
         except ValueError as error:
             return str(error)
         return ""

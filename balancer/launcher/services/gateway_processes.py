@@ -159,7 +159,7 @@ class HttpProcess(WebProcess):
                     "is_ready": is_ready,
                 }
             )
-        is_local = config.on is None and all(pool.handler for pool in config.pools)
+        is_local = all(pool.handler and not pool.endpoints for pool in config.pools)
         max_upload_bytes = config.max_upload_bytes if is_local else None
         return {
             "pools": pools,

@@ -119,7 +119,7 @@ class WorkerSupervisor:
     def reload(self, config: Config) -> None:
         """Apply a new configuration: the limits immediately, then the workers one after another."""
         for pool in self.config_with_routes().pools:
-            former = replace(pool, handler=None, workers=0, endpoints=(), slot_numbers=None)
+            former = replace(pool, handler=None, workers=0, endpoints=(), endpoint_names=None)
             self._former_pools[pool.name] = former
         # A pool that returns after its removal may have other functions.
         present = {pool.name for pool in self.config_for_balancer().pools}

@@ -76,7 +76,10 @@ function poolNamed(name) {
 function drawPool(part, workers, facts, onOpen) {
   const serving = workers.filter(isInRotation).length;
   const busy = workers.filter((worker) => worker.state === "busy").length;
-  const words = [`${serving} of ${facts?.workers ?? workers.length} in rotation`, `${busy} busy`];
+  // The size of a pool with a handler does not count its endpoints, whose names end like -r1.
+  const remote = workers.filter((worker) => /-r\d+$/.test(worker.name)).length;
+  const total = facts?.workers === undefined ? workers.length : facts.workers + remote;
+  const words = [`${serving} of ${total} in rotation`, `${busy} busy`];
   if (hasRange(facts)) {
     if (workers.length === 0) words.splice(0, words.length, "starts a worker on demand");
     words.unshift(`${facts.workers} of ${facts.workers_min}..${facts.workers_max} workers`);
