@@ -18,7 +18,7 @@ COMMANDS = {
     "stop": ("", "finish the open requests, stop, and wait for the end"),
     "bench": ("", "measure a cluster under load, also while workers are killed"),
     "check": ("[HANDLER ...]", "check the options and import each handler; start nothing"),
-    "worker": ("HANDLER --bind ADDRESS", "run one worker that a cluster has as an endpoint"),
+    "worker": ("HANDLER --bind ADDRESS", "run workers that a cluster has as endpoints"),
     "key": ("", "print a secret for the key file that other machines need"),
     "systemd": ("[worker] HANDLER ...", "print a systemd unit that runs a cluster or a worker"),
 }

@@ -67,7 +67,10 @@ def main() -> int:
     """Run the worker; the result is its exit code."""
     options = parse_arguments(is_own_command=__name__ == "__main__")
     if options.workers and options.launcher_fd is None:
-        _set_variables(options.workers)
+        from balancer.config.cpus_and_thread_limits import thread_limits
+
+        # All workers inherit the limits. With several, each gets its own number later.
+        os.environ.update(thread_limits(os.environ, options.workers), WORKER_NUMBER="1")
     lacks_supervisor = options.key is not None and options.private_dir is None
     lacks_log_writer = options.log_format == "json" and options.launcher_fd is None
     if options.bind and (lacks_supervisor or lacks_log_writer):
@@ -123,14 +126,6 @@ def main() -> int:
         if handler is None:
             return _run_app(built[0], context, options, launcher)
         return _run_handler(handler, context, options, launcher)
-
-
-def _set_variables(workers: int) -> None:
-    """Set the variables that the first of a cluster's own workers gets. The others inherit them,
-    with another number."""
-    from balancer.config.cpus_and_thread_limits import thread_limits
-
-    os.environ.update(thread_limits(os.environ, workers), WORKER_NUMBER="1")
 
 
 def _follow_handover() -> None:

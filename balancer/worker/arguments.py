@@ -44,7 +44,7 @@ def parse_arguments(
         help="the key file of the cluster: encrypt, allow any tcp address, restart after a hang",
     )
     help = "with --key: run N workers on consecutive ports, each with its share of the CPUs"
-    parser.add_argument("-w", "--workers", type=_workers, metavar="N", help=help)
+    parser.add_argument("-w", "--workers", type=_count, metavar="N", help=help)
     parser.add_argument("--private-dir", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--name", help="what this worker is called in its messages")
     help = "largest request or reply; give the --max-body of the cluster (default: 16MiB)"
@@ -117,15 +117,9 @@ def _several_problem(options: argparse.Namespace) -> str:
     return ""
 
 
-def _workers(text: str) -> int:
-    from balancer.config.value_types_and_ranges import WORKERS_MAX  # slow to import
-
-    return _count(text, WORKERS_MAX)
-
-
-def _count(text: str, highest: int = LANES_MAX) -> int:
-    if not (text.isdecimal() and len(text) < 10 and 1 <= int(text) <= highest):
-        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number from 1 to {highest}")
+def _count(text: str) -> int:
+    if not (text.isdecimal() and len(text) < 10 and 1 <= int(text) <= LANES_MAX):
+        raise argparse.ArgumentTypeError(f"{quoted(text)} is not a number from 1 to {LANES_MAX}")
     return int(text)
 
 

@@ -137,12 +137,11 @@ def test_a_failed_first_start_stops_all(tmp_path):
         assert "READY=1" not in command.states()
 
 
-def test_nothing_starts_if_a_port_is_taken(tmp_path):
+def test_all_stop_if_a_port_is_taken(tmp_path):
     first = two_free_ports()
     with socket.create_server(("127.0.0.1", first + 1)), running(tmp_path, first) as command:
         assert command.process.wait(PATIENCE_S) == 3
-        [line] = command.log().splitlines()
-    assert f"cannot bind tcp://127.0.0.1:{first + 1}" in line
+    assert f"cannot bind tcp://127.0.0.1:{first + 1}" in command.log()
 
 
 def test_a_single_worker_gets_the_variables_too(tmp_path):

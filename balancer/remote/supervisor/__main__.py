@@ -10,12 +10,11 @@ from contextlib import closing
 from functools import partial
 from types import SimpleNamespace
 
-from balancer.launcher.text_and_json_log import Console
 from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.net.listener import CannotBind, Listener
 from balancer.remote.supervisor.connections import PeerConnections
-from balancer.remote.supervisor.json_log import CLOSE_TIMEOUT_S, JsonLog, WorkerLog, run_worker
-from balancer.remote.supervisor.several_workers import ParentLink, SeveralWorkers, addresses_of
+from balancer.remote.supervisor.json_log import JsonLog, WorkerLog, run_worker
+from balancer.remote.supervisor.several_workers import ParentLink, SeveralWorkers
 from balancer.remote.supervisor.supervisor import (
     LaunchedSupervisor,
     Supervisor,
@@ -32,7 +31,7 @@ def main() -> int:
     if hasattr(options, "has_siblings"):
         code = _supervise(options, ParentLink())
     elif (options.workers or 1) > 1:
-        code = _run_several(options)
+        code = SeveralWorkers(options, sys.argv[2:]).run()
     elif options.log_format == "json":
         with closing(JsonLog(options)) as json_log:
             has_key = options.key is not None
@@ -42,22 +41,6 @@ def main() -> int:
     if code < 0:
         end_by_signal(-code)
     return code
-
-
-def _run_several(options: SimpleNamespace) -> int:
-    """Run ``-w N``, unless the key file or one of the ports is unusable. Return the exit code."""
-    console = Console(options.log_format)
-    console.release()
-    try:
-        KeyFile(options.key)
-        for address in addresses_of(options):
-            Listener(address).close()
-        return SeveralWorkers(options, sys.argv[2:], console).run()
-    except (KeyFileError, CannotBind) as error:
-        console.write("workers", f"error: {error}", "error")
-        return EXIT_BOOT_ERROR if isinstance(error, CannotBind) else EXIT_BAD_ARGUMENTS
-    finally:
-        console.close(CLOSE_TIMEOUT_S)
 
 
 def _supervise(options: SimpleNamespace, json_log: WorkerLog | None) -> int:
@@ -76,7 +59,7 @@ def _supervise(options: SimpleNamespace, json_log: WorkerLog | None) -> int:
     supervisor = kind(options, sys.argv[2:], listener.address, json_log)
     loop = supervisor.loop
     if isinstance(json_log, ParentLink):
-        supervisor.on_first_ready = json_log.report_ready
+        supervisor.on_first_ready = partial(json_log.send, "ready")
     supervisor.attach()
     supervisor.start()
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])  # a launcher has blocked it

@@ -22,17 +22,9 @@ from balancer.process.child_process import LineReader, NoProcess, Process, pytho
 from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 from balancer.process.working_directory import WorkingDirectory
+from balancer.remote.supervisor.json_log import CLOSE_TIMEOUT_S
 from balancer.text.app_names import without_arguments
 from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
-
-
-def addresses_of(options: SimpleNamespace) -> list[str]:
-    """Return the address of each worker. With the port ``*`` or 0, each takes a free port."""
-    host, _, port = options.bind.rpartition(":")
-    first = 0 if port == "*" else int(port)
-    return [
-        f"{host}:{first + index}" if first else options.bind for index in range(options.workers)
-    ]
 
 
 class ParentLink:
@@ -45,33 +37,29 @@ class ParentLink:
         parent_death.watch(self._socket.fileno())
 
     def write(self, text: str, level: str = "info") -> None:
-        self._send("log", text, level)
+        self.send("log", text, level)
 
     def write_output(self, line: str) -> None:
-        self._send("output", line)
+        self.send("output", line)
 
-    def report_ready(self) -> None:
-        self._send("ready")
-
-    def _send(self, *message: str) -> None:
+    def send(self, *message: str) -> None:
         with self._lock, suppress(OSError):
             self._socket.sendall(f"{json.dumps(message)}\n".encode())
 
 
 class SeveralWorkers:
-    """Keep one supervisor running for each address. If the first start of one fails, all stop."""
+    """Keep one supervisor running for each port. If the first start of one fails, all stop."""
 
-    def __init__(self, options: SimpleNamespace, command: Sequence[str], console: Console) -> None:
+    def __init__(self, options: SimpleNamespace, command: Sequence[str]) -> None:
         self._options = options
         self._command = command
-        self._console = console
+        self._console = Console(options.log_format)
         self._name = options.name or without_arguments(options.handler)
-        self._addresses = dict(enumerate(addresses_of(options), 1))
         self._project = WorkingDirectory()
         self._loop = Loop()
-        self._never_ready = set(self._addresses)
+        self._never_ready = set(range(1, options.workers + 1))
         self._ready_at: dict[int, float] = {}
-        self._policies = {number: RestartPolicy() for number in self._addresses}
+        self._policies = {number: RestartPolicy() for number in self._never_ready}
         self._exit_code: int | None = None
         """Set when the stop begins."""
 
@@ -82,23 +70,27 @@ class SeveralWorkers:
         self._loop.on_signal(signal.SIGABRT, partial(self._signal_all, signal.SIGABRT))
         if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores it
             self._loop.on_signal(signal.SIGHUP, self._stop)
-        for number in self._addresses:
+        self._console.release()
+        for number in sorted(self._never_ready):
             self._start(number)
         while self._exit_code is None or self._loop.children:
             self._loop.turn()
+        self._console.close(CLOSE_TIMEOUT_S)
         return self._exit_code
 
     def _start(self, number: int) -> None:
         if self._exit_code is not None:
             return
-        name, address = f"{self._name}-{number}", self._addresses[number]
+        name, address = f"{self._name}-{number}", self._options.bind
+        host, _, port = address.rpartition(":")
+        if port != "*" and int(port):  # otherwise each worker takes a free port
+            address = f"{host}:{int(port) + number - 1}"
         options = vars(self._options) | {"name": name, "bind": address, "has_siblings": True}
         # The worker's spans are named by --name or else by --bind. The last of two flags counts.
         flags = [f"--name={name}" if self._options.name else f"--bind={address}"]
         worker = [self._command[0], "-u", *self._command[1:], *flags]
         environment = os.environ | {"WORKER_NUMBER": str(number), "NOTIFY_SOCKET": ""}
-        if systemd.is_journal():
-            environment[systemd.JOURNAL_VARIABLE] = "1"
+        environment |= {systemd.JOURNAL_VARIABLE: "1"} if systemd.is_journal() else {}
         try:
             process = Process(
                 [*python("balancer.remote.supervisor"), json.dumps(options), *worker],
@@ -131,7 +123,9 @@ class SeveralWorkers:
                 self._never_ready.discard(number)
                 self._ready_at[number] = monotonic()
                 if is_last and self._exit_code is None:
-                    self._console.write(self._name, f"all {len(self._addresses)} workers are ready")
+                    self._console.write(
+                        self._name, f"all {self._options.workers} workers are ready"
+                    )
                     systemd.notify("READY=1")
 
     def _on_end(self, number: int, code: int, what: str) -> None:
@@ -144,8 +138,8 @@ class SeveralWorkers:
         else:
             now, ready_at = monotonic(), self._ready_at.pop(number, None)
             delay_s = self._policies[number].delay_s(now, now - ready_at if ready_at else None)
-            next_step = f"restarting {describe_delay(delay_s)}"
-            self._console.write(self._name, f"{text}; {next_step}", "warning")
+            text += f"; restarting {describe_delay(delay_s)}"
+            self._console.write(self._name, text, "warning")
             self._loop.after(delay_s, partial(self._start, number))
 
     def _stop(self, exit_code: int = 0) -> None:
