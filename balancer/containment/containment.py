@@ -25,9 +25,6 @@ from balancer.process.event_loop import Loop
 from balancer.text.units import format_size_bytes
 
 UNWIND_S = 1.0
-PROGRAMS_GRACE_S = 0.5
-"""So long a handler that unwinds may end its programs itself. Then they are killed, because the
-handler may be waiting for them, as in ``with Popen()`` or ``os.system``."""
 ABORT_GRACE_S = 0.5
 """Time that a worker gets to write its stack, before it is killed."""
 MEMORY_GRACE_S = 0.1
@@ -96,15 +93,14 @@ class Containment:
         self._loop.after(UNWIND_S if may_unwind else grace_s, self.kill)
 
     def _unwind(self) -> None:
+        """Send the signal, and kill the worker's programs, because a handler that waits for one in
+        C code, as in ``os.system``, cannot react before. The signal comes first, so that the
+        handler gets its exception before it can act on the death of a program."""
         # Programs that a ``finally`` starts are not in this list, and have the whole time.
         programs = [pid for pid in all_pids() - {self._process.pid} if has_mark(pid, self._mark)]
-
-        def kill_programs() -> None:
-            for pid in programs:
-                kill_if_marked(pid, self._mark)
-
         self._process.signal(UNWIND_SIGNAL)
-        self._loop.after(PROGRAMS_GRACE_S, kill_programs)
+        for pid in programs:
+            kill_if_marked(pid, self._mark)
 
     def kill(self) -> None:
         self._leftovers.note_failure()

@@ -1,19 +1,24 @@
 """Clear away what a worker process has left: its programs, and its temporary directories."""
 
 import math
+import os
 import signal
 import time
 from collections.abc import Iterable
 
 from balancer.containment.handover import Handover, read_handover
-from balancer.containment.marks import kill_all_marked, still_runs
-from balancer.containment.temp_dirs import remove_all
+from balancer.containment.marks import has_mark, kill_all_marked, still_runs
+from balancer.containment.temp_dirs import remove_in_steps
 
 CLEAR_INTERVAL_S = 0.005
 """How soon to call ``clear`` again."""
 WAIT_S_MAX = 5.0
 """A killed program may be stuck in the kernel, as on a lost network drive. The next worker waits
 for it only this long."""
+REMOVING_S_MAX = 0.02
+"""One call of ``clear`` removes files only this long, because it blocks the supervisor's loop."""
+_EXIT_ON_EXCEPTION = 1
+"""Python's exit code after an exception, such as one from the handler's ``close()``."""
 
 
 class Leftovers:
@@ -26,6 +31,7 @@ class Leftovers:
         self._has_failed = False
         self._dying: set[int] | None = None
         self._wait_ends_at = math.inf
+        self._removal = remove_in_steps(handover.temp_prefix)
 
     def note_stop(self, signal_number: int) -> None:
         """Note that the worker was asked to stop. If it does so, its detached programs live on."""
@@ -37,15 +43,15 @@ class Leftovers:
 
     def clear(self, exit_code: int) -> bool:
         """Kill the programs of the worker, which has ended, and then remove its directories.
-        Return False while a program is still dying; then call this again."""
+        Return False while a program is still dying or files are left; then call this again."""
         mark = self.handover.mark
         if self._dying is None:
             self._dying = set() if self._has_stopped(exit_code) else kill_all_marked(mark)
             self._wait_ends_at = time.monotonic() + WAIT_S_MAX
         self._dying = {pid for pid in self._dying if still_runs(pid, mark)}
         if not self.is_cleared and (not self._dying or time.monotonic() > self._wait_ends_at):
-            remove_all(self.handover.temp_prefix)
-            self.is_cleared = True
+            pauses_at = time.monotonic() + REMOVING_S_MAX
+            self.is_cleared = all(time.monotonic() < pauses_at for _ in self._removal)
         return self.is_cleared
 
     def _has_stopped(self, exit_code: int) -> bool:
@@ -53,11 +59,14 @@ class Leftovers:
         stop signal itself ends it."""
         if self._has_failed or self._stop_signal is None:
             return False
-        return exit_code in (0, -self._stop_signal)
+        return exit_code in (0, _EXIT_ON_EXCEPTION, -self._stop_signal)
 
 
 def clear_after_killed_launcher(handover_texts: Iterable[str]) -> None:
     """Clear away what the workers of an earlier launcher have left, and wait until that is done."""
-    left = [Leftovers(one) for one in map(read_handover, handover_texts) if one is not None]
+    handovers = filter(None, map(read_handover, handover_texts))
+    # One of those workers may have started this launcher. Its mark is then also on the shell or
+    # the script that waits for this launcher.
+    left = [Leftovers(one) for one in handovers if not has_mark(os.getpid(), one.mark)]
     while left := [one for one in left if not one.clear(-signal.SIGKILL)]:
         time.sleep(CLEAR_INTERVAL_S)

@@ -98,12 +98,12 @@ def kill_if_marked(pid: int, mark: int) -> bool:
 
 
 def kill_all_marked(mark: int) -> set[int]:
-    """Kill every process that has the mark, and return their pids.
+    """Kill every other process that has the mark, and return their pids.
 
     A process may fork after the list was read, and before it is killed or ends. So the list is read
     again, until none of its new entries has the mark or is gone.
     """
-    seen: set[int] = set()
+    seen = {os.getpid()}
     killed: set[int] = set()
     ends_at = time.monotonic() + KILLING_S_MAX
     may_have_forked = mark != NO_MARK

@@ -6,7 +6,7 @@ crash has left, and nothing exists until a handler asks for it.
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 _VARIABLES = ("TMPDIR", "TEMP", "TMP")
@@ -26,13 +26,26 @@ def is_prefix(text: str) -> bool:
     return re.search(r"/failover-[0-9a-f]{12}-\Z", text) is not None
 
 
-def remove_all(prefix: str) -> None:
-    """Remove every directory whose path begins with the prefix."""
+def remove_in_steps(prefix: str) -> Iterator[None]:
+    """Remove every directory whose path begins with the prefix. Yield after each file, so that the
+    caller can pause: 100,000 files take seconds."""
     parent, beginning = os.path.split(prefix)
     with suppress(OSError):
         for name in os.listdir(parent):
-            if name.startswith(beginning):
-                remove_tree(os.path.join(parent, name))
+            if name.startswith(beginning) and os.path.isdir(path := os.path.join(parent, name)):
+                yield from _empty_in_steps(path)
+                remove_tree(path)
+
+
+def _empty_in_steps(path: str) -> Iterator[None]:
+    """Remove the content of a directory, as far as its permissions allow. Follow no link."""
+    with suppress(OSError, RecursionError):
+        for _, folders, files, descriptor in os.fwalk(path, topdown=False):
+            for remove, names in ((os.unlink, files), (os.rmdir, folders)):
+                for name in names:
+                    with suppress(OSError):
+                        remove(name, dir_fd=descriptor)
+                    yield
 
 
 def remove_tree(path: str) -> None:

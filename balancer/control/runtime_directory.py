@@ -15,6 +15,7 @@ import contextlib
 import fcntl
 import os
 import stat
+from functools import partial
 from pathlib import Path
 
 from balancer.text.run_and_install_commands import TO_TYPE
@@ -165,13 +166,16 @@ class RuntimeDirectory:
         return self.path / name
 
     def leave_note(self, endpoint: str, text: str) -> None:
-        """Keep a text about a worker for the next launcher, in case this one is killed."""
-        self.write_secret(os.path.basename(endpoint) + _NOTE_SUFFIX, text)
+        """Keep a text about a worker for the next launcher, in case this one is killed. It is
+        written only once, if at all: on a full disk, the worker must start without it."""
+        opener = partial(os.open, mode=0o600, dir_fd=self._lock)
+        name = os.path.basename(endpoint) + _NOTE_SUFFIX
+        with contextlib.suppress(OSError), open(name, "w", opener=opener) as file:
+            file.write(f"{text}\n")
 
     def discard(self, endpoint: str) -> None:
         """Remove the socket files of a dead worker, and its note."""
         note = os.path.basename(endpoint) + _NOTE_SUFFIX
-        self._files.pop(note, None)
         for path in (endpoint, self.stream_path(endpoint), note):
             self._unlink(os.path.basename(path))
 

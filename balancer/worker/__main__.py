@@ -26,7 +26,7 @@ from typing import Any, NoReturn
 import zmq
 
 from balancer.containment.handover import take_handover
-from balancer.containment.marks import mark_this_process
+from balancer.containment.marks import NO_MARK, mark_this_process
 from balancer.process import parent_death, running_request
 from balancer.process.memory_allocator import keep_freed_memory
 from balancer.process.output_records import RECORDS_VARIABLE
@@ -134,7 +134,7 @@ def _follow_handover() -> None:
         mark_this_process(handover.mark)
         temp_dir.supervised_prefix.append(handover.temp_prefix)
     if stack_output.take_stack_pipe():
-        unwind_on_signal(stack_output.descriptor)
+        unwind_on_signal(stack_output.descriptor, handover.mark if handover else NO_MARK)
 
 
 def _build(options: argparse.Namespace) -> tuple[Any, Any]:

@@ -5,6 +5,7 @@ from _thread import allocate_lock
 from typing import TYPE_CHECKING
 
 from balancer.containment.temp_dirs import new_prefix, remove_tree
+from balancer.worker.lifetime import handler_forks
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,7 +24,8 @@ class TempDirOwner:
     _has_removed_temp_dir = False
 
     def make_temp_dir(self) -> "Path":
-        """Return the directory, which the first call makes. Raise RuntimeError after its end."""
+        """Return the directory, which the first call makes. Raise RuntimeError after its end, or
+        if the first call is in a forked child, because the worker would not know what to remove."""
         import tempfile  # Both are slow to import, and most workers never need them.
         from pathlib import Path
 
@@ -31,6 +33,11 @@ class TempDirOwner:
             if self._has_removed_temp_dir:
                 raise RuntimeError("temp_dir can only be used until its attempt has ended")
             if self._temp_dir is None:
+                if supervised_prefix and not handler_forks.is_original[0]:
+                    raise RuntimeError(
+                        "a forked child cannot make temp_dir: use current().temp_dir in the "
+                        "handler before the fork"
+                    )
                 prefix = supervised_prefix[0] if supervised_prefix else new_prefix(os.environ)
                 parent, beginning = os.path.split(prefix)
                 self._temp_dir = Path(tempfile.mkdtemp(prefix=beginning, dir=parent))

@@ -25,8 +25,8 @@ def convert(program, fault, signal_file):
     if not fault:
         return _video(folder) if program == "ffmpeg" else _page(folder)
     # Only a run that unwinds can remove a TemporaryDirectory.
-    with tempfile.TemporaryDirectory(prefix=f"{fault}-"):
-        started = _endless_video(folder) if program == "ffmpeg" else _frozen_browser(folder)
+    with tempfile.TemporaryDirectory(prefix=f"{fault}-") as own:
+        started = _endless_video(Path(own)) if program == "ffmpeg" else _frozen_browser(folder)
         Path(signal_file).write_text(str(os.getpid()))
         if fault == "segfault":
             os.kill(os.getpid(), signal.SIGSEGV)
@@ -41,9 +41,10 @@ def _video(folder):
 
 
 def _endless_video(folder):
-    command = ["timeout", "300", *FFMPEG, "-re", "-i", "testsrc=size=32x32", folder / "out.avi"]
-    program = subprocess.Popen(command)
-    _wait_for(folder / "out.avi")
+    """Start an ffmpeg that adds 2,000 files a second to the folder."""
+    source = "-re", "-i", "testsrc=size=32x32:rate=2000"
+    program = subprocess.Popen(["timeout", "300", *FFMPEG, *source, folder / "%d.bmp"])
+    _wait_for(folder / "100.bmp")
     return program
 
 

@@ -82,7 +82,43 @@ def grow(mib):
     return blocks
 
 
+def is_running(pid):
+    with suppress(OSError):
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+    return False
+
+
 class Jobs:
+    def close(self):
+        if os.environ.get("CLOSE_FAILS"):
+            raise RuntimeError("close() fails")
+
+    def wait_for_programs(self, folder):
+        start_programs(folder)
+        try:
+            Path(folder, "begun").write_text(str(os.getpid()))
+            os.wait()
+            Path(folder, "went on").touch()
+        finally:
+            running = [*filter(is_running, Path(folder, "pids").read_text().split())]
+            subprocess.run(["sleep", "0.02"], check=True)
+            Path(folder, "unwound").write_text(f"running: {running}")
+
+    def use_temp_dir_in_fork(self, is_made):
+        if is_made:
+            current().temp_dir.touch()
+        reading_end, writing_end = os.pipe()
+        if os.fork() == 0:
+            try:
+                os.write(writing_end, bytes(current().temp_dir))
+            except RuntimeError as error:
+                os.write(writing_end, str(error).encode())
+            os._exit(0)
+        os.wait()
+        os.close(writing_end)
+        with open(reading_end) as pipe:
+            return pipe.read()
+
     def pid(self, request):
         return os.getpid()
 

@@ -3,12 +3,15 @@
 import os
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
 from balancer import Cluster, current
-from balancer.containment import marks, temp_dirs
+from balancer.containment import leftovers, marks, temp_dirs
+from balancer.containment.handover import new_handover
 from balancer.containment.stacks import own_stack
+from balancer.remote.supervisor.supervisor import Supervisor
 from tests.support.processes import is_alive, running
 from tests.support.waiting import wait_until
 
@@ -43,9 +46,37 @@ def test_only_directories_with_the_prefix_are_removed_and_no_link_is_followed(tm
     os.symlink(f"{other}a", f"{prefix}a/link")
     os.symlink(f"{other}a", f"{prefix}link")
     os.chmod(f"{prefix}a/locked", 0o500)
-    temp_dirs.remove_all(prefix)
+    list(temp_dirs.remove_in_steps(prefix))
     assert not os.path.exists(f"{prefix}a")
     assert os.listdir(f"{other}a") == ["kept"]
+
+
+def test_clearing_pauses_between_files_when_its_time_is_over(tmp_path, monkeypatch):
+    monkeypatch.setattr(leftovers, "REMOVING_S_MAX", 0)
+    left = leftovers.Leftovers(new_handover({"TMPDIR": str(tmp_path)}))
+    for number in range(3):
+        os.makedirs(f"{left.handover.temp_prefix}a/{number}")
+    assert not left.clear(1)
+    assert len(os.listdir(f"{left.handover.temp_prefix}a")) == 2
+    wait_until(lambda: left.clear(1))
+    assert not os.listdir(tmp_path)
+
+
+@pytest.mark.parametrize(("sender", "unwinds"), [(b"ordered", True), (b"next", False)])
+def test_a_kill_order_unwinds_only_a_request_of_its_own_link(sender, unwinds):
+    ends = []
+    worker = SimpleNamespace(
+        request=SimpleNamespace(sender=b"ordered"),
+        containment=SimpleNamespace(end=lambda may_unwind: ends.append(may_unwind)),
+    )
+    options = SimpleNamespace(name="one", memory_limit=None)
+    supervisor = Supervisor(options, [], "", None)
+    supervisor._worker = worker
+    supervisor.on_kill_order(b"ordered", may_unwind=True)
+    worker.request.sender = sender
+    supervisor._end_if_given_up(worker)
+    supervisor.loop.close()
+    assert ends == [unwinds]
 
 
 def name_temp_dir(request):
@@ -80,3 +111,20 @@ def test_a_mark_finds_the_processes_of_an_inner_worker_and_no_others():
         assert marks.kill_all_marked(marks.NO_MARK) == set()
         assert marks.kill_all_marked(mark) == pids
         wait_until(lambda: not any(map(is_alive, pids)))
+
+
+DESCENDANT = """
+import os
+from balancer.containment import handover, leftovers, marks
+note = handover.new_handover({})
+marks.mark_this_process(note.mark)
+if os.fork() == 0:
+    leftovers.clear_after_killed_launcher([note.text])
+else:
+    raise SystemExit(os.wait()[1])
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has marks")
+def test_a_launcher_that_descends_from_an_old_worker_spares_itself_and_its_parent():
+    subprocess.run([sys.executable, "-c", DESCENDANT], check=True)

@@ -108,9 +108,10 @@ def test_programs_and_files_are_gone_before_the_next_worker_serves(site, folder,
     assert not any(map(Path.exists, temp_dirs(folder)))
 
 
-def test_only_the_programs_of_the_failed_worker_end(folder):
+@pytest.mark.parametrize("env", [{}, {"CLOSE_FAILS": "1"}], ids=["closes", "close raises"])
+def test_only_the_programs_of_the_failed_worker_end(folder, env):
     (other := folder / "other").mkdir()
-    with local(f"{JOBS}:Jobs", "--preload", "--max-requests", "2") as site:
+    with local(f"{JOBS}:Jobs", "--preload", "--max-requests", "2", env=env) as site:
         template = site.cluster.look()["templates"][0]["pid"]
         recycled = submit(site, "end_with_programs", folder, "answer").result()
         wait_until(lambda: not is_alive(recycled))
@@ -152,6 +153,16 @@ def test_a_last_run_unwinds_and_the_log_has_only_its_own_frames(site, folder):
     frames = [line for line in site.log()[logged:].splitlines() if 'File "' in line]
     assert [line.split()[-1] for line in frames] == ["hang", "hang_without_retries"]
     assert "Fatal" not in site.log()[logged:]
+
+
+@EVERY_KIND
+def test_programs_are_gone_when_a_handler_unwinds_and_it_may_start_new_ones(site, folder):
+    call = submit(site, "wait_for_programs", folder)
+    old = worker_of(folder)
+    call.cancel()
+    next_worker(site, old)
+    assert (folder / "unwound").read_text() == "running: []"
+    assert not (folder / "went on").exists()
 
 
 @EVERY_KIND
@@ -229,6 +240,12 @@ def test_each_attempt_has_its_own_temp_dir_and_a_stream_keeps_it(site, folder):
     assert [*site.client.stream(str(folder), route="stream_temp_dir")] == [["input"]] * 2
     assert len(set(temp_dirs(folder))) == 3
     assert not any(map(Path.exists, temp_dirs(folder)))
+
+
+@PRELOADED
+def test_a_forked_child_can_use_a_temp_dir_but_not_make_it(site):
+    assert "before the fork" in submit(site, "use_temp_dir_in_fork", "").result()
+    assert "/failover-" in site.client.call.use_temp_dir_in_fork(True)
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import resource
 import socket
 import stat
 import subprocess
@@ -194,3 +195,15 @@ def test_a_place_that_cannot_have_sockets_is_refused(
     monkeypatch.setattr(runtime_directory, "_TMP", "/missing")
     with pytest.raises(PermissionError, match=message):
         RuntimeDirectory(name)
+
+
+def test_a_note_that_cannot_be_written_does_not_fail_the_next_restore(name: str) -> None:
+    directory = RuntimeDirectory(name)
+    before = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (0, before[1]))  # writes fail, as on a full disk
+    try:
+        directory.leave_note(directory.worker_endpoint(0, 1), "text")
+        assert not directory.restore()
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, before)
+        directory.close()
