@@ -123,6 +123,7 @@ class Server:
         )
         self._transport.emit(OnceIdsRestored(tuple(once_ids)))
         self._endpoint_slots = EndpointSlots(self._transport)
+        self._monitoring.log.is_endpoint = lambda slot: slot in self._endpoint_slots.addresses
         self._changes = WorkerChanges(
             self._transport,
             self._dispatcher,

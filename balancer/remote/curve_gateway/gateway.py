@@ -21,6 +21,7 @@ from balancer.net.log_throttle import LogThrottle
 from balancer.remote.curve_gateway.tunnel import CurveRouter, GatewayContext, Tunnel
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import (
+    CLUSTER_GREETING,
     TIMEOUT_S,
     TOO_MANY,
     TOO_SLOW,
@@ -159,7 +160,7 @@ class ClientHandshake:
         self._on_accepted = on_accepted
         self._on_refused = on_refused
         self._router: CurveRouter | None = None
-        self._curve = CurveHandshake()
+        self._curve = CurveHandshake(CLUSTER_GREETING)
         client.on_data = self._on_client_data
         client.send(self._curve.take_output())
 

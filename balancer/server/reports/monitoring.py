@@ -46,6 +46,7 @@ from balancer.core.pools.worker_states import State
 from balancer.server.reports import log_messages
 from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
 from balancer.server.reports.background_work import BackgroundWork
+from balancer.server.reports.idle_endpoints import IdleEndpoints
 from balancer.server.reports.ignored_routes import IgnoredRoutes
 from balancer.server.reports.inner_calls import InnerCalls
 from balancer.server.reports.lane_reports import LaneReports
@@ -98,6 +99,7 @@ class Monitoring:
             counters=self._counters,
         )
         self.ignored_routes = IgnoredRoutes()
+        self._idle_endpoints = IdleEndpoints()
         self.inner_calls = InnerCalls(self._streams.id_of)
         self.log = ActionLog(
             request_name=request_name,
@@ -280,8 +282,9 @@ class Monitoring:
 
     def advice(self, dispatcher: Dispatcher, now: float) -> list[LogMessage]:
         """Return a message for each pool whose requests wait only for streams or for each other,
-        once a minute."""
-        return self._lanes.advice(dispatcher, now) + self.inner_calls.advice(dispatcher, now)
+        once a minute, and one for each pool of endpoints that is idle while requests wait."""
+        messages = self._lanes.advice(dispatcher, now) + self.inner_calls.advice(dispatcher, now)
+        return messages + self._idle_endpoints.advice(dispatcher)
 
     def names(self, requests: Sequence[RequestId]) -> str | None:
         """Return the ids of a worker's requests as text. Of a batch, name the first few and count

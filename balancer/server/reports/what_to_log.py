@@ -31,6 +31,8 @@ from balancer.server.reports import concurrency_messages, log_messages
 from balancer.server.reports.inner_calls import InnerCalls
 from balancer.server.reports.lane_reports import LaneReports
 from balancer.server.reports.log_messages import (
+    APP_ERROR,
+    HANDLER_ERROR,
     UNLOGGED_REFUSALS,
     LogMessage,
     Throttle,
@@ -58,6 +60,8 @@ class ActionLog:
         self.has_access_log = has_access_log
         self.config = Config()
         """The latest configuration, for the messages that name an option."""
+        self.is_endpoint: Callable[[str], bool] = lambda slot: False
+        """Tells whether the worker of this name is at an endpoint or on an engine."""
         self._request_name = request_name
         self._names = names
         self._method_and_path = method_and_path
@@ -128,10 +132,17 @@ class ActionLog:
         is_follower = self._attempts.is_follower(action.request) and action.reply.status == 200
         is_counted = is_follower and self._attempts.is_lane_follower(action.request)
         is_logged = (has_trouble(action) and not is_counted) or self.has_access_log
+        is_logged = is_logged or self._is_remote_error(action)
         if not (is_logged or self.is_watched):
             return []
         message = self.reply_message(now, action, is_logged=is_logged)
         return [_as_repeat(message) if is_follower else message]
+
+    def _is_remote_error(self, action: Answer) -> bool:
+        """Return True if a handler at an endpoint has failed. Its traceback is in the log of its
+        own machine, whereas that of any other worker is in the cluster's."""
+        is_error = log_messages.reason_of(action.reply) in (HANDLER_ERROR, APP_ERROR)
+        return is_error and self.config.on is None and self.is_endpoint(action.worker.slot)
 
     def _about_failed_try(self, action: TryFailed, following: Sequence[Action]) -> list[LogMessage]:
         is_logged = action.why is not Why.EMPTY

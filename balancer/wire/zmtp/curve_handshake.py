@@ -12,6 +12,9 @@ _VERSION_AT, _MECHANISM_AT = 10, 12
 _MECHANISM = b"CURVE".ljust(20, b"\0")
 _MECHANISM_END = _MECHANISM_AT + len(_MECHANISM)
 GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
+CLUSTER_GREETING = b"\xffbalancer\x7f" + GREETING[len(_SIGNATURE) :]
+"""A cluster's greeting to its clients, by which another cluster sees that it is no worker. ZeroMQ
+libraries ignore the eight letters."""
 FIRST_BYTES = _VERSION_AT + 1
 """How much of our greeting makes a client send all of its own. With more, a client without a key
 could disconnect before it has named its mechanism."""

@@ -13,7 +13,12 @@ from balancer.wire import lane_messages
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp import curve_handshake, kill_order
 from balancer.wire.zmtp.zmtp_frames import COMMAND, FRAMING, encode_command, split_field
-from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
+from balancer.wire.zmtp.zmtp_handshake import (
+    CLUSTER_ANSWER,
+    CLUSTER_QUESTION,
+    GREETING,
+    encode_ready,
+)
 
 TIMEOUT_S = 1.0
 OPTIONAL_TIMEOUT_S = 0.25
@@ -31,6 +36,7 @@ it does no harm to a worker that was only slow."""
 _CLOSED = "it closes the connection in the handshake: check that it is a REP socket"
 _SILENT = "it does not answer the handshake: it is frozen, or it is not ZeroMQ"
 _NOT_ZMTP = "it does not speak ZeroMQ's protocol: check the address"
+_CLUSTER = "it is a cluster, not a worker: start 'failover-cluster worker HANDLER -w N' there"
 _HTTP = "it speaks HTTP, not ZeroMQ: check the address"
 
 
@@ -99,6 +105,8 @@ def _examine_curve(start: bytes, order: bytes) -> Generator[HandshakeStep, bytes
     version_bytes = curve_handshake.FIRST_BYTES
     start += yield HandshakeStep(version_bytes - len(start), ours[_SIGNATURE_BYTES:version_bytes])
     curve_handshake.check_opening(start)
+    if curve_handshake.CLUSTER_GREETING.startswith(start):
+        raise WireError(_CLUSTER)
     rest = ours[version_bytes:]
     try:
         # libzmq disconnects at the last byte of a greeting with another mechanism, perhaps before
@@ -149,18 +157,28 @@ def _examine_3() -> Generator[HandshakeStep, bytes, Capabilities]:
         raise WireError(f"it requires {_shown(mechanism)} security: turn that off on its socket")
     yield HandshakeStep(0, unsent)
     head, unsent = yield from _read_first(2, encode_ready(b"REQ"))
-    identity = _check_ready((yield from _read_command(head)))
+    ready = yield from _read_command(head)
+    identity = _check_ready(ready)
+    # A cluster's handshake is that of any ROUTER socket, and its clients rely on each byte of it.
+    is_like_cluster = minor >= 1 and encode_ready(b"ROUTER").endswith(ready)
+    if is_like_cluster and (yield from _ping(unsent, CLUSTER_QUESTION)).endswith(CLUSTER_ANSWER):
+        raise WireError(_CLUSTER)
     if minor >= 1:
         return CURRENT._replace(has_lanes=identity == lane_messages.IDENTITY)
     # libzmq 4.0 to 4.2 all announce version 3.0, but only 4.2 answers heartbeats.
-    try:
-        head = yield HandshakeStep(
-            2, unsent + encode_command(b"PING", bytes(2)), OPTIONAL_TIMEOUT_S
-        )
-        answers = (yield from _read_command(head)).startswith((b"\x04PONG", b"\x04PING"))
-    except (TimeoutError, EOFError, WireError):
-        answers = False
+    answers = (yield from _ping(unsent)).startswith((b"\x04PONG", b"\x04PING"))
     return Capabilities(sends_ready=True, answers_heartbeats=answers)
+
+
+def _ping(unsent: bytes, context: bytes = b"") -> Generator[HandshakeStep, bytes, bytes]:
+    """End the handshake and send a PING. Return the peer's next command, if one comes soon."""
+    ping = encode_command(b"PING", bytes(2) + context)
+    try:
+        return (
+            yield from _read_command((yield HandshakeStep(2, unsent + ping, OPTIONAL_TIMEOUT_S)))
+        )
+    except (TimeoutError, EOFError, WireError):
+        return b""
 
 
 def _read_first(

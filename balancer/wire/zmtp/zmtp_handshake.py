@@ -52,6 +52,8 @@ _PING = b"\x04PING"
 _PING_CONTEXT_AT = len(_PING) + 2
 """The context follows the time to live, which is in tenths of a second."""
 _PING_CONTEXT_BYTES_MAX = 16
+CLUSTER_QUESTION, CLUSTER_ANSWER = b"a cluster?", b"a cluster"
+"""The contexts of a PING and of a cluster's PONG to it. Any other socket repeats the context."""
 
 
 class Peer:
@@ -217,6 +219,7 @@ class Peer:
         for command in decoder.commands:
             if command.startswith(_PING):
                 context = command[_PING_CONTEXT_AT : _PING_CONTEXT_AT + _PING_CONTEXT_BYTES_MAX]
+                context = CLUSTER_ANSWER if context == CLUSTER_QUESTION else context
                 self.to_send += encode_command(b"PONG", context)
                 ttl_s = int.from_bytes(command[len(_PING) : _PING_CONTEXT_AT], "big") / 10
                 self.is_quiet_since_ping = ttl_s > 0 and decoder.ends_with(command)
