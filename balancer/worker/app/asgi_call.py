@@ -56,7 +56,8 @@ class AsgiCall:
         own_request.set(exchange.current)
         with span_of(exchange) as self._end_span:
             try:
-                with open_body(exchange.request) as self._body:
+                body = open_body(exchange.request, is_at_endpoint=exchange.is_at_endpoint)
+                with body as self._body:
                     await app(scope_of(exchange.request, state), self._receive, self._send)
                 if not (exchange.response.is_complete or exchange.client_has_left):
                     raise RuntimeError("the application returned without completing its response")

@@ -205,6 +205,11 @@ class Exchange(TempDirOwner):
     def is_stream(self) -> bool:
         return self._body in _IN_STREAM
 
+    @property
+    def is_at_endpoint(self) -> bool:
+        """False for a cluster's local worker, which alone gets times by the balancer's clock."""
+        return self.task.expires_at is None
+
     def current(self) -> Current:
         """Describe the request for ``balancer.current()``. Each chunk has its own deadline."""
         return owned_by(self, current_for(self.task, self._began_at))

@@ -12,7 +12,7 @@ import time
 from contextlib import closing
 from typing import Any, BinaryIO
 
-from balancer.errors.handler import BadRequest
+from balancer.errors.handler import BadRequest, Decline
 from balancer.wire.http_messages import FILE_ANSWER, FILE_QUESTION, FILES_SOCKET, HttpRequest
 
 BUFFER_BYTES = 64 * 1024
@@ -21,7 +21,7 @@ SOCKET_WAIT_S, RETRY_S = 5.0, 0.05
 _DESCRIPTOR_BYTES = 4
 
 
-def open_body(request: HttpRequest) -> BinaryIO:
+def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO:
     """Return the body as a file. The caller closes it. Raise BadRequest if the gateway has dropped
     the body, because its client has left."""
     if "body" in request:
@@ -33,7 +33,11 @@ def open_body(request: HttpRequest) -> BinaryIO:
             return _BufferedBody(_BodyFile(descriptor, request["body_bytes"]), BUFFER_BYTES)
         except ConnectionError:
             raise BadRequest("the gateway no longer has the body of this request") from None
-        except FileNotFoundError:
+        except (FileNotFoundError, PermissionError):
+            # The upload was already waiting when the cluster got its first endpoint. Only a worker
+            # on the gateway's machine can read it.
+            if is_at_endpoint:
+                raise Decline from None
             if time.monotonic() >= waits_until:
                 raise
             time.sleep(RETRY_S)

@@ -52,7 +52,7 @@ class WsgiCall:
         current_request.make_current = exchange.current
         with span_of(exchange) as end_span:
             try:
-                with open_body(exchange.request) as body:
+                with open_body(exchange.request, is_at_endpoint=exchange.is_at_endpoint) as body:
                     environ = environ_of(exchange.request, body)
                     environ["wsgi.multithread"] = self._is_in_thread
                     self._respond(app(environ, self._start_response), end_span)
