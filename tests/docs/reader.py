@@ -1,9 +1,10 @@
 """A reader who tries a page: saves its files, runs its commands, and compares what they print.
 
 The blocks are read from top to bottom. A block that starts a cluster runs in a terminal of its own
-until the next such block; the other commands run beside it. A ``text`` block is what the command
-before it prints, or else what the cluster's log says. ``…`` stands for any text. Code with a file
-name in its first line is saved under that name.
+until the next such block; the other commands run beside it. A block with only a worker's command
+also has a terminal until then. A ``text`` block is what the command before it prints, or else what
+the cluster's log says. ``…`` stands for any text. Code with a file name in its first line is saved
+under that name.
 """
 
 import contextlib
@@ -71,6 +72,7 @@ class Reader:
         self._environment = outside_any_virtual_environment()
         self._environment["PATH"] = f"{venv / 'bin'}{os.pathsep}{self._environment['PATH']}"
         self._cluster: Terminal | None = None
+        self._workers: list[Terminal] = []
         self._printed: str | None = None
         """Output of the last command, until a ``text`` block is compared with it."""
         self._screen = ""
@@ -85,7 +87,9 @@ class Reader:
                 self._compare(block)
 
     def _run(self, block: Block) -> None:
-        if block.starts_a_cluster:
+        if re.fullmatch(r"failover-cluster worker .* --bind [^&\n]*\n", block.text):
+            self._workers.append(self._start(block.text))
+        elif block.starts_a_cluster:
             self.close()
             # The clone has its virtual environment already.
             self._cluster = self._start(block.text.rpartition(" && ")[2])
@@ -113,6 +117,8 @@ class Reader:
         if self._cluster is not None:
             self._cluster.close()
             self._cluster = None
+        while self._workers:
+            self._workers.pop().close()
 
 
 def outside_any_virtual_environment() -> dict[str, str]:

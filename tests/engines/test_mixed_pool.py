@@ -73,6 +73,10 @@ def busy(cluster):
     return {one["name"] for one in cluster.look()["workers"] if one["state"] == "busy"}
 
 
+def figures(cluster):
+    return next(one for one in cluster.look()["pools"] if one["name"] == "jobs")
+
+
 def fetch(url, body=None):
     request = urllib.request.Request(url, body, {"Content-Type": "application/json"})
     with urllib.request.urlopen(request, timeout=PATIENCE_S) as response:
@@ -92,7 +96,7 @@ def test_endpoints_share_the_pool_and_outlast_scale_reload_and_a_new_balancer(
         done = command_here("scale", "jobs", "2", "--name", cluster.name)
         assert done.stdout == "pool jobs goes from 1 to 2 workers\n"
         cluster.wait_for_workers(4)
-        assert cluster.look()["pools"][0]["workers_max"] == 2
+        assert figures(cluster)["workers_max"] == 2
         cluster.launcher.send_signal(signal.SIGHUP)
         wait_until(lambda: slots(cluster).keys() == {"jobs-1", "jobs-r1", "jobs-r2"})
         os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
@@ -119,10 +123,12 @@ def test_a_range_counts_only_local_workers_and_a_remote_error_is_logged(folder, 
             (tmp_path / "go").touch()
             assert {client.reply(one).status for one in held} == {200}
             wait_until(lambda: len(slots(cluster)) == 4)
-            cluster.wait_for_log("went from")
+            cluster.wait_for_log("1 stopped after")
             assert {"jobs-r1", "jobs-r2"} < slots(cluster).keys()
-            assert cluster.look()["pools"][0]["stopped_idle"] == 1
-            wait_until(lambda: "-r" in client.ask_at_once(3, 0, route="invert")[1].worker)
+            assert figures(cluster)["stopped_idle"] == 1
+            wait_until(
+                lambda: any("-r" in one.worker for one in client.ask_at_once(9, 0, route="invert"))
+            )
         assert "ZeroDivisionError" in cluster.wait_for_log("500 handler_error by jobs-r")
 
 
@@ -133,7 +139,8 @@ def test_the_log_advises_once_if_a_later_pool_of_endpoints_stays_idle(folder, po
         for _ in range(2):
             client.send(str(tmp_path / "go"), route="hold")
         advice = cluster.wait_for_log("pool 'far' is idle")
-        assert "endpoints" in advice and 'overflow = "far"' in advice
+        assert "endpoints" in advice
+        assert 'overflow = "far"' in advice
         assert client.ask(1, route="invert", timeout_ms=2200).status == 504
         (tmp_path / "go").touch()
         assert cluster.log().count("is idle") == 1
@@ -158,14 +165,17 @@ def test_an_upload_that_waits_when_the_first_endpoint_joins_stays_on_its_machine
     # As on another machine, this worker does not find the gateway's socket.
     hide = "import balancer.worker.app.request_body as b, runpy; b.FILES_SOCKET = 'none'; "
     command[1:3] = ["-c", hide + "runpy.run_module('workers', run_name='__main__')"]
-    with running(command, cwd=folder), Cluster(*options, cwd=folder) as cluster:
-        with ThreadPoolExecutor() as threads:
-            threads.submit(fetch, f"http://{http}/hold")
-            cluster.wait_for_holder()
-            early = threads.submit(fetch, f"http://{http}/", bytes(2_000_000))
-            wait_until(lambda: cluster.look()["queue"]["length"])
-            set_endpoints(cluster, address, pool="app")
-            wait_until(lambda: cluster.worker("app-r1")["empty"])
-            assert fetch(f"http://{http}/", bytes(3_000_000)) == 3_000_000
-            (folder / "go").touch()
-            assert early.result() == 2_000_000
+    with (
+        running(command, cwd=folder),
+        ThreadPoolExecutor() as threads,
+        Cluster(*options, cwd=folder) as cluster,
+    ):
+        threads.submit(fetch, f"http://{http}/hold")
+        cluster.wait_for_holder()
+        early = threads.submit(fetch, f"http://{http}/", bytes(2_000_000))
+        wait_until(lambda: cluster.look()["queue"]["length"])
+        set_endpoints(cluster, address, pool="app")
+        wait_until(lambda: cluster.worker("app-r1")["empty"])
+        assert fetch(f"http://{http}/", bytes(3_000_000)) == 3_000_000
+        (folder / "go").touch()
+        assert early.result() == 2_000_000
