@@ -125,7 +125,7 @@ def _restart_and_wait(name: str, worker: str | None) -> dict[str, Any]:
     while "error" not in reply and not reply["done"]:
         time.sleep(POLL_INTERVAL_S)
         reply = ask(name, "restart_older", worker=worker, since=reply["since"])
-    return reply if "error" in reply else {"did": "the restart is complete", "changed": True}
+    return _result_of(reply, "the restart is complete")
 
 
 def _reload_and_wait(name: str) -> dict[str, Any]:
@@ -134,7 +134,11 @@ def _reload_and_wait(name: str) -> dict[str, Any]:
     while "error" not in reply and not reply["done"]:
         time.sleep(POLL_INTERVAL_S)
         reply = ask(name, "reload", begins=False)
-    return reply if "error" in reply else {"did": "the reload is complete", "changed": True}
+    return _result_of(reply, "the reload is complete")
+
+
+def _result_of(reply: dict[str, Any], text: str) -> dict[str, Any]:
+    return reply if "error" in reply else {"did": text + reply.get("left_out", ""), "changed": True}
 
 
 def _print_reply(reply: Mapping[str, Any], as_json: bool) -> int:

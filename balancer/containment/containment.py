@@ -119,7 +119,8 @@ class Containment:
 
     def limit_memory(self, limit_bytes: int | None, on_exceeded: Callable[[str], None]) -> None:
         """End the worker when it passes the limit, if there is one. ``on_exceeded`` gets the reason
-        just before, unless the worker is ending already."""
+        just before, unless the worker is ending already. This replaces an earlier limit."""
+        self._stop_measuring()
         if limit_bytes is None or NO_MEMORY_LIMIT:
             return
         meter = MemoryMeter(limit_bytes)

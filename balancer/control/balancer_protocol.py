@@ -26,6 +26,7 @@ from typing import Literal, NotRequired, TypedDict
 
 JsonObject = Mapping[str, object]
 """Data that this protocol carries, but does not describe."""
+NO_SUPERVISOR = "it has no key, and so no supervisor"
 
 
 class Pulse(TypedDict):
@@ -147,6 +148,15 @@ class Exited(AboutWorker):
     """Its exit code or signal, as a text for the log."""
 
 
+class RestartEndpoints(TypedDict):
+    """Restart these workers at endpoints in turn, and answer with ``EndpointsRestarted``. Ignore a
+    repetition with the same ``since``."""
+
+    op: Literal["restart"]
+    since: float
+    slots: list[str]
+
+
 # --- from the launcher: queries -------------------------------------------------------------------
 
 
@@ -219,6 +229,18 @@ class Ready(AboutWorker):
     """The worker gets requests from now on."""
 
     op: Literal["ready"]
+    why_no_orders: NotRequired[str]
+    """For a worker at an endpoint: why the balancer cannot restart it, if it cannot."""
+
+
+class EndpointsRestarted(TypedDict):
+    """A ``RestartEndpoints`` is complete, or has ended at ``slot`` because of ``trouble``."""
+
+    op: Literal["restarted"]
+    since: float
+    left_out: dict[str, str]
+    slot: str
+    trouble: str
 
 
 class Disconnected(AboutWorker):
@@ -374,9 +396,11 @@ Query = StatusQuery | TraceQuery
 SlotCommand = (
     AddSlot | RetireSlot | VacateSlot | RemoveSlot | SpareSlot | Dial | OverMemory | Exited
 )
-Command = Reconfigure | Watch | Drain | SlotCommand | Query | InUseQuery
+Command = Reconfigure | Watch | Drain | SlotCommand | RestartEndpoints | Query | InUseQuery
 
 Answer = Status | Traces
 RestartRequest = KillRequest | ReplaceRequest | RecycleRequest
 WorkerReport = Ready | Disconnected | Lost | RestartRequest
-Report = Bound | BindFailed | KeepOnceId | LogLine | WorkerReport | ScaleRequest | Answer | InUse
+PassedOn = Bound | WorkerReport | ScaleRequest | Answer | InUse | EndpointsRestarted
+"""The reports that the launcher handles outside ``BalancerProcess``."""
+Report = BindFailed | KeepOnceId | LogLine | PassedOn

@@ -18,7 +18,7 @@ from typing import Any
 from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.containment.leftovers import clear_after_killed_launcher
-from balancer.control.balancer_protocol import Command
+from balancer.control.balancer_protocol import Command, PassedOn
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands.control_server import ControlServer
@@ -26,7 +26,7 @@ from balancer.launcher.commands.worker_commands import CommandRefused, Operation
 from balancer.launcher.context import BAD_CONFIGURATION, LauncherContext
 from balancer.launcher.passed_socket import take_http_socket
 from balancer.launcher.reload.config_reload import Reload, missing_package
-from balancer.launcher.services.balancer_process import BalancerProcess, PassedOn
+from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.services.dns_process import DnsProcess
 from balancer.launcher.services.gateway_processes import CurveProcess, DashboardProcess, HttpProcess
@@ -224,10 +224,14 @@ class Launcher:
         self._dask.on_balancer_started()
 
     def _on_balancer_message(self, message: PassedOn) -> None:
+        endpoints = self._supervisor.rolling_restart.endpoints
         match message["op"]:
+            case "restarted":
+                endpoints.on_result(message)
             case "bound":
                 self._announcements.on_ready("balancer")
             case "ready":
+                endpoints.why_no_orders[message["slot"]] = message.get("why_no_orders", "")
                 self._announcements.on_worker_ready(message["slot"])
                 self._supervisor.on_balancer_message(message)
             case "released" | "lost":

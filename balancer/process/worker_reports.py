@@ -31,6 +31,11 @@ def _parse(line: bytes) -> Report | None:
     if not isinstance(report, dict) or not all(isinstance(text, str) for text in report.values()):
         return None
     match report:
-        case {"event": "ready"} | {"event": "worn", "why": _} | {"event": _, "error": _}:
+        case (
+            {"event": "ready"}
+            | {"event": "order", "order": _}
+            | {"event": "worn", "why": _}
+            | {"event": _, "error": _}
+        ):
             return report
     return None

@@ -10,6 +10,7 @@ from balancer.core.events import (
     StopWorker,
     WorkerId,
 )
+from balancer.server.links.link import Link
 from balancer.server.transport import Transport
 
 
@@ -26,15 +27,16 @@ class EndpointSlots:
         self._transport = transport
         self.addresses: dict[str, str] = {}
         """By slot. An address is empty while an engine starts the worker."""
-        self._pools: dict[str, PoolConfig] = {}
+        self.pools: dict[str, PoolConfig] = {}
         """By slot."""
         self._changing_pools: set[str] = set()
         self._pools_with_placeholder: set[str] = set()
         self._ready: dict[WorkerId, str] = {}
         """The address of each worker that has got ready and is still connected."""
-        self._restarting: dict[str, WorkerId] = {}
+        self.restarting: dict[str, WorkerId] = {}
         """By slot: the worker that its supervisor restarts, until the next one is ready."""
-        self._restart_timeouts_s: dict[str, float] = {}
+        self.configs: dict[str, Config] = {}
+        """By slot: the options of its pool. The workers of an engine have no entry."""
         self.on_demand: set[str] = set()
         """The slots for which the core has asked an engine, until their worker is ready."""
         self._stopped: set[str] = set()
@@ -49,21 +51,18 @@ class EndpointSlots:
         before = self.addresses
         endpoints = self._transport.links.endpoints
         self.addresses = {}
-        self._pools = {}
-        # Only a worker with a key has a supervisor.
-        self._restart_timeouts_s = {
-            pool.name: config.for_pool(pool).startup_timeout_s
-            for pool in config.pools
-            if config.key
-        }
+        self.pools = {}
+        self.configs = {}
         # Add new workers first. If a pool had no worker in between, its waiting requests would be
         # refused.
         for pool in config.pools:
+            if config.on is None:
+                self.configs |= dict.fromkeys(pool.endpoint_slots, config.for_pool(pool))
             for slot, address in pool.endpoint_slots.items():
                 if not address:
                     self._stopped.discard(slot)
                 self.addresses[slot] = "" if slot in self._stopped else address
-                self._pools[slot] = pool
+                self.pools[slot] = pool
                 if slot not in before:
                     is_ours = config.on is not None
                     self._transport.emit(SlotAdded(slot, pool.name, is_ours=is_ours))
@@ -108,11 +107,18 @@ class EndpointSlots:
         """Return the addresses of the workers that hold a request or may get one."""
         return list(self._ready.values())
 
+    def ready_links(self) -> dict[str, Link]:
+        """Return the links of the ready workers at endpoints, by slot."""
+        links = self._transport.links.open
+        return {
+            one.slot: links[one] for one in self._ready if one in links and one.slot in self.configs
+        }
+
     def on_ready(self, worker: WorkerId) -> None:
         link = self._transport.links.open.get(worker)
         if link is not None and worker.slot in self.addresses:
             self._ready[worker] = link.target.configured_address
-            self._restarting.pop(worker.slot, None)
+            self.restarting.pop(worker.slot, None)
             self.on_demand.discard(worker.slot)
             self._update_placeholders()
 
@@ -121,16 +127,15 @@ class EndpointSlots:
         startup_timeout. Call this before ``on_gone``."""
 
         def give_up() -> None:
-            if self._restarting.get(worker.slot) == worker:
-                del self._restarting[worker.slot]
+            if self.restarting.get(worker.slot) == worker:
+                del self.restarting[worker.slot]
                 self._update_placeholders()
 
-        pool = self._pools.get(worker.slot)
-        if pool is None or pool.handler is not None or worker not in self._ready:
-            return
-        if timeout_s := self._restart_timeouts_s.get(pool.name):
-            self._restarting[worker.slot] = worker
-            self._transport.after(timeout_s, give_up)
+        config = self.configs.get(worker.slot)
+        # Only a worker with a key has a supervisor.
+        if config is not None and config.key and worker in self._ready:
+            self.restarting[worker.slot] = worker
+            self._transport.after(config.startup_timeout_s, give_up)
 
     def on_gone(self, worker: WorkerId) -> None:
         """Forget a worker that was lost, killed or released."""
@@ -138,8 +143,8 @@ class EndpointSlots:
             self._update_placeholders()
 
     def _update_placeholders(self) -> None:
-        served = {self._pools[one.slot].name for one in self._ready if one.slot in self._pools}
-        restarting = {self._pools[slot].name for slot in self._restarting if slot in self._pools}
+        served = {self.pools[one.slot].name for one in self._ready if one.slot in self.pools}
+        restarting = {self.pools[slot].name for slot in self.restarting if slot in self.pools}
         before = self._pools_with_placeholder
         wanted = (self._changing_pools | restarting) - served
         self._pools_with_placeholder = wanted

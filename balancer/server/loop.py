@@ -226,6 +226,8 @@ class Server:
                 )
             case "dial":
                 self._dial(command)
+            case "restart":
+                self._changes.remote_restarts.begin(command)
             case "over_memory":
                 self._transport.links.record_over_memory(worker_of(command))
             case "exited":
@@ -278,6 +280,8 @@ class Server:
         self._monitoring.ignored_routes.configure(settings)
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
         self._endpoint_slots.follow(config)
+        for worker in self._transport.links.open:
+            self._changes.remote_restarts.send_order(worker)
 
     def _on_launcher_gone(self) -> None:
         if not self._dispatcher.drained:

@@ -6,7 +6,7 @@ place in the pool, and ``endpoint_reconnect.py`` connects to it again.
 
 from dataclasses import replace
 
-from balancer.control.balancer_protocol import RestartRequest
+from balancer.control.balancer_protocol import Ready, RestartRequest
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Batching,
@@ -24,6 +24,7 @@ from balancer.core.events import (
 from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.launcher_channel import LauncherChannel, worker_of
 from balancer.server.links.loss_causes import LossCause
+from balancer.server.remote_restarts import RemoteRestarts
 from balancer.server.reports import log_messages
 from balancer.server.reports.monitoring import Monitoring
 from balancer.server.transport import Transport
@@ -45,6 +46,7 @@ class WorkerChanges:
         self._monitoring = monitoring
         self._launcher = launcher
         self._endpoint_slots = endpoint_slots
+        self.remote_restarts = RemoteRestarts(transport, endpoint_slots, launcher)
         self._unbatched_pools: set[str] = set()
         self._reconnects = transport.links.endpoints
         transport.add_action_listener(Kill, self._report_hung)
@@ -67,6 +69,7 @@ class WorkerChanges:
         member = self._dispatcher.pools.find(event.worker)
         if member is not None:
             self._transport.links.set_pool(event.worker, member.pool.name)
+            self.remote_restarts.send_order(event.worker)
         else:
             # The worker has been replaced meanwhile: when descriptors are short, connecting takes
             # seconds. Its process would wait forever for permission to stop.
@@ -75,7 +78,11 @@ class WorkerChanges:
     def _on_worker_ready(self, event: WorkerReady) -> None:
         slot, incarnation, _ = event.worker
         self._reconnects.on_ready(event.worker)
-        self._launcher.send({"op": "ready", "slot": slot, "incarnation": incarnation})
+        report: Ready = {"op": "ready", "slot": slot, "incarnation": incarnation}
+        link = self._transport.links.open.get(event.worker)
+        if link is not None and slot in self._endpoint_slots.configs:
+            report["why_no_orders"] = link.why_no_orders
+        self._launcher.send(report)
         is_logged = slot not in self._endpoint_slots.on_demand  # a burst has one line for all
         self._endpoint_slots.on_ready(event.worker)
         self._mention_batch_max(event)
@@ -120,7 +127,7 @@ class WorkerChanges:
         is_new = self._reconnects.record_problem(event)
         if was_in_use and slot in self._endpoint_slots.addresses:
             self._launcher.log([log_messages.lost(slot, event.cause)])
-        elif is_new:
+        elif is_new and not self.remote_restarts.is_restarting(slot):
             address = self._endpoint_slots.addresses[slot]
             self._launcher.log([log_messages.unusable(slot, address, event.cause)])
 
@@ -171,4 +178,6 @@ class WorkerChanges:
     def _report_released(self, action: Released) -> None:
         slot, incarnation, _ = action.worker
         self._launcher.send({"op": "released", "slot": slot, "incarnation": incarnation})
+        if self.remote_restarts.is_restarting(slot):
+            self._endpoint_slots.await_restart(action.worker)
         self._endpoint_slots.on_gone(action.worker)

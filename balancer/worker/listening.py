@@ -38,6 +38,7 @@ def listen_alone(
     """Open the worker's sockets, and report that it is ready. Raise CannotListen if that fails."""
     with closing(_prepare_to_listen(options)) as stop, ExitStack() as sockets:
         inbox: Any
+        recycle_limits = _recycle_limits(options, launcher)
         if options.key is None:
             try:
                 rep = RepSocket(context, options.bind, options.max_body)
@@ -53,10 +54,10 @@ def listen_alone(
 
             inbox = KeyedInbox(context, options.private_dir, options.max_body, stop, poll)
             sockets.callback(inbox.close)
-            _listen_with_key(inbox, options.key, handler, launcher)
+            _listen_with_key(inbox, options, handler, launcher, recycle_limits)
             address = options.bind
         _report_ready(handler, options, launcher, address)
-        yield WorkerSetup(inbox, stop, options.max_body, _recycle_limits(options, launcher))
+        yield WorkerSetup(inbox, stop, options.max_body, recycle_limits)
 
 
 @contextmanager
@@ -71,6 +72,7 @@ def listen_with_lanes(
     from balancer.worker.lanes.sockets import KeyedLaneSockets, LaneSockets
 
     with closing(_prepare_to_listen(options)) as stop, ExitStack() as stack:
+        recycle_limits = _recycle_limits(options, launcher)
         if options.key is None:
             sockets = stack.enter_context(closing(LaneSockets(stop)))
             try:
@@ -81,12 +83,11 @@ def listen_with_lanes(
         else:
             sockets = KeyedLaneSockets(context, options.private_dir, options.max_body, stop)
             stack.callback(sockets.close)
-            _listen_with_key(sockets, options.key, handler, launcher)
+            _listen_with_key(sockets, options, handler, launcher, recycle_limits)
             address = options.bind
         _report_ready(handler, options, launcher, address)
         limits = options.concurrency, options.max_body, options.stop_grace
-        recycling = _recycle_limits(options, launcher), launcher.request_recycling
-        yield LaneSetup(sockets, stop, *limits, *recycling)
+        yield LaneSetup(sockets, stop, *limits, recycle_limits, launcher.request_recycling)
 
 
 def _prepare_to_listen(options: argparse.Namespace) -> StopSignal:
@@ -107,13 +108,19 @@ def _freeze_what_is_loaded() -> None:
 
 
 def _listen_with_key(
-    inbox: Any, key_path: str, handler: Handler | None, launcher: LauncherPipe
+    inbox: Any,
+    options: argparse.Namespace,
+    handler: Handler | None,
+    launcher: LauncherPipe,
+    limits: RecycleLimits | None,
 ) -> None:
     from balancer.net.keys.curve import Unprotected
     from balancer.net.keys.key_file import KeyFileError
+    from balancer.worker.lifetime.balancer_orders import BalancerOrders
 
+    assert limits is not None
     try:
-        inbox.listen(key_path)
+        inbox.listen(options.key, BalancerOrders(limits, launcher, options.private_dir))
     except (KeyFileError, Unprotected, zmq.ZMQError) as error:
         launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
         raise CannotListen from error
@@ -122,8 +129,8 @@ def _listen_with_key(
 
 
 def _recycle_limits(options: argparse.Namespace, launcher: LauncherPipe) -> RecycleLimits | None:
-    if options.max_requests is None and options.max_rss is None:
-        return None
+    if options.max_requests is None and options.max_rss is None and options.key is None:
+        return None  # with a key, the balancer may send limits
     return RecycleLimits(
         options.max_requests,
         options.max_rss,

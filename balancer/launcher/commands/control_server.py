@@ -272,7 +272,11 @@ class ControlServer:
         if not command["since"]:
             said = f"restart: {worker or 'all workers'} to be replaced"
             self._context.console.write("cluster", said, event="command", by="")
-        return {"since": since, "done": is_done}
+        return {"since": since, "done": is_done, **self._left_out()}
+
+    def _left_out(self) -> dict[str, str]:
+        note = self._supervisor.rolling_restart.endpoints.note
+        return {"left_out": note} if note else {}
 
     def _follow_reload(self, *, begins: bool) -> dict[str, Any]:
         if self._shutdown.has_begun:
@@ -280,7 +284,7 @@ class ControlServer:
         if begins:
             self._reload.request()
         error = self._reload.result()
-        return {"error": error} if error else {"done": error is not None}
+        return {"error": error} if error else {"done": error is not None, **self._left_out()}
 
     def _run_operation(self, op: str, command: Message) -> dict[str, Any]:
         """Run a command on workers, and return the reply: what was done, or why it was refused."""

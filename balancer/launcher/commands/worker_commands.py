@@ -13,14 +13,15 @@ from balancer.config.value_types_and_ranges import WORKERS_MAX, WorkerCount
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown
+from balancer.launcher.workers.endpoint_restart import describe_failed_restart
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
-from balancer.launcher.workers.rolling_restart import describe_failed_restart
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.text.number_format import plural
 from balancer.text.printable_text import quoted
 
-_ONLY_ENDPOINTS = "there are only endpoints here: restart each worker where it was started"
+_NONE_RESTARTED = "no endpoint can be restarted from here: restart each where it was started"
+_IN_TURN = "to be replaced, one at a time in each pool"
 _IN_USE = (SlotState.SUPERVISED, SlotState.SPARE)
 _ALL_DRAINED = "a drained worker is not restarted: 'ready WORKER' brings it back"
 
@@ -48,6 +49,7 @@ class Operations:
         self._context = context
         self._supervisor = supervisor
         self._rolling_restart = supervisor.rolling_restart
+        self._endpoints = supervisor.rolling_restart.endpoints
         self._dask = dask
         self._shutdown = shutdown
 
@@ -87,29 +89,41 @@ class Operations:
                 return CommandResult(f"{worker} starts when a request needs it", False)
             self._dask.restart(worker)
             number = sum(max(1, len(set(pool.slots) - spare)) for pool in config.pools)
+        elif worker is not None and worker in self._endpoints.slots:
+            self._restart_endpoint(worker)
+            return CommandResult(f"{worker} finishes its current request, then starts again")
         elif worker is not None:
             if self._slot(worker).state is SlotState.DRAINED:
                 raise CommandRefused(f"{worker} is drained: 'ready {worker}' brings it back")
             if not (number := self._rolling_restart.restart([worker])):
                 return CommandResult(f"{worker} is about to be replaced already", False)
         else:
-            self._refuse_in_reload()
-            if not any(pool.handler for pool in config.pools):
-                return CommandResult(_ONLY_ENDPOINTS, False)
-            slots = [one for one in self._supervisor if one.state in _IN_USE]
-            if not slots:
-                return CommandResult("no worker is running: 'ready WORKER' starts one", False)
-            empty = [one for one in slots if one.state is SlotState.SPARE]
-            if not (number := self._rolling_restart.restart(one.name for one in slots)):
-                return CommandResult("all workers are about to be replaced already", False)
-            number = max(1, number - len(empty))
+            return self._restart_all()
         if worker is not None and config.on is None and self._slot(worker).stops_first:
             return CommandResult(f"{worker} finishes its current request, then starts again")
         if worker is not None:
             return CommandResult(f"{worker} is replaced once its successor is ready")
-        return CommandResult(
-            f"{plural(number, 'worker')} to be replaced, one at a time in each pool"
-        )
+        return CommandResult(f"{plural(number, 'worker')} {_IN_TURN}")
+
+    def _restart_all(self) -> CommandResult:
+        self._refuse_in_reload()
+        slots = [one for one in self._supervisor if one.state in _IN_USE]
+        empty = [one for one in slots if one.state is SlotState.SPARE]
+        local = self._rolling_restart.restart(one.name for one in slots)
+        number = self._endpoints.request(self._endpoints.slots)
+        number += local and max(1, local - len(empty))
+        text = f"{plural(number, 'worker')} {_IN_TURN}"
+        if not number and slots:
+            text = "all workers are about to be replaced already"
+        elif not number:
+            text = "no worker is running: 'ready WORKER' starts one"
+            text = text if any(self._supervisor) else _NONE_RESTARTED
+        return CommandResult(text + self._endpoints.note, bool(number))
+
+    def _restart_endpoint(self, worker: str) -> None:
+        self._refuse_at_the_end()
+        if not self._endpoints.request([worker]):
+            raise CommandRefused(f"{worker} is an endpoint: stop it where it was started")
 
     def restart_older(self, worker: str | None, since: float) -> bool:
         """Restart the workers whose processes are older than ``since``, for ``restart --wait``.
@@ -122,7 +136,28 @@ class Operations:
             if error := self._dask.poll_restart(worker, since):
                 raise CommandRefused(error)
             return error is not None
-        slots = self._slots_to_restart(worker)
+        self._refuse_at_the_end()
+        endpoints = [slot for slot in self._endpoints.slots if worker in (None, slot)]
+        named = (
+            []
+            if worker in endpoints
+            else list(self._supervisor)
+            if worker is None
+            else [self._slot(worker)]
+        )
+        slots = [one for one in named if one.state not in (SlotState.DRAINED, SlotState.RETIRED)]
+        is_done = self._restart_local(slots, since)
+        if self._endpoints.since < since:
+            self._endpoints.request(endpoints)
+        if endpoints and self._endpoints.failure:
+            raise CommandRefused(self._endpoints.failure + self._endpoints.note)
+        if not slots and self._endpoints.left_out.keys() >= set(endpoints):
+            raise CommandRefused(
+                (_ALL_DRAINED if named else _NONE_RESTARTED) + self._endpoints.note
+            )
+        return is_done and not (endpoints and self._endpoints.pending)
+
+    def _restart_local(self, slots: list[WorkerSlot], since: float) -> bool:
         started = [slot for slot in slots if slot.state is not SlotState.SPARE]
         renewed = {slot.pool for slot in slots if slot in started or slot.code_from > since}
         outdated = [slot for slot in started if not slot.has_code_since(since)]
@@ -135,14 +170,6 @@ class Operations:
         self._rolling_restart.restart(unchanged)
         processes = (process for slot in slots for process in slot.processes)
         return not outdated and all(process.code_from > since for process in processes)
-
-    def _slots_to_restart(self, worker: str | None) -> list[WorkerSlot]:
-        self._refuse_at_the_end()
-        named = list(self._supervisor) if worker is None else [self._slot(worker)]
-        passed_over = (SlotState.DRAINED, SlotState.RETIRED)
-        if slots := [slot for slot in named if slot.state not in passed_over]:
-            return slots
-        raise CommandRefused(_ALL_DRAINED if named else _ONLY_ENDPOINTS)
 
     def _check_on_engine(self, worker: str | None) -> None:
         self._refuse_at_the_end()

@@ -123,7 +123,8 @@ class Reload:
             return self._dask.poll_reload(self._waiter_on_dask)
         if self._check is not None or rolling_restart.is_reloading:
             return None
-        return rolling_restart.reload_failure
+        endpoints = rolling_restart.endpoints
+        return rolling_restart.reload_failure or (None if endpoints.pending else endpoints.failure)
 
     def _begin(self) -> None:
         """Start a reload. If an earlier one still test-imports its handlers, start after that."""

@@ -4,23 +4,10 @@ import os
 from collections.abc import Callable
 
 from balancer.config.cluster import Config, to_json
-from balancer.control.balancer_protocol import (
-    Answer,
-    Bound,
-    Command,
-    Configure,
-    InUse,
-    LogLine,
-    Report,
-    ScaleRequest,
-    WorkerReport,
-)
+from balancer.control.balancer_protocol import Command, Configure, LogLine, PassedOn, Report
 from balancer.launcher.context import CANNOT_BIND, POOL_FAILED, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.process.child_process import Process
-
-PassedOn = Bound | WorkerReport | ScaleRequest | Answer | InUse
-"""The balancer's reports that other parts of the launcher handle."""
 
 
 class BalancerProcess(SupervisedProcess[Configure | Command, Report]):

@@ -5,6 +5,7 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from time import monotonic
 
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.workers.endpoint_restart import EndpointRestart, describe_failed_restart
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_slot import WorkerSlot
@@ -12,13 +13,6 @@ from balancer.text.number_format import plural
 
 RECYCLE_AGAIN_S = 1.0
 _LEFT_EMPTY = (SlotState.VACANT, SlotState.FAILED)
-
-
-def describe_failed_restart(trouble: str) -> str:
-    return (
-        f"cannot be restarted ({trouble}); the remaining restarts are cancelled, and running "
-        "workers keep serving: correct the error, then restart again"
-    )
 
 
 class RollingRestart:
@@ -66,6 +60,12 @@ class RollingRestart:
         self._is_new_config = False
         """True if the latest reload changed the configuration, not only the code."""
         self._is_stopped = False
+        self.endpoints = EndpointRestart(context, self._is_restarting)
+
+    def _is_restarting(self) -> bool:
+        """Return True while a local worker must still show that the new code can start."""
+        starting = (self._slots[name].processes.awaits_successor for name in self._by_request)
+        return self._is_stopped or self.is_reloading or bool(self._requested) or any(starting)
 
     def stop(self) -> None:
         """Start no further replacement, because the cluster is shutting down."""
@@ -161,6 +161,7 @@ class RollingRestart:
         if slot.name in self._by_request or slot.state in (SlotState.DRAINED, SlotState.FAILED):
             self._requested.clear()
             slot.log.write(describe_failed_restart(trouble), "error")
+            self.endpoints.cancel(f"{slot.name} {describe_failed_restart(trouble)}")
             return
         if slot.processes.current is None:
             return  # the slot itself tries again
@@ -293,6 +294,7 @@ class RollingRestart:
             "workers that were not replaced yet go on as they are"
         )
         self._context.log(self.reload_failure, "error")
+        self.endpoints.cancel(self.reload_failure)
 
     def _end_reload_if_done(self) -> None:
         if not self.is_reloading or self._pending_handlers or self._by_reload:
@@ -305,7 +307,8 @@ class RollingRestart:
         retired = f", {len(unwanted)} retired" if unwanted else ""
         spare = {name for name, slot in self._slots.items() if slot.state is SlotState.SPARE}
         done = f"the new code runs in {plural(len(wanted - spare), 'worker')}"
-        if self._is_new_config:
+        if self._is_new_config:  # a saved file changes no code on other machines
+            self.endpoints.request(self.endpoints.slots)
             done = f"{len(wanted - spare)} workers follow the new configuration"
             done = done if wanted - spare else "the new configuration applies"
         self._context.log(f"reloaded: {done}{retired}")

@@ -234,7 +234,7 @@ class WorkerProcess:
         self.link.in_rotation_at = time.monotonic()
 
     def _on_report(self, report: Report | None) -> None:
-        if report is None:
+        if report is None or report["event"] == "order":  # only a worker with a key gets orders
             self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
         elif report["event"] == "worn" and "ends" in report:
             self.end.is_spoilt = True

@@ -72,7 +72,8 @@ def _supervise(options: SimpleNamespace, json_log: WorkerLog | None) -> int:
         partial(write, level="warning"),
         on_kill_order,
         has_lanes=options.concurrency > 1,
-        count_memory_kills=lambda: supervisor.memory_kills,
+        greeting=supervisor.greeting,
+        watch_end=supervisor.watch_end,
     )
     keys.watch(loop.after, write)
     while supervisor.exit_code is None:

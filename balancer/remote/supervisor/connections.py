@@ -25,12 +25,7 @@ from balancer.wire.zmtp.curve_handshake import (
     TOO_SLOW,
     CurveHandshake,
 )
-from balancer.wire.zmtp.kill_order import (
-    MEMORY_NOTICE,
-    SUPERVISOR_GREETING,
-    allows_unwinding,
-    token_in,
-)
+from balancer.wire.zmtp.kill_order import allows_unwinding, token_in
 
 HANDSHAKES_MAX = 64
 CONNECTIONS_MAX = 120
@@ -50,8 +45,8 @@ OnKillOrder = Callable[[bytes, bool], None]
 class PeerConnections:
     """Accepts peers at the worker's port, and relays those that have the key. ``paths`` returns
     the worker's Unix socket for each current secret. ``on_kill_order`` gets each kill order, in
-    another thread. Without it, balancers send none. ``count_memory_kills`` returns how many workers
-    have been killed for their memory."""
+    another thread. Without it, balancers send none. ``greeting`` returns the next connection's
+    greeting. ``watch_end`` returns a function that gives a relayed connection its last bytes."""
 
     def __init__(
         self,
@@ -62,13 +57,13 @@ class PeerConnections:
         on_kill_order: OnKillOrder | None = None,
         *,
         has_lanes: bool = False,
-        count_memory_kills: Callable[[], int] = int,
+        greeting: Callable[[], bytes] = lambda: GREETING,
+        watch_end: Callable[[], Callable[[], bytes]] = lambda: bytes,
     ) -> None:
-        self._count_memory_kills = count_memory_kills
+        self._watch_end = watch_end
         self._on_kill_order = on_kill_order
-        self._greeting = SUPERVISOR_GREETING if on_kill_order else GREETING
-        if has_lanes:
-            self._greeting = self._greeting[: -len(GREETING_END)] + GREETING_END
+        end = GREETING_END if has_lanes else b""
+        self._greeting = lambda: greeting()[: len(GREETING) - len(end)] + end
         self._paths = paths
         self._log = log
         self._changed = threading.Condition()
@@ -124,14 +119,10 @@ class PeerConnections:
 
     def _serve(self, peer: socket.socket, host: str, paths: Sequence[str]) -> None:
         heard = Peer(host, monotonic(), monotonic())
-        earlier_kills = self._count_memory_kills()
-
-        def last_bytes() -> bytes:
-            return MEMORY_NOTICE if self._count_memory_kills() > earlier_kills else b""
-
+        last_bytes = self._watch_end()
         try:
             # A peer that just leaves is not logged: health checks and the balancer's diagnosis do.
-            handshake = PeerHandshake(peer, self._on_kill_order, self._greeting)
+            handshake = PeerHandshake(peer, self._on_kill_order, self._greeting())
             with suppress(OSError), handshake.complete(paths) as worker:
                 with self._changed:
                     self._handshakes.remove(peer)

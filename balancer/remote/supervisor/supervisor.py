@@ -34,13 +34,16 @@ from balancer.containment.containment import NO_MEMORY_LIMIT, Containment
 from balancer.containment.handover import UNWIND_SIGNAL, new_handover, take_handover
 from balancer.containment.leftovers import CLEAR_INTERVAL_S
 from balancer.process import parent_death, systemd
-from balancer.process.child_process import NoProcess, Process
+from balancer.process.child_process import NoProcess, Process, python
 from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 from balancer.process.worker_reports import Report, read_reports
 from balancer.process.working_directory import WorkingDirectory
 from balancer.remote.supervisor.json_log import WorkerLog
 from balancer.text.app_names import without_arguments
+from balancer.wire.supervisor_messages import Order
+from balancer.wire.zmtp.curve_handshake import GREETING
+from balancer.wire.zmtp.kill_order import MEMORY_NOTICE, STOP_NOTICE, supervisor_greeting
 from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets, socket_path
 
@@ -49,6 +52,7 @@ FROZEN_CHECKS_MAX = 50
 """A worker that is found stopped this many times in a row is killed. Checks are counted, not
 seconds, so that a pause of the whole machine counts as one."""
 FAILED_START_EXIT_TIMEOUT_S = 5.0
+TEST_EXIT_TIMEOUT_S = 1.0
 KILL_ORDERS_MAX = 256
 """The latest orders are kept, because one may arrive before its request does."""
 _TEMPORARY_PATH_BYTES_MAX = 60
@@ -86,6 +90,10 @@ class KeyedWorker:
         self.is_unreachable = False
         self.kill_order: KillOrder | None = None
         """The order that has come while it ran a request of that link."""
+        self.order: Order | None = None
+        """The latest order that it has passed on."""
+        self.last_bytes = b""
+        """What its connections get when it has closed them."""
         self.frozen_checks = 0
         self.held_request = False
         """True if the process has ended in the middle of a request."""
@@ -147,7 +155,6 @@ class Supervisor:
     ) -> None:
         """Prepare to run ``command`` for the worker with these options, at the tcp ``address``."""
         self.exit_code: int | None = None
-        self.memory_kills = 0
         self.loop = Loop()
         self.on_first_ready: Callable[[], None] = partial(systemd.notify, "READY=1")
         self._log = log if json_log is None else json_log.write
@@ -157,6 +164,8 @@ class Supervisor:
         self._name = options.name or without_arguments(options.handler)
         self._address = address
         self._worker: KeyedWorker | None = None
+        self._test: KeyedWorker | None = None
+        """The process that tests the import."""
         self._project = WorkingDirectory()
         self._was_ready = self._is_stopping = False
         self._kill_orders = deque[KillOrder](maxlen=KILL_ORDERS_MAX)
@@ -176,13 +185,8 @@ class Supervisor:
     def start(self) -> None:
         if self._is_stopping:
             return
-        if self._project.follow():
-            self._log(f"{self._project.path} was replaced: new processes start there")
-        project = self._project.current_path
         try:
-            self._worker = KeyedWorker(
-                self.loop, self._command, project, self._on_report, self._on_output
-            )
+            self._worker = self._spawn(self._command, self._on_report)
         except (NoProcess, OSError) as error:
             self._restart_or_end(EXIT_BOOT_ERROR, f"cannot start: {error}", None)
         else:
@@ -190,6 +194,22 @@ class Supervisor:
             containment.attach(self._worker.process, partial(self._on_exit, self._worker))
             containment.limit_memory(self._options.memory_limit, self._on_over_memory)
             self._watch(self._worker)
+
+    def _spawn(self, command: Sequence[str], on_report: Callable[[Report], None]) -> KeyedWorker:
+        if self._project.follow():
+            self._log(f"{self._project.path} was replaced: new processes start there")
+        return KeyedWorker(
+            self.loop, command, self._project.current_path, on_report, self._on_output
+        )
+
+    def greeting(self) -> bytes:
+        is_ready = self._worker is not None and self._worker.ready_at is not None
+        return supervisor_greeting(cannot_start=self._policy.failed_starts > 0 and not is_ready)
+
+    def watch_end(self) -> Callable[[], bytes]:
+        """Return a function that tells a connection how the present worker has ended."""
+        worker = self._worker
+        return lambda: b"" if worker is None else worker.last_bytes
 
     def paths(self, secrets: Sequence[bytes]) -> list[str]:
         """Return the worker's Unix socket path for each secret of the key file, once it is
@@ -219,7 +239,8 @@ class Supervisor:
                 worker.kill_order = order
 
     def _on_over_memory(self, reason: str) -> None:
-        self.memory_kills += 1
+        assert self._worker is not None
+        self._worker.last_bytes = MEMORY_NOTICE
         self._log(f"worker {self._name} is killed: {reason}; its stack:", "warning")
 
     def _stop(self) -> None:
@@ -250,10 +271,56 @@ class Supervisor:
                     self.on_first_ready()
                 self._was_ready = True
                 self._log(f"worker {self._name} is ready on {self._address}")
+            case {"event": "order", "order": text}:
+                self._follow_order(self._worker, Order(**json.loads(text)))
+            case {"event": "worn", "stops": _}:
+                self._worker.last_bytes = STOP_NOTICE
             case {"traceback": text}:
                 self._worker.on_failed_start(text)
             case {"error": text}:
                 self._worker.on_failed_start(f"error: {text}")
+
+    def _follow_order(self, worker: KeyedWorker, order: Order) -> None:
+        before, worker.order = worker.order or Order(), order
+        if order.must_restart:
+            self._log(f"worker {self._name} restarts, as the cluster has asked")
+            worker.containment.stop(self._options.stop_signal)
+            self.loop.after(self._options.stop_grace, worker.containment.kill)
+            return
+        if order.memory_limit_bytes != before.memory_limit_bytes and not worker.process.exit_cause:
+            limits = filter(None, (order.memory_limit_bytes, self._options.memory_limit))
+            worker.containment.limit_memory(min(limits, default=None), self._on_over_memory)
+        if order.test != before.test and self._test is not None:
+            self._test.containment.kill()
+        if order.test not in ("", before.test):
+            self._test_import(worker, order.test)
+
+    def _test_import(self, worker: KeyedWorker, name: str) -> None:
+        """Import the handler in another process. The worker tells the balancer the result."""
+        options, errors = self._options, list[str]()
+
+        def on_report(report: Report) -> None:
+            errors.append(report.get("error", ""))
+            if errors[-1]:
+                self._log(
+                    f"the new code cannot start: {report.get('traceback', errors[-1])}", "error"
+                )
+            self.loop.after(TEST_EXIT_TIMEOUT_S, test.containment.kill)
+
+        def on_exit() -> None:
+            test.close()
+            if worker is self._worker and worker.order and worker.order.test == name:
+                errors.append(f"its import {test.process.exit_cause}")
+                worker.request.test_result = f"{name} {errors[0]}"
+
+        command = [*python("balancer.worker", self._command[0]), options.handler, "--check"]
+        command += [f"--concurrency={options.concurrency}", *["--app"] * options.app]
+        try:
+            test = self._test = self._spawn(command, on_report)
+        except (NoProcess, OSError) as error:
+            worker.request.test_result = f"{name} {error}"
+        else:
+            test.containment.attach(test.process, on_exit)
 
     def _watch(self, worker: KeyedWorker) -> None:
         if worker.process.exit_code is not None:
@@ -289,6 +356,8 @@ class Supervisor:
             self.loop.after(CLEAR_INTERVAL_S, partial(self._on_exit, worker))
             return
         worker.close()
+        if self._test is not None:
+            self._test.containment.kill()
         self._worker, code = None, worker.process.exit_code or 0
         self._restart_or_end(code, str(worker.process.exit_cause), worker)
 
@@ -298,6 +367,9 @@ class Supervisor:
             text = f"{worker.error}\n{text}"
         if self._is_stopping:
             self.exit_code = 0
+        elif worker is not None and worker.order and worker.order.must_restart:
+            self._policy = RestartPolicy()
+            self.start()
         elif not self._was_ready:
             self._log(text, "error")
             self.exit_code = code if code > 0 else EXIT_BOOT_ERROR
@@ -330,6 +402,10 @@ class LaunchedSupervisor(Supervisor):
             self.loop.on_signal(number, partial(self._pass_on, number))
         self.loop.on_signal(signal.SIGABRT, self._abort)
         self.loop.on_signal(UNWIND_SIGNAL, partial(self._abort, may_unwind=True))
+
+    def greeting(self) -> bytes:
+        """Offer no orders, because the agent kills and restarts the worker."""
+        return GREETING
 
     def _pass_on(self, number: int) -> None:
         if self._worker is not None and number == self._options.stop_signal:

@@ -30,6 +30,7 @@ from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
+from balancer.wire.supervisor_messages import Order
 from balancer.wire.trace_context import Trace
 from balancer.wire.zmtp.kill_order import encode_order
 
@@ -198,7 +199,8 @@ class Links:
         """Emit the event that a request certainly did not reach its worker. ``link`` is None if
         there is no connection to the worker."""
         cause = link.loss_cause if link is not None else None
-        if cause is None or cause not in (LossCause.KEY_REMOVED, LossCause.ASKED_FOR_REPLACEMENT):
+        told = (LossCause.KEY_REMOVED, LossCause.ASKED_FOR_REPLACEMENT, LossCause.STOPPED)
+        if cause is None or cause not in told:
             cause = LossCause.ALREADY_DISCONNECTED
         if worker.lane:
             process = WorkerId(worker.slot, worker.incarnation)
@@ -302,9 +304,13 @@ class Links:
         Diagnosis(self._selector, self._after, on_result, has_key=True, order=order).start(address)
 
     def release(self, action: Released) -> None:
-        """Close the connection to a worker that will get no further request."""
+        """Close the connection to a worker that will get no further request. One that is to
+        restart gets the order, and closes the connection itself."""
         link = self.open.get(action.worker)
-        if link is not None:
+        if link is not None and link.restarts_at_release:
+            link.send_order(Order(must_restart=True))
+            self.needs_check[link] = None
+        elif link is not None:
             self._close(link)
 
     def _close(self, link: Link) -> None:

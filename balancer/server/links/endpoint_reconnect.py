@@ -172,6 +172,8 @@ class Endpoints:
         if self._is_linked(endpoint.numeric_address):
             self._redial(endpoint)  # another slot has connected in the meantime
             return
+        if not isinstance(result, str) and result.cannot_start:
+            result = LossCause.CANNOT_START
         if isinstance(result, str):
             endpoint.failed_diagnoses += 1
             self._fail(endpoint, result)

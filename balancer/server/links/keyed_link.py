@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from time import monotonic
+from typing import Any
 
 import zmq
 
@@ -11,7 +12,9 @@ from balancer.net.zmq_socket import Part
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
+from balancer.wire import supervisor_messages
 from balancer.wire.encoding import Blob
+from balancer.wire.supervisor_messages import STOPPING_REPLY, Answer, Order
 from balancer.wire.trace_context import Trace
 from balancer.wire.worker_messages import KEY_REMOVED_REPLY
 
@@ -54,6 +57,37 @@ class KeyedLink(Link):
     ) -> None:
         super().__init__(context, target, max_body_bytes)
         self._settings = settings
+        self._order: Order | None = None
+        """The order that waits until the worker has answered."""
+        self._is_ordering = False
+        self._held: tuple[Sequence[Any], int] | None = None
+        """The message that waits for the answer to an order, and its number of requests."""
+
+    def send_order(self, order: Order) -> None:
+        self._order = order
+        self._send_waiting_order()
+
+    def _send_waiting_order(self) -> None:
+        if self._order is not None and not self._expected_replies:
+            self._is_ordering = super().send(supervisor_messages.encode(self._order))
+            self._order, self.is_used = None, False
+            self._was_undelivered = True  # the worker has no request
+
+    def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
+        self._send_waiting_order()
+        self.is_used = True
+        if not self._is_ordering:
+            return super().send(frames, requests)
+        self._held = frames, requests
+        return self.loss_cause is None
+
+    def _on_answer(self, frames: Sequence[Part]) -> None:
+        self.answer = supervisor_messages.decode(Answer, frames)
+        held, self._held, self._is_ordering, self._expected_replies = self._held, None, False, 0
+        if held is None:
+            self._send_waiting_order()
+        elif not super().send(*held):
+            self._lose(LossCause.ALREADY_DISCONNECTED)
 
     def send_request(
         self,
@@ -82,8 +116,11 @@ class KeyedLink(Link):
             self._lose(LossCause.KEY_REMOVED)
 
     def _to_event(self, frames: Sequence[Part]) -> Event | None:
-        if frames != KEY_REMOVED_REPLY:
+        if frames in (KEY_REMOVED_REPLY, STOPPING_REPLY):
+            self._on_sent(False, 0)
+            self._lose(LossCause.STOPPED if frames == STOPPING_REPLY else LossCause.KEY_REMOVED)
+        elif self._is_ordering:
+            self._on_answer(frames)
+        else:
             return super()._to_event(frames)
-        self._on_sent(False, 0)
-        self._lose(LossCause.KEY_REMOVED)
         return None

@@ -31,9 +31,10 @@ from balancer.server.links.keyed_link import KeySettings
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
-from balancer.wire import lane_messages, worker_messages
+from balancer.wire import lane_messages, supervisor_messages, worker_messages
 from balancer.wire.encoding import Blob
 from balancer.wire.lane_messages import PROCESS, lane_frame, lane_of
+from balancer.wire.supervisor_messages import Answer, Order
 from balancer.wire.trace_context import Trace
 from balancer.wire.worker_reply import decode_pong
 
@@ -76,7 +77,7 @@ class LaneLink(Link):
         """None while no pulse waits for its answer."""
         self._blocker = 0
         self._is_key_removed = False
-        self._is_spoilt = False
+        self._closing_cause: LossCause | None = None
 
     # --- to the worker ----------------------------------------------------------------------------
 
@@ -118,6 +119,9 @@ class LaneLink(Link):
         """Send a message that concerns the whole process."""
         return self._offer(PROCESS, frames)
 
+    def send_order(self, order: Order) -> None:
+        self.send(supervisor_messages.encode(order))
+
     def _send_in(self, lane: WorkerId, frames: Sequence[Any]) -> None:
         self._awaited[lane.lane] = lane
         if not self._offer(lane_frame(lane.lane), frames):
@@ -157,6 +161,9 @@ class LaneLink(Link):
     def _event_of(self, message: list[Part]) -> Event | None:
         number = lane_of(message[0]) if len(message) > 2 else -1
         frames = message[2:]
+        if number == 0 and frames[0] == supervisor_messages.HEADER:
+            self.answer = supervisor_messages.decode(Answer, frames)
+            return None
         if number == 0:
             return self._on_notice(frames) if self._is_ready else self._on_pong(frames)
         lane = self._awaited.get(number)
@@ -217,7 +224,10 @@ class LaneLink(Link):
             self._blocker = 0
             return WorkerUnblocked(self.worker) if was_blocked else None
         elif notice.op in ("closing", "spoilt"):
-            self._is_spoilt = notice.op == "spoilt"
+            is_spoilt = notice.op == "spoilt"
+            self._closing_cause = (
+                LossCause.ASKED_FOR_REPLACEMENT if is_spoilt else LossCause.STOPPED
+            )
             return WorkerClosing(self.worker)
         return None
 
@@ -228,8 +238,8 @@ class LaneLink(Link):
             self._events.append(WorkerClosing(self.worker))
 
     def _loss_event(self, cause: LossCause) -> WorkerLost:
-        if self._is_spoilt:
-            cause = LossCause.ASKED_FOR_REPLACEMENT
+        if self._closing_cause and not (self._closing_cause is LossCause.STOPPED and self._awaited):
+            cause = self._closing_cause
         lost = super()._loss_event(cause)
         lanes = tuple(self._undelivered)
         return WorkerLost(

@@ -10,6 +10,7 @@ from typing import Any
 
 import zmq
 
+from balancer.control.balancer_protocol import NO_SUPERVISOR
 from balancer.core.events import (
     CHUNK_STATUS,
     END_STATUS,
@@ -33,6 +34,7 @@ from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
 from balancer.wire.encoding import Blob
+from balancer.wire.supervisor_messages import Answer, Order
 from balancer.wire.trace_context import Trace
 from balancer.wire.worker_reply import (
     decode_batch_reply,
@@ -50,6 +52,8 @@ _EXTRA_FRAMES = 2
 """A header, and one frame more to detect a message with too many."""
 _MEMORY_NOTICE = (zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.PROTOCOL_ERROR_ZMTP_UNEXPECTED_COMMAND)
 """What libzmq reports when it gets a supervisor's ``kill_order.MEMORY_NOTICE``."""
+_STOP_NOTICE = (_MEMORY_NOTICE[0], zmq.PROTOCOL_ERROR_ZMTP_MALFORMED_COMMAND_MESSAGE)
+_OLD_SUPERVISOR = "its supervisor is of an earlier version, or of another program"
 
 
 class Link:
@@ -88,6 +92,13 @@ class Link:
         self.is_over_memory = False
         """True if the worker is killed because it has passed its memory limit."""
         self._is_supervised = bool(target.kill_token)
+        why = NO_SUPERVISOR if target.secret is None else _OLD_SUPERVISOR
+        self.why_no_orders = "" if target.capabilities.takes_orders else why
+        self.answer: Answer | None = None
+        """The worker's answer to the latest order."""
+        self.is_used = True
+        """False if the worker has certainly got no request since that order."""
+        self.restarts_at_release = False
         self._was_undelivered = False
         """The last task was certainly not delivered."""
         self._exit_cause: str | None = None
@@ -180,6 +191,10 @@ class Link:
         self._is_pinging = True
         self._is_asking_idle = True
         return True
+
+    def send_order(self, order: Order) -> None:
+        """Send an order for the worker's supervisor, unless ``why_no_orders``."""
+        raise NotImplementedError
 
     def _on_idle_answer(self, frames: Sequence[Part]) -> Event:
         self._is_pinging = False
@@ -320,6 +335,8 @@ class Link:
             else:
                 if (event, value) == _MEMORY_NOTICE and self.is_accepted and self.target.secret:
                     self.is_over_memory = True
+                if (event, value) == _STOP_NOTICE and self.is_accepted and self.target.secret:
+                    self._lose(LossCause.STOPPED)
                 self._on_monitor_event(event)
 
     def watch_silence(

@@ -18,6 +18,7 @@ class LossCause(StrEnum):
     NOT_ACCEPTED = "it accepts no connection: it is frozen or cannot be reached"
     NO_PERMISSION = "permission denied: let the cluster's user write to its socket"
     NO_DESCRIPTOR = "the balancer has no file descriptor left: raise `ulimit -n`"
+    CANNOT_START = "its new process cannot start: see the log of its worker command"
 
     # In the handshake
     HANDSHAKE_FAILED = "the handshake failed"
@@ -31,6 +32,7 @@ class LossCause(StrEnum):
 
     # The worker is gone
     CLOSED = "its connection closed"
+    STOPPED = "it was told to stop"
     ALREADY_DISCONNECTED = "it had already disconnected"
     SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
     OVER_MEMORY = "it has passed its memory limit, and was killed"

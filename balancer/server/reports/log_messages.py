@@ -20,6 +20,7 @@ from balancer.core.events import (
     Why,
     WorkerReply,
 )
+from balancer.server.links.loss_causes import LossCause
 from balancer.server.reports.app_statuses import AppReply, shown_status
 from balancer.text.number_format import log_duration
 from balancer.text.printable_text import printable_line
@@ -238,6 +239,8 @@ def in_rotation(slot: str) -> LogMessage:
 
 def lost(slot: str, cause: str) -> LogMessage:
     fields = {"event": "lost", "worker": slot}
+    if cause is LossCause.STOPPED:
+        return LogMessage("info", f"worker {slot} has stopped in order", fields)
     return LogMessage("warning", f"worker {slot} is lost: {cause}", fields)
 
 

@@ -6,7 +6,8 @@ whose request the worker runs. It was only ever sent encrypted, and that link is
 order is of no use to anyone who reads it. The byte before the token says whether the handler may
 unwind. An older supervisor does not read that byte, and an older balancer leaves it zero.
 
-In the other direction, a supervisor can say one thing: MEMORY_NOTICE.
+In the other direction, a supervisor can say little: MEMORY_NOTICE, STOP_NOTICE, and the
+flags in its greeting.
 """
 
 import os
@@ -19,12 +20,20 @@ _PREFIX = b"kill"
 """Tells a token from an identity that another program has chosen, which may be easy to guess."""
 _SIGNATURE = b"\xffkillable\x7f"
 """ZeroMQ libraries ignore the eight bytes in the middle (https://rfc.zeromq.org/spec/37/)."""
-SUPERVISOR_GREETING = _SIGNATURE + GREETING[len(_SIGNATURE) :]
-"""The greeting of a supervisor that takes kill orders."""
+FLAGS_AT, TAKES_ORDERS, CANNOT_START = 40, 1, 2
+"""A byte in the filler of a supervisor's greeting, and its bits: it takes the orders of
+``supervisor_messages.py``; the latest start of its worker has failed."""
 _UNWIND_AT = len(GREETING) - TOKEN_BYTES - 1
 MEMORY_NOTICE = encode_command(b"ERROR", b"\x0cmemory_limit")
 """The last bytes on a link whose worker was killed for its memory. They are not encrypted, so
 libzmq closes the link and reports an unexpected command. That only changes the text of an error."""
+STOP_NOTICE = encode_command(b"MESSAGE", b"")
+"""The same for a worker that has stopped in order. libzmq reports a malformed message."""
+
+
+def supervisor_greeting(*, cannot_start: bool = False) -> bytes:
+    flags = bytes([TAKES_ORDERS | CANNOT_START * cannot_start])
+    return _SIGNATURE + GREETING[len(_SIGNATURE) : FLAGS_AT] + flags + GREETING[FLAGS_AT + 1 :]
 
 
 def takes_kill_orders(greeting: bytes) -> bool:

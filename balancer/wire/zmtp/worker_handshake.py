@@ -50,6 +50,9 @@ class Capabilities(NamedTuple):
     """Its supervisor kills it when the balancer orders that."""
     has_lanes: bool = False
     """It takes several requests at once."""
+    takes_orders: bool = False
+    """Its supervisor takes the limits of its pool, and restarts it on request."""
+    cannot_start: bool = False
 
 
 CURRENT = Capabilities(sends_ready=True, answers_heartbeats=True)
@@ -116,11 +119,14 @@ def _examine_curve(start: bytes, order: bytes) -> Generator[HandshakeStep, bytes
     except TimeoutError:
         theirs = yield HandshakeStep(len(rest), rest[-1:])
     curve_handshake.check_opening(start + theirs)
+    flags = (start + theirs)[kill_order.FLAGS_AT] if kill_order.takes_kill_orders(start) else 0
     return Capabilities(
         sends_ready=True,
         answers_heartbeats=theirs[0] >= 1,
         takes_kill_orders=kill_order.takes_kill_orders(start),
         has_lanes=theirs.endswith(lane_messages.GREETING_END),
+        takes_orders=bool(flags & kill_order.TAKES_ORDERS),
+        cannot_start=bool(flags & kill_order.CANNOT_START),
     )
 
 

@@ -11,6 +11,7 @@ from balancer.wire import lane_messages
 from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import CLEANUP_TIMEOUT_S
 from balancer.worker.lanes.lane import Lane
+from balancer.worker.lifetime.balancer_orders import BalancerOrders
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest
 from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
@@ -35,6 +36,7 @@ class LaneSockets:
         self._descriptors = DescriptorSet()
         self._callbacks: dict[int, Callable[[], object]] = {}
         self._routers: Iterable[RouterSocket] = ()
+        self._receive: Callable[[RouterSocket], list[Blob] | None] = RouterSocket.receive
         self._on_readable(stop.fileno(), stop.clear)
 
     def bind(self, context: zmq.SyncContext, address: str, max_body_bytes: int) -> str:
@@ -62,7 +64,7 @@ class LaneSockets:
     def receive(self) -> Message | None:
         """Return the next message, or None. Call this until then, and again after each send."""
         for router in self._routers:
-            if (frames := router.receive()) is not None:
+            if (frames := self._receive(router)) is not None:
                 return router, router.envelope, frames
         return None
 
@@ -93,15 +95,17 @@ class KeyedLaneSockets(LaneSockets):
             context, directory, max_body_bytes, self._descriptors, _hold_all_messages
         )
         self._routers = self._keyed.by_secret.values()
+        self._receive = self._keyed.receive
+        self._stop = stop
         self._shared = SharedRequest(directory)
 
-    def listen(self, key_path: str) -> None:
+    def listen(self, key_path: str, orders: BalancerOrders) -> None:
         """Check that encryption works and bind. Raise KeyFileError, Unprotected or ZMQError."""
-        self._keyed.listen(key_path)
+        self._keyed.listen(key_path, orders)
         self._on_readable(self._keyed.authenticator.fileno(), self._keyed.authenticator.answer)
 
     def has_removed_key(self, router: RouterSocket) -> bool:
-        return any(self._keyed.by_secret.get(one) is router for one in self._keyed.removed_at)
+        return self._keyed.has_removed_key(router)
 
     def set_balancer(self, identity: bytes) -> None:
         self._shared.sender = identity  # its kill orders count from now on
@@ -118,6 +122,8 @@ class KeyedLaneSockets(LaneSockets):
 
     def close(self) -> None:
         self._shared.clear()
+        if self._stop.is_given:
+            self._keyed.refuse_last_requests()
         self._keyed.close()
         self._shared.close()
 

@@ -35,27 +35,31 @@ class RecycleLimits:
         *,
         counts_shared: bool = True,
     ) -> None:
-        self._max_requests = max_requests
-        if max_requests is not None:
-            self._max_requests = max_requests - int(
-                max_requests * MAX_REQUESTS_SPREAD * random.random()
-            )
-        self._max_rss_bytes = max_rss_bytes
+        self.exceeded = ""
+        """The reason that was reported."""
+        self._own_limits = max_requests, max_rss_bytes
+        self._spread = MAX_REQUESTS_SPREAD * random.random()
+        self.set_pool_limits(0, 0)
         self._counts_shared = counts_shared
         self._measure_at = 0.0
         self._report = report
         self._served = 0
-        self._is_reported = False
+
+    def set_pool_limits(self, max_requests: int, max_rss_bytes: int) -> None:
+        """Apply the limits of a remote worker's pool, 0 for none, unless its own are lower."""
+        most = min(filter(None, (max_requests, self._own_limits[0])), default=None)
+        self._max_requests = most and most - int(most * self._spread)
+        self._max_rss_bytes = min(filter(None, (max_rss_bytes, self._own_limits[1])), default=None)
+        self.is_set = bool(self._max_requests or self._max_rss_bytes)
 
     def record_requests(self, count: int) -> None:
         """Count handled requests, and ask for a new worker at the request or memory limit."""
-        if self._is_reported:
+        if self.exceeded:
             return
         self._served += count
-        reason = self._exceeded_limit()
-        if reason:
-            self._is_reported = True
-            self._report(reason)
+        self.exceeded = self._exceeded_limit()
+        if self.exceeded:
+            self._report(self.exceeded)
 
     def _exceeded_limit(self) -> str:
         """Return a text that names the exceeded request or memory limit, or an empty string."""

@@ -10,7 +10,9 @@ from balancer.wire.zmtp.kill_order import TOKEN_BYTES
 _REQUEST_FILE = "deadline"
 _DOUBLE_BYTES = 8
 _UNWIND_AT = _DOUBLE_BYTES + TOKEN_BYTES
-_SHARED_BYTES = _UNWIND_AT + 1
+_TESTED_AT = _UNWIND_AT + 1
+_RESULT_BYTES = 1000
+_SHARED_BYTES = _TESTED_AT + 1 + _RESULT_BYTES
 
 
 def socket_path(directory: str, secret: bytes) -> str:
@@ -63,6 +65,19 @@ class SharedRequest:
     @may_unwind.setter
     def may_unwind(self, may_unwind: bool) -> None:
         self._memory[_UNWIND_AT] = may_unwind
+
+    @property
+    def test_result(self) -> str:
+        """The name of the supervisor's latest test of the import, a space, and any error."""
+        is_whole = self._memory[_TESTED_AT]
+        return self._memory[-_RESULT_BYTES:].rstrip(b"\0").decode(errors="ignore") * is_whole
+
+    @test_result.setter
+    def test_result(self, text: str) -> None:
+        self._memory[_TESTED_AT] = False
+        data = text.encode(errors="replace")[:_RESULT_BYTES]
+        self._memory[-_RESULT_BYTES:] = data.ljust(_RESULT_BYTES, b"\0")
+        self._memory[_TESTED_AT] = True
 
     def clear(self) -> None:
         """Note that the worker has no request."""

@@ -22,6 +22,7 @@ from balancer.wire.worker_messages import (
     time_limit,
 )
 from balancer.worker.handler import current_request, set_alarm
+from balancer.worker.lifetime.balancer_orders import BalancerOrders
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest
 from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.inbox import Poll
@@ -67,9 +68,9 @@ class KeyedInbox:
         current_request.set_task_timer = self._set_task_timer
         self._keyed = KeyedSockets(context, directory, max_body_bytes, self._poll)
 
-    def listen(self, key_path: str) -> None:
+    def listen(self, key_path: str, orders: BalancerOrders) -> None:
         """Check that encryption works and bind. Raise KeyFileError, Unprotected or ZMQError."""
-        self._keyed.listen(key_path)
+        self._keyed.listen(key_path, orders)
 
     def receive(self, timeout_ms: int | None = None) -> Sequence[Blob] | None:
         """Wait for a message or the stop signal, as ``Inbox.receive`` does."""
@@ -98,7 +99,7 @@ class KeyedInbox:
                 )
             has_more = False
             for secret, rep in keyed.by_secret.items():
-                if (frames := rep.receive()) is None:
+                if (frames := keyed.receive(rep)) is None:
                     continue
                 if secret in keyed.removed_at and not continues_stream(frames):
                     rep.send(KEY_REMOVED_REPLY)
@@ -147,5 +148,7 @@ class KeyedInbox:
         if current_request.spoilt_because is not None:
             # The supervisor ends this process if it does not end by itself.
             self._request.deadline = monotonic() + CLEANUP_TIMEOUT_S
+        if self._stop.is_given:
+            self._keyed.refuse_last_requests()
         self._keyed.close()
         self._request.close()

@@ -3,12 +3,16 @@
 import select
 from collections.abc import Callable, Sequence
 from functools import partial
-from time import monotonic
+from time import monotonic, sleep
 
 import zmq
 
 from balancer.net.keys.curve import Authenticator, protect_server, prove_protection
 from balancer.net.keys.key_file import KeyFile
+from balancer.wire.encoding import Blob
+from balancer.wire.supervisor_messages import HEADER, STOPPING_REPLY
+from balancer.wire.worker_messages import continues_stream
+from balancer.worker.lifetime.balancer_orders import BalancerOrders
 from balancer.worker.lifetime.remote_supervisor_files import socket_path
 from balancer.worker.sockets.inbox import Poll
 from balancer.worker.sockets.rep_socket import RouterSocket
@@ -18,6 +22,8 @@ REMOVED_KEY_GRACE_S = 2.0
 """How long tasks with a removed secret are refused by a reply. After a disconnect, the balancer
 could not know that its task has not begun."""
 REMOVED_KEY_STREAM_GRACE_S = 30.0
+STOP_GRACE_S = 0.1
+"""How long a worker that stops still refuses requests by a reply, for the same reason."""
 
 
 class KeyedSockets:
@@ -43,9 +49,11 @@ class KeyedSockets:
         self._configure = configure
         self._secrets: Sequence[bytes] = ()
         self.authenticator = Authenticator(context, lambda: self._secrets)
+        self._orders: BalancerOrders | None = None
 
-    def listen(self, key_path: str) -> None:
+    def listen(self, key_path: str, orders: BalancerOrders) -> None:
         """Check that encryption works and bind. Raise KeyFileError, Unprotected or ZMQError."""
+        self._orders = orders
         self._keys = KeyFile(key_path)
         self._secrets = self._keys.secrets()
         prove_protection(self._context, self.authenticator, self._secrets[0])
@@ -69,6 +77,30 @@ class KeyedSockets:
             if now >= self.removed_at[secret] + grace_s:
                 self._poll.unregister(self.by_secret[secret].fileno())
                 self.by_secret.pop(secret).close()
+
+    def receive(self, rep: RouterSocket) -> list[Blob] | None:
+        """Return the socket's next message, or None. Answer the orders that come before it."""
+        while (frames := rep.receive()) is not None and frames[0] == HEADER and self._orders:
+            rep.send(self._orders.answer(frames, is_trusted=not self.has_removed_key(rep)))
+        return frames
+
+    def has_removed_key(self, rep: RouterSocket) -> bool:
+        return any(self.by_secret.get(one) is rep for one in self.removed_at)
+
+    def refuse_last_requests(self) -> None:
+        """Tell a balancer that gives orders that its latest requests have not begun."""
+        if self._orders is None or self._orders.latest is None or self._orders.latest.must_restart:
+            return
+        self._orders.report_stop()
+        ends_at = monotonic() + STOP_GRACE_S
+        while monotonic() < ends_at:
+            sleep(STOP_GRACE_S / 20)
+            for rep in self.by_secret.values():
+                while (
+                    frames := rep.receive()
+                ) is not None and monotonic() < ends_at + STOP_GRACE_S:
+                    if not continues_stream(frames):
+                        rep.send(STOPPING_REPLY)
 
     def _protect(self, secret: bytes, socket: zmq.Socket[bytes]) -> None:
         protect_server(socket, secret)

@@ -1,0 +1,38 @@
+"""Follow the balancer's orders in a worker with ``--key``, and pass them to its supervisor."""
+
+import json
+from collections.abc import Sequence
+
+from balancer.text.printable_text import printable_line
+from balancer.wire import supervisor_messages
+from balancer.wire.encoding import Blob
+from balancer.wire.supervisor_messages import Answer, Order
+from balancer.worker.lifetime.launcher_pipe import LauncherPipe
+from balancer.worker.lifetime.recycling import RecycleLimits
+from balancer.worker.lifetime.remote_supervisor_files import SharedRequest
+
+
+class BalancerOrders:
+    """Answers each order with the state of this process."""
+
+    def __init__(self, limits: RecycleLimits, supervisor: LauncherPipe, directory: str) -> None:
+        self.latest: Order | None = None
+        self._limits = limits
+        self._supervisor = supervisor
+        self._shared = SharedRequest(directory)
+
+    def report_stop(self) -> None:
+        self._supervisor.request_recycling("it was told to stop", stops="in order")
+
+    def answer(self, frames: Sequence[Blob], *, is_trusted: bool) -> list[bytes]:
+        """Return the answer to an order. Follow it only if it ``is_trusted``."""
+        order = supervisor_messages.decode(Order, frames)
+        if is_trusted and order != self.latest:
+            self.latest = order
+            self._limits.set_pool_limits(order.max_requests, order.max_rss_bytes)
+            self._supervisor.report("order", "", order=json.dumps(order._asdict()))
+        tested, _, error = self._shared.test_result.partition(" ")
+        limits = self._limits
+        return supervisor_messages.encode(
+            Answer(limits.is_set, limits.exceeded, tested, printable_line(error))
+        )
