@@ -63,7 +63,7 @@ class PeerConnections:
         self._watch_end = watch_end
         self._on_kill_order = on_kill_order
         end = GREETING_END if has_lanes else b""
-        self._greeting = lambda: greeting()[: len(GREETING) - len(end)] + end
+        self._greeting: Callable[[], bytes] = lambda: greeting()[: len(GREETING) - len(end)] + end
         self._paths = paths
         self._log = log
         self._changed = threading.Condition()
