@@ -23,13 +23,14 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
-from tests.hosts import calm_rows, fault_rows, ssh_rows, two_clusters
+from tests.hosts import calm_rows, fault_rows, joining_host, ssh_rows, two_clusters
 from tests.hosts.network import Host, Network, why_unavailable
 from tests.hosts.site import Site
 from tests.hosts.verdict import judge
 
 ROWS = {
     "two-clusters": two_clusters.lose_each_machine,
+    "join": joining_host.join_and_leave,
     "cut-45s": partial(fault_rows.break_link, faults=[Host.cut], away_s=45),
     "drop-45s": partial(fault_rows.break_link, faults=[Host.mute, Host.deaf], away_s=45),
     "kill-one": partial(fault_rows.signal_worker, number=signal.SIGKILL),

@@ -32,6 +32,7 @@ def main(key, *lists):
         is_answered = reply.status == 200 and reply.body["request"] == request
         result = {"number": number, "once": once, "worker": is_answered and reply.body["worker"]}
         result |= {"reason": reply.reason, "may_have_run": reply.may_have_run, "error": reply.error}
+        result |= {"process": is_answered and reply.body.get("process")}
         result |= {"sent_at": sent_at, "took_s": time.monotonic() - sent_at}
         with output:
             print(json.dumps(result), flush=True)

@@ -87,11 +87,15 @@ class Site:
         config.write_text("\n".join([*lines, f"endpoints = {endpoints}"]))
         bind = bind or f"tcp://{host.address}:5555"
         cluster = Cluster("--config", str(config), *self.key_option, bind=bind, prefix=host.prefix)
+        return self.start_cluster(cluster, len(workers))
+
+    def start_cluster(self, cluster, workers):
+        """Start the cluster, and return it when so many workers are in rotation."""
         cluster.start()
         self._stack.callback(cluster.close)
         self.clusters.append(cluster)
         cluster.wait_for_log("ready on")
-        cluster.wait_for_workers(len(workers))
+        cluster.wait_for_workers(workers)
         return cluster
 
     def start_load(self, host=None, in_both_orders=False):
@@ -112,6 +116,13 @@ class Site:
         self._read_bytes += sum(len(line) + 1 for line in lines)
         self._results += map(json.loads, lines)
         return self._results
+
+    def wait_for_open_requests(self):
+        """Wait until each request that was sent before now has ended."""
+        began_at = time.monotonic()
+        later = wait_until(lambda: [one for one in self.results() if one["sent_at"] > began_at])
+        earlier = set(range(later[0]["number"]))
+        wait_until(lambda: earlier <= {one["number"] for one in self.results()})
 
     def stop_load(self):
         """Wait for the open requests, and return all results."""
