@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import resource
 import signal
 import subprocess
 import sys
@@ -12,6 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from workers import current
+
+RLIMIT_LOCKS = 10
 
 READY_AT = time.monotonic()
 
@@ -71,6 +74,8 @@ def _start_a_process() -> None:
 
 def _leave_a_daemon() -> None:
     if os.fork() == 0:
+        if sys.platform == "linux":  # without its worker's mark, it is not killed with the worker
+            resource.setrlimit(RLIMIT_LOCKS, (0, 0))
         os.setsid()  # out of everybody's reach, with a copy of each of our descriptors
         time.sleep(120.0)
         os._exit(0)

@@ -3,8 +3,9 @@
 import os
 import signal
 import sys
+import urllib.error
 import urllib.request
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -222,8 +223,9 @@ def test_an_application_unwinds_and_loses_its_temp_dir(tmp_path, app):
         assert get(f"http://{address}/?{tmp_path}", timeout=PATIENCE_S).read() == b"ok"
         wait_until(lambda: not temp_dirs(tmp_path)[0].exists())
         (tmp_path / "unwound").unlink()
-        with suppress(OSError):
+        with pytest.raises(urllib.error.HTTPError) as caught:
             get(f"http://{address}/hang?{tmp_path}", b"", PATIENCE_S)
+        caught.value.close()
         cluster.wait_for_log("exited with code 5")
         assert (tmp_path / "unwound").exists()
         assert f" in {app}" in cluster.log()
