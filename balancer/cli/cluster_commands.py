@@ -170,7 +170,7 @@ def _add_options(word: str, parser: argparse.ArgumentParser) -> None:
             add("workers", metavar="N", type=_count_or_range, help=help)
         case "endpoints":
             kinds = "tcp://HOST:PORT, ipc://PATH or dns://NAME:PORT"
-            help = f"{kinds}; without any, the pool is emptied"
+            help = f"{kinds}; PORT may be a range like 6001-6008; without any, all are removed"
             add("endpoints", metavar="ADDRESS", nargs="*", default=[], help=help)
         case "events":
             _add_last(parser, LAST_EVENTS, EVENTS_MAX)

@@ -69,8 +69,8 @@ where options come from:
   Each option --try-timeout is CLUSTER_TRY_TIMEOUT in the environment and try_timeout in a
   TOML file. The command line wins over the environment, the environment over the file.
   Handlers: CLUSTER_HANDLERS="a:b c:d", in the file handlers = ["a:b", "c:d"] or tables
-  [[pool]] with handler, workers and name, or with endpoints, probe and name for workers
-  that are already running. Both may have routes, weight, policy and overflow.
+  [[pool]] with handler, workers and name, or with endpoints for workers that are already
+  running, or with both. Each may have routes, weight, policy and overflow.
 
 exit codes: 0 stopped as asked, 1 the pool failed, 2 bad arguments or configuration,
   3 could not bind"""

@@ -248,7 +248,7 @@ class Operations:
         kept = len(before & after)
         text = f"pool {pool_name}: {added} added, {removed} removed, {kept} kept"
         if not after:  # A user who expected to see the list needs it to undo the command.
-            text += f"; it is now empty, and had {' '.join(sorted(before))}"
+            text += f"; its list is now empty, and had {' '.join(sorted(before))}"
         return CommandResult(text)
 
     def _read_endpoints(self, pool_name: str, texts: list[object]) -> tuple[str, ...]:
