@@ -144,7 +144,9 @@ class EndpointSlots:
 
     def _update_placeholders(self) -> None:
         served = {self.pools[one.slot].name for one in self._ready if one.slot in self.pools}
-        restarting = {self.pools[slot].name for slot in self.restarting if slot in self.pools}
+        # A pool with a range starts a local worker instead, and would count a placeholder as one.
+        pools = (self.pools[slot] for slot in self.restarting if slot in self.pools)
+        restarting = {pool.name for pool in pools if pool.workers_min is None}
         before = self._pools_with_placeholder
         wanted = (self._changing_pools | restarting) - served
         self._pools_with_placeholder = wanted
