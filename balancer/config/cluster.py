@@ -87,7 +87,8 @@ class Config(Settings):
 
     def longest_startup_s(self, pools: Iterable[PoolConfig] = ()) -> float:
         """Return the highest ``startup_timeout`` of these pools; by default, of all."""
-        return max(self.for_pool(pool).startup_timeout_s for pool in pools or self.pools)
+        limits_s = [self.for_pool(pool).startup_timeout_s for pool in pools or self.pools]
+        return max(limits_s, default=self.startup_timeout_s)
 
     def preloads(self, pool: PoolConfig) -> bool:
         """Return True if the workers of this pool are to be forked from a template process."""
