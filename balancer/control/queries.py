@@ -11,7 +11,7 @@ request                                       reply
 ``drain``, ``ready``, ``kill``: ``worker``    ``did``: what was done; ``changed``: false if nothing
 ``restart``: ``worker``, or all without       the same
 ``restart_older``: ``worker``, ``since``;     ``done``; ``since``: an instant, with which to ask
-both may be null                              again until ``done`` is true
+both may be null                              again until ``done`` is true; perhaps ``left_out``
 ``scale``: ``pool``, ``workers``, which is    ``did`` and ``changed``
 a number or a range like ``"1..8"``
 ``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.reports.traces``

@@ -35,6 +35,8 @@ class EndpointSlots:
         """The address of each worker that has got ready and is still connected."""
         self.restarting: dict[str, WorkerId] = {}
         """By slot: the worker that its supervisor restarts, until the next one is ready."""
+        self.vacated: set[str] = set()
+        """The slots whose worker finishes its requests or restarts, at the balancer's order."""
         self.configs: dict[str, Config] = {}
         """By slot: the options of its pool. The workers of an engine have no entry."""
         self.on_demand: set[str] = set()
@@ -137,15 +139,20 @@ class EndpointSlots:
             self.restarting[worker.slot] = worker
             self._transport.after(config.startup_timeout_s, give_up)
 
+    def set_vacated(self, slots: set[str]) -> None:
+        self.vacated = slots
+        self._update_placeholders()
+
     def on_gone(self, worker: WorkerId) -> None:
         """Forget a worker that was lost, killed or released."""
         if self._ready.pop(worker, None) is not None:
             self._update_placeholders()
 
     def _update_placeholders(self) -> None:
-        served = {self.pools[one.slot].name for one in self._ready if one.slot in self.pools}
+        ready = {one.slot for one in self._ready} - self.vacated
+        served = {self.pools[slot].name for slot in ready if slot in self.pools}
         # A pool with a range starts a local worker instead, and would count a placeholder as one.
-        pools = (self.pools[slot] for slot in self.restarting if slot in self.pools)
+        pools = (self.pools[one] for one in {*self.restarting, *self.vacated} if one in self.pools)
         restarting = {pool.name for pool in pools if pool.workers_min is None}
         before = self._pools_with_placeholder
         wanted = (self._changing_pools | restarting) - served

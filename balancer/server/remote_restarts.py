@@ -8,6 +8,7 @@ In each pool, one worker at a time has its turn. A turn has three steps:
    ends when the next process is ready.
 """
 
+import math
 from dataclasses import dataclass
 from time import monotonic
 
@@ -38,9 +39,10 @@ class Turn:
     why: str
     began_at: float
     """As a text, this names the test of the import."""
-    step_began_at: float
     vacated: Link | None = None
     """The link of the old process, from step 2 on."""
+    ends_at: float = math.inf
+    """The limit of step 3. The supervisor limits step 1, and requests have limits of their own."""
 
 
 class RemoteRestarts:
@@ -72,10 +74,6 @@ class RemoteRestarts:
             self._due, self._left_out = command["slots"], {}
             self._check_soon()
 
-    def is_restarting(self, slot: str) -> bool:
-        """Return True if this slot's worker is expected to be away."""
-        return any(turn.slot == slot and turn.vacated for turn in self._turns.values())
-
     def send_order(self, worker: WorkerId) -> None:
         """Send a worker at an endpoint its limits, and the test of its turn. If it takes no orders,
         log that the limits do not hold."""
@@ -87,7 +85,8 @@ class RemoteRestarts:
         if not link.why_no_orders:
             turn = self._turns.get(self._slots.pools[worker.slot].name)
             is_tested = turn is not None and turn.slot == worker.slot and turn.vacated is None
-            link.send_order(Order(*limits, str(turn.began_at) if turn and is_tested else ""))
+            test = str(turn.began_at) if turn and is_tested else ""
+            link.send_order(Order(*limits, test, float(config.startup_timeout_s)))
             self._transport.links.needs_check[link] = None
             self._check_soon()
             return
@@ -108,6 +107,7 @@ class RemoteRestarts:
         failing = {slot for slot, why in problems.items() if why is LossCause.CANNOT_START}
         for pool, turn in list(self._turns.items()):
             self._advance(pool, turn, links.get(turn.slot), turn.slot in failing)
+        self._slots.set_vacated({turn.slot for turn in self._turns.values() if turn.vacated})
         # Code that passes the test and cannot start is to take down only one worker.
         if slot := next(filter(failing.__contains__, self._due), ""):
             if monotonic() > self._asked_at + RETRY_S:
@@ -130,7 +130,7 @@ class RemoteRestarts:
                 self._cross_off(slot, link.why_no_orders)
             elif link is not None:
                 self._begin_turn(link, "restart asked for")
-            elif not (may_connect or self.is_restarting(slot) or slot in self._slots.restarting):
+            elif not (may_connect or slot in self._slots.vacated or slot in self._slots.restarting):
                 self._cross_off(slot, problems.get(slot, "it is not connected"))
 
     def _recycle(self, limited: list[Link], failing_pools: set[str]) -> None:
@@ -143,7 +143,7 @@ class RemoteRestarts:
                 self.send_order(link.worker)
 
     def _begin_turn(self, link: Link, why: str) -> None:
-        turn = Turn(link.worker.slot, why, monotonic(), monotonic())
+        turn = Turn(link.worker.slot, why, monotonic())
         self._turns.setdefault(self._slots.pools[turn.slot].name, turn)
 
     def _advance(self, pool: str, turn: Turn, link: Link | None, cannot_start: bool) -> None:
@@ -153,20 +153,21 @@ class RemoteRestarts:
         if config is None or (link is None and turn.vacated is None):
             del self._turns[pool]  # a command waits for the lost worker, or leaves it out
         elif link is not None and link is turn.vacated:
-            turn.step_began_at = monotonic() + config.stop_grace_s  # requests have their own limits
+            turn.ends_at = monotonic() + config.stop_grace_s + config.startup_timeout_s
         elif answer is not None and answer.tested == str(turn.began_at) and answer.error:
             self._end_turn(pool, answer.error)
         elif link is not None and answer is not None and answer.tested == str(turn.began_at):
             # This is also the case if the old process is back, because its last order was lost.
             self._log("info", turn.slot, f"finishes its requests, then restarts: {turn.why}")
             turn.vacated = link
+            turn.ends_at = monotonic() + config.stop_grace_s + config.startup_timeout_s
             link.restarts_at_release = True
             self._transport.emit(SlotVacated(link.worker))
         elif link is not None and turn.vacated is not None and (answer or link.why_no_orders):
             self._end_turn(pool)
         elif cannot_start:
             self._end_turn(pool, LossCause.CANNOT_START)
-        elif monotonic() > turn.step_began_at + config.startup_timeout_s:
+        elif monotonic() > turn.ends_at:
             self._end_turn(
                 pool, f"not ready within startup_timeout ({config.startup_timeout_s:g} s)"
             )

@@ -127,7 +127,7 @@ class WorkerChanges:
         is_new = self._reconnects.record_problem(event)
         if was_in_use and slot in self._endpoint_slots.addresses:
             self._launcher.log([log_messages.lost(slot, event.cause)])
-        elif is_new and not self.remote_restarts.is_restarting(slot):
+        elif is_new and slot not in self._endpoint_slots.vacated:
             address = self._endpoint_slots.addresses[slot]
             self._launcher.log([log_messages.unusable(slot, address, event.cause)])
 
@@ -178,6 +178,4 @@ class WorkerChanges:
     def _report_released(self, action: Released) -> None:
         slot, incarnation, _ = action.worker
         self._launcher.send({"op": "released", "slot": slot, "incarnation": incarnation})
-        if self.remote_restarts.is_restarting(slot):
-            self._endpoint_slots.await_restart(action.worker)
         self._endpoint_slots.on_gone(action.worker)

@@ -27,6 +27,7 @@ class Order(NamedTuple):
     """The limits of the worker's pool, or 0."""
     test: str = ""
     """A new text has the supervisor test the import of the code on its disk."""
+    test_timeout_s: float = 0.0
     must_restart: bool = False
     """The worker gets no further request. It is to end, and the next one to start."""
 

@@ -1,6 +1,7 @@
 """The cluster restarts and recycles workers with a key, and loses no request meanwhile."""
 
 import signal
+from concurrent.futures import wait
 from contextlib import ExitStack, contextmanager
 from threading import Event, Thread
 
@@ -10,6 +11,7 @@ from balancer import Unavailable
 from balancer.cli.main import main
 from balancer.containment.containment import NO_MEMORY_LIMIT
 from balancer.control.queries import ask
+from balancer.core.default_limits import UNSEEN_GRACE_S
 from tests.remote_worker.running import Worker, cluster_for, wait_for_links
 from tests.support.waiting import wait_until
 
@@ -22,6 +24,8 @@ class Jobs:
     def __call__(self, size):
         kept.append(b"x" * size)
         time.sleep(0.005 if size < 100 << 20 else 30)
+        while size == 1 and not os.path.exists("go-on"):
+            time.sleep(0.01)
         return {version!r}, os.getpid()
 """
 
@@ -94,6 +98,18 @@ def test_the_only_worker_gets_new_code_and_refuses_broken_code(tmp_path, command
         assert "remote-1 cannot be restarted (ValueError: half copied)" in text
         assert cluster.client.call(0) == second
         assert "is lost" not in cluster.log()
+
+
+def test_requests_wait_while_the_only_worker_finishes_a_long_one(tmp_path):
+    with running(tmp_path, arguments=("--concurrency", "2")) as (_, cluster):
+        long = cluster.client.submit(1, once=True)
+        deploy(tmp_path, "the second")
+        ask(cluster.name, "restart")
+        wait_until(lambda: "finishes its requests" in cluster.log())
+        waiting = cluster.client.submit(0)
+        wait([waiting], 2 * UNSEEN_GRACE_S)  # a pool without a worker would refuse it by then
+        (tmp_path / "go-on").touch()
+        assert [long.result()[0], waiting.result()[0]] == ["old", "the second"]
 
 
 def test_workers_restart_in_turn_and_code_that_cannot_start_takes_one(tmp_path, command):

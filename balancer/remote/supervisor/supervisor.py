@@ -293,11 +293,11 @@ class Supervisor:
         if order.test != before.test and self._test is not None:
             self._test.containment.kill()
         if order.test not in ("", before.test):
-            self._test_import(worker, order.test)
+            self._test_import(worker, order.test, order.test_timeout_s)
 
-    def _test_import(self, worker: KeyedWorker, name: str) -> None:
+    def _test_import(self, worker: KeyedWorker, name: str, timeout_s: float) -> None:
         """Import the handler in another process. The worker tells the balancer the result."""
-        options, errors = self._options, list[str]()
+        options, errors, ends_at = self._options, list[str](), monotonic() + timeout_s
 
         def on_report(report: Report) -> None:
             errors.append(report.get("error", ""))
@@ -310,7 +310,10 @@ class Supervisor:
         def on_exit() -> None:
             test.close()
             if worker is self._worker and worker.order and worker.order.test == name:
-                errors.append(f"its import {test.process.exit_cause}")
+                late = f"not imported within startup_timeout ({timeout_s:g} s)"
+                errors.append(
+                    late if monotonic() >= ends_at else f"its import {test.process.exit_cause}"
+                )
                 worker.request.test_result = f"{name} {errors[0]}"
 
         command = [*python("balancer.worker", self._command[0]), options.handler, "--check"]
@@ -321,6 +324,7 @@ class Supervisor:
             worker.request.test_result = f"{name} {error}"
         else:
             test.containment.attach(test.process, on_exit)
+            self.loop.after(timeout_s, test.containment.kill)
 
     def _watch(self, worker: KeyedWorker) -> None:
         if worker.process.exit_code is not None:
