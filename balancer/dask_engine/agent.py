@@ -5,7 +5,6 @@ import contextlib
 import io
 import math
 import os
-import pickle
 import selectors
 import shutil
 import tempfile
@@ -69,8 +68,10 @@ async def _retire_agents(dask_worker: Any) -> None:
 
 async def _run_in(address: str, function: Callable[[Any], object], caller: Any) -> None:
     """Run the function in the Dask worker or the nanny at this address, unless that has ended."""
+    from distributed.protocol.pickle import dumps  # what Dask's own ``Client.run`` sends
+
     with contextlib.suppress(OSError):
-        await caller.rpc(address).run(function=pickle.dumps(function))
+        await caller.rpc(address).run(function=dumps(function))
 
 
 class NannyRetirement:
