@@ -27,8 +27,8 @@ CHECK_INTERVAL_S = 0.1
 CONNECT_GRACE_S = 3.0
 """A restart waits this long for workers that are not connected, as after ``endpoints``."""
 RETRY_S = 10.0
-"""The pause after a recycling has failed, and how long a restart waits for a worker that could not
-start before. Its supervisor tries again within 6 s."""
+"""The pause after a recycling has failed, and how much longer than startup_timeout a restart waits
+for a worker that could not start before. Its supervisor tries again within 6 s."""
 
 
 @dataclass(slots=True)
@@ -56,6 +56,8 @@ class RemoteRestarts:
         self._launcher = launcher
         self._turns: dict[str, Turn] = {}
         """By pool."""
+        self._waits_since = 0.0
+        """Since when the command has waited for a worker that starts outside its turn."""
         self._since = self._asked_at = 0.0
         """When the launcher has got the latest command, and when it has passed it on."""
         self._due: list[str] = []
@@ -72,6 +74,7 @@ class RemoteRestarts:
         if command["since"] != self._since:
             self._since, self._asked_at = command["since"], monotonic()
             self._due, self._left_out = command["slots"], {}
+            self._waits_since = self._asked_at
             self._check_soon()
 
     def send_order(self, worker: WorkerId) -> None:
@@ -109,10 +112,7 @@ class RemoteRestarts:
             self._advance(pool, turn, links.get(turn.slot), turn.slot in failing)
         self._slots.set_vacated({turn.slot for turn in self._turns.values() if turn.vacated})
         # Code that passes the test and cannot start is to take down only one worker.
-        if slot := next(filter(failing.__contains__, self._due), ""):
-            if monotonic() > self._asked_at + RETRY_S:
-                self._end_command(slot, LossCause.CANNOT_START)
-        else:
+        if not self._awaits_start(problems):
             self._follow_command(links, problems)
         limited = [one for one in links.values() if one.answer is None or one.answer.is_limited]
         limited = [one for one in limited if not one.why_no_orders]
@@ -120,8 +120,23 @@ class RemoteRestarts:
         if self._turns or self._due or limited:
             self._check_soon()
 
+    def _awaits_start(self, problems: dict[str, LossCause]) -> bool:
+        """Return True while a worker of the command starts outside its turn, as after a death or a
+        restart of the balancer. End the command if it does not get ready."""
+        starting = (LossCause.CANNOT_START, LossCause.NO_HANDSHAKE)
+        waiting = (one for one in self._due if one not in self._slots.vacated)
+        slot = next((one for one in waiting if problems.get(one) in starting), "")
+        config = self._slots.configs.get(slot)
+        if config is None:
+            self._waits_since = monotonic()
+        elif monotonic() > self._waits_since + RETRY_S + config.startup_timeout_s:
+            self._end_command(slot, problems[slot])
+        return config is not None
+
     def _follow_command(self, links: dict[str, Link], problems: dict[str, str]) -> None:
         may_connect = monotonic() < self._asked_at + CONNECT_GRACE_S
+        if may_connect and set(self._due) - links.keys() - self._slots.vacated:
+            return  # a new balancer does not know yet which workers are starting
         for slot in self._due.copy():
             link = links.get(slot)
             if slot not in self._slots.configs:
@@ -130,7 +145,7 @@ class RemoteRestarts:
                 self._cross_off(slot, link.why_no_orders)
             elif link is not None:
                 self._begin_turn(link, "restart asked for")
-            elif not (may_connect or slot in self._slots.vacated or slot in self._slots.restarting):
+            elif not (slot in self._slots.vacated or slot in self._slots.restarting):
                 self._cross_off(slot, problems.get(slot, "it is not connected"))
 
     def _recycle(self, limited: list[Link], failing_pools: set[str]) -> None:

@@ -85,6 +85,7 @@ class WorkerChanges:
         self._launcher.send(report)
         is_logged = slot not in self._endpoint_slots.on_demand  # a burst has one line for all
         self._endpoint_slots.on_ready(event.worker)
+        self.remote_restarts.send_order(event.worker)  # only a ready worker is checked for limits
         self._mention_batch_max(event)
         if slot in self._endpoint_slots.addresses:
             self._launcher.log([replace(log_messages.in_rotation(slot), is_logged=is_logged)])

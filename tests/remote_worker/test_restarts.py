@@ -13,6 +13,7 @@ from balancer.containment.containment import NO_MEMORY_LIMIT
 from balancer.control.queries import ask
 from balancer.core.default_limits import UNSEEN_GRACE_S
 from tests.remote_worker.running import Worker, cluster_for, wait_for_links
+from tests.support.proxy import Proxy
 from tests.support.waiting import wait_until
 
 CODE = """
@@ -134,6 +135,26 @@ def test_workers_restart_in_turn_and_code_that_cannot_start_takes_one(tmp_path, 
         code, text = command(cluster, "restart", "--wait")
         assert code == 0
         assert "left out remote-1 (no process listens at its address)" in text
+
+
+def test_a_start_that_hangs_is_ended_and_the_corrected_code_is_deployed(tmp_path):
+    with running(tmp_path, "--startup-timeout", "5s", "--stop-grace", "1s") as ([worker], cluster):
+        deploy(tmp_path, "the second", init="open('hangs', 'w'), time.sleep(1000)")
+        ask(cluster.name, "restart")
+        wait_until((tmp_path / "hangs").exists)
+        deploy(tmp_path, "the corrected one")
+        worker.wait_for_log("is not ready within startup_timeout")
+        wait_until(lambda: (cluster.client.send(0).body or [""])[0] == "the corrected one")
+
+
+def test_a_distant_worker_is_recycled(tmp_path):
+    deploy(tmp_path, "old")
+    with Worker(tmp_path, "jobs:Jobs", cwd=tmp_path) as worker, Proxy(worker.address) as proxy:
+        proxy.latency_s = 0.06
+        with cluster_for(tmp_path, proxy.address, "--max-requests", "2") as cluster:
+            wait_for_links(cluster, 1)
+            first = cluster.client.call(0)
+            wait_until(lambda: cluster.client.call(0) != first)
 
 
 def test_the_stop_of_an_idle_worker_is_logged_as_such(tmp_path):

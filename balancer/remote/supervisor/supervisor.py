@@ -170,6 +170,8 @@ class Supervisor:
         self._was_ready = self._is_stopping = False
         self._kill_orders = deque[KillOrder](maxlen=KILL_ORDERS_MAX)
         self._policy = RestartPolicy()
+        self._startup_timeout_s = 0.0
+        """That of the pool, once a balancer has sent it."""
         if options.memory_limit and NO_MEMORY_LIMIT:
             self._log(NO_MEMORY_LIMIT, "warning")
 
@@ -194,6 +196,13 @@ class Supervisor:
             containment.attach(self._worker.process, partial(self._on_exit, self._worker))
             containment.limit_memory(self._options.memory_limit, self._on_over_memory)
             self._watch(self._worker)
+            if self._startup_timeout_s:
+                self.loop.after(self._startup_timeout_s, partial(self._end_if_late, self._worker))
+
+    def _end_if_late(self, worker: KeyedWorker) -> None:
+        if worker is self._worker and worker.ready_at is None:
+            self._log(f"worker {self._name} is not ready within startup_timeout", "warning")
+            worker.containment.kill()
 
     def _spawn(self, command: Sequence[str], on_report: Callable[[Report], None]) -> KeyedWorker:
         if self._project.follow():
@@ -282,6 +291,7 @@ class Supervisor:
 
     def _follow_order(self, worker: KeyedWorker, order: Order) -> None:
         before, worker.order = worker.order or Order(), order
+        self._startup_timeout_s = order.test_timeout_s or self._startup_timeout_s
         if order.must_restart:
             self._log(f"worker {self._name} restarts, as the cluster has asked")
             worker.containment.stop(self._options.stop_signal)
