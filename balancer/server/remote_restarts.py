@@ -120,7 +120,7 @@ class RemoteRestarts:
         if self._turns or self._due or limited:
             self._check_soon()
 
-    def _awaits_start(self, problems: dict[str, LossCause]) -> bool:
+    def _awaits_start(self, problems: dict[str, str]) -> bool:
         """Return True while a worker of the command starts outside its turn, as after a death or a
         restart of the balancer. End the command if it does not get ready."""
         starting = (LossCause.CANNOT_START, LossCause.NO_HANDSHAKE)

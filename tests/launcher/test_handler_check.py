@@ -272,7 +272,7 @@ def test_the_result_of_a_check_process_is_read_when_it_is_reaped(loop: Loop) -> 
     HandlersCheck(loop, config_of("nowhere:x"), told.append)
     for child in loop.children:
         wait_until_gone(child.pid)
-    loop.reap()
+    wait_until(lambda: told, step=loop.reap)  # its other threads may end a moment later
     assert [result.is_unknown for result in told[0]] == [True]
 
 

@@ -119,7 +119,7 @@ def test_each_method_has_its_own_description(module):
 
 
 def test_typed_dicts_and_dataclasses_have_their_fields(module):
-    _, request, answer, _ = described("records")
+    _, request, answer, *_ = described("records")
     mode, size = {"mode": {"enum": ["fast", "exact"]}}, {"width": INTEGER, "tags": LIST_OF_TEXT}
     assert request == {"type": "object", "properties": mode, "required": []}
     assert answer == {"type": "object", "properties": size, "required": ["width"]}
