@@ -12,7 +12,7 @@ from balancer.cli import compiled_check
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, USAGE, describe, with_operands
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.file_and_environment import read_settings
-from balancer.config.options import GROUPS, OPTIONS, Option
+from balancer.config.options import GROUPS, OPTIONS, POOL_OPTIONS, Option
 from balancer.config.pools import POOL_KEYS
 from balancer.config.value_types_and_ranges import SWITCH
 from balancer.control.discovery import look_first_in
@@ -213,7 +213,7 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
     if arguments:
         flag = arguments[0].partition("=")[0]
         name = flag.removeprefix("--").replace("-", "_")
-        if name in POOL_KEYS:
+        if name in POOL_KEYS and name not in POOL_OPTIONS:
             file = "write it below a line [[pool]] in a file, and give --config FILE"
             raise ConfigError(f"{name} belongs to one pool; {file}")
         known = [option.flag.removeprefix("--") for option in OPTIONS]

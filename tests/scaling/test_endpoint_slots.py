@@ -19,6 +19,7 @@ def config_with(address: str) -> Config:
 def test_a_configuration_from_before_the_stop_does_not_connect_it_again():
     listeners = {}
     transport = Mock(add_action_listener=listeners.__setitem__)
+    transport.links.open = {}
     slots = EndpointSlots(transport)
     slots.follow(config_with(OLD))
     listeners[StopWorker](StopWorker(WorkerId("a-1", 1)))
