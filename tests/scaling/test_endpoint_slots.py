@@ -12,8 +12,9 @@ NEW = "tcp://127.0.0.1:6002"
 
 
 def config_with(address: str) -> Config:
-    pool = PoolConfig(name="a", handler="jobs:work", workers=1, workers_min=0, endpoints=(address,))
-    return Config(pools=(pool,))
+    placed = {"endpoints": (address,), "endpoint_names": ("a-1",)}
+    pool = PoolConfig(name="a", handler="jobs:work", workers=1, workers_min=0, **placed)
+    return Config(pools=(pool,), on="dask://127.0.0.1:8786")
 
 
 def test_a_configuration_from_before_the_stop_does_not_connect_it_again():
