@@ -138,6 +138,10 @@ def send(pids, number):
 def test_a_cluster_that_is_stopped_and_continued_keeps_its_processes(site_of, start):
     """As after a sleep of the machine. The launcher wakes up first, when nothing can answer."""
     site = site_of(start)
+    if start is dask_site:
+        # The engine learns only in its next round that the balancer uses a new worker, and shows
+        # that nowhere. Until then it replaces the worker of a host that has been silent.
+        time.sleep(2)
     launcher, *others = before = processes(site)
     try:
         send(before, signal.SIGSTOP)
@@ -147,7 +151,7 @@ def test_a_cluster_that_is_stopped_and_continued_keeps_its_processes(site_of, st
     finally:
         send([*reversed(others), launcher], signal.SIGCONT)
     site.check()
-    assert processes(site) == before
+    assert processes(site) == before, site.cluster.log()
 
 
 KINDS = {
