@@ -137,11 +137,11 @@ def kill_the_balancer_and_hang(pid_path: str) -> None:
 
 
 class LimitedMethods:
-    @task(try_timeout=0.001)
+    @task(try_timeout=0.1)
     def wait(self, request: Any) -> None:
         time.sleep(600)
 
     @task(try_timeout=600)
     def crash(self, request: Any) -> None:
-        time.sleep(0.01)  # longer than the limit of the other method
+        time.sleep(0.2)  # longer than the limit of the other method
         os._exit(1)

@@ -24,7 +24,7 @@ def test_the_limit_of_a_function_is_named(caplog):
 
 def test_the_limit_of_a_method_is_named_but_not_for_a_crash():
     with Cluster(jobs.LimitedMethods, workers=1, strikes=1) as cluster:
-        with pytest.raises(Poisoned, match=r"@task\(try_timeout=0.001\)"):
+        with pytest.raises(Poisoned, match=r"@task\(try_timeout=0.1\)"):
             cluster.call.wait(1)
         with pytest.raises(Poisoned) as crashed:
             cluster.call.crash(1)
