@@ -225,7 +225,7 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
         elif name.startswith(("health", "ready", "metrics")):
             hint = "; --dashboard HOST:PORT serves /healthz, /readyz and /metrics"
         elif flag in _OF_WEB_SERVERS:
-            page = manual_page("web-apps.md")
+            page = manual_page("guides/web-apps.md")
             hint = f"; {_OF_WEB_SERVERS[flag]}; {page} has gunicorn's and uvicorn's flags"
         raise ConfigError(f"unknown option {quoted(flag)}{hint} (see {TO_TYPE} --help)")
 

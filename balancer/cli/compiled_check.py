@@ -40,7 +40,7 @@ def complaint() -> str | None:
 
 def _what_to_do() -> str:
     package = shlex.quote(os.path.join(_ROOT, "balancer"))
-    page = manual_page("performance.md")
+    page = manual_page("reference/performance.md")
     return f"compile again (see {page}), or find {package} -name '*.so' -delete"
 
 

@@ -59,7 +59,7 @@ def test_a_source_changed_after_compiling_refuses_the_start(
     assert done.returncode == 2
     assert done.stderr == (
         f"run_cluster.py: error: {SOURCE} has changed since it was compiled: "
-        f"compile again (see {PROJECT}/balancer/docs/performance.md), "
+        f"compile again (see {PROJECT}/balancer/docs/reference/performance.md), "
         f"or find {copy}/balancer -name '*.so' -delete\n"
     )
 

@@ -22,7 +22,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
 
-OPERATIONS = (PROJECT / "balancer" / "docs" / "operations.md").read_text()
+OPERATIONS = (PROJECT / "balancer" / "docs" / "guides" / "operations.md").read_text()
 HANDLER = r"""
 import os, sys, threading, time
 

@@ -18,8 +18,8 @@ from balancer.executor.call_future import CallFuture
 from balancer.wire.reply import Reply, Try
 from tests.docs.pages import page
 
-API = page("balancer/docs/api.md")
-CONFIGURATION = page("balancer/docs/configuration.md")
+API = page("balancer/docs/reference/api.md")
+CONFIGURATION = page("balancer/docs/reference/configuration.md")
 OPTIONS_HEAD = "| option | values | default | meaning |\n|---|---|---|---|\n"
 INTRODUCTION = """\
 # API reference

@@ -76,7 +76,7 @@ def page(name: str) -> Page:
 
 
 README = page("README.md")
-MODELS = page("balancer/docs/models.md")
+MODELS = page("balancer/docs/guides/models.md")
 """It needs PyTorch and the model hub, so ``tests/models/real_model.py`` runs it."""
-MANUAL = [Page(path) for path in sorted((PROJECT / "balancer" / "docs").glob("*.md"))]
+MANUAL = [Page(path) for path in sorted((PROJECT / "balancer" / "docs").rglob("*.md"))]
 PAGES = [README, *MANUAL, page("balancer/README.md"), page("tests/README.md")]

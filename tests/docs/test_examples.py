@@ -14,7 +14,7 @@ from tests.support.processes import PROJECT
 
 pytestmark = pytest.mark.system
 
-PROGRAMS = {"balancer/docs/bad-code.md": ("ffmpeg", "chromedriver")}
+PROGRAMS = {"balancer/docs/guides/bad-code.md": ("ffmpeg", "chromedriver")}
 """The programs that a page asks its reader to install."""
 
 

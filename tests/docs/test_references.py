@@ -25,7 +25,7 @@ from tests.docs.pages import (
     page,
 )
 
-CONFIGURATION = page("balancer/docs/configuration.md")
+CONFIGURATION = page("balancer/docs/reference/configuration.md")
 REGENERATE = "run python -m tests.docs.generate"
 HOW_IT_WORKS = page("balancer/README.md")
 
@@ -59,7 +59,7 @@ def test_each_kind_of_block_is_run_or_compared(page: Page) -> None:
 
 def test_the_model_that_is_shown_is_the_one_that_is_measured() -> None:
     """The page cannot run it without PyTorch. ``python -m tests.preload`` does."""
-    blocks = page("balancer/docs/preload.md").blocks
+    blocks = page("balancer/docs/guides/preload.md").blocks
     [shown] = [block.text for block in blocks if block.file_name == "embed.py"]
     assert shown == "# embed.py\n" + page("tests/preload/embed.py").text
 

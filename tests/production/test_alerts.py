@@ -56,7 +56,9 @@ class Prometheus(HttpClient):
 def watching(folder, target):
     """Run Prometheus with the rules of the manual, whose minutes of waiting become seconds.
     ClusterIsDown waits longest, because a scrape may time out on a busy machine."""
-    [block] = [one for one in page("balancer/docs/monitoring.md").blocks if "- alert" in one.text]
+    [block] = [
+        one for one in page("balancer/docs/guides/monitoring.md").blocks if "- alert" in one.text
+    ]
     rules = block.text.split("EOF")[1].partition("\n")[2]
     (folder / "alerts.yml").write_text(rules.replace(": 2m", ": 1s").replace(": 1m", ": 10s"))
     config = {

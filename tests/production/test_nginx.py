@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed"),
 ]
 
-PAGE = page("balancer/docs/deployment.md")
+PAGE = page("balancer/docs/guides/deployment.md")
 [SITE] = re.findall(r"^server \{.*?^\}", PAGE.text, re.M | re.S)
 [APP] = re.findall(r"^failover-cluster systemd (--app .*) >", PAGE.text, re.M)
 [FUNCTIONS] = re.findall(r"`(jobs:resize --http .*?)`", PAGE.text)

@@ -44,7 +44,9 @@ def write_ssh(folder):
     reason="needs root, ssh, sshd and its directory /run/sshd",
 )
 def test_the_worker_answers_and_ends_with_ssh(tmp_path):
-    [block] = [one for one in page("balancer/docs/machines.md").blocks if "ssh -tt" in one.text]
+    [block] = [
+        one for one in page("balancer/docs/guides/machines.md").blocks if "ssh -tt" in one.text
+    ]
     subprocess.run(["sh", "-c", block.text], cwd=tmp_path, check=True)
     write_ssh(tmp_path)
     program = tmp_path / "venv/failover-cluster"

@@ -16,4 +16,4 @@ def test_the_top_level_has_exactly_the_allowed_names():
 def test_no_folder_of_code_has_too_many_files():
     folders = (path.parent.as_posix() for path in files_of_a_clone() if path.parts[0] == "balancer")
     crowded = {folder for folder, count in Counter(folders).items() if count > FILES_MAX}
-    assert crowded <= {"balancer/docs"}
+    assert crowded <= {"balancer/docs/guides"}
