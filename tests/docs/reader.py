@@ -3,8 +3,9 @@
 The blocks are read from top to bottom. A block that starts a cluster runs in a terminal of its own
 until the next such block; the other commands run beside it. A block with only a worker's command
 also has a terminal until then. A ``text`` block is what the command before it prints, or else what
-the cluster's log says. ``…`` stands for any text. Code with a file name in its first line is saved
-under that name.
+the cluster's log says. ``…`` stands for any text within a line, and in a command's output, a line
+with only ``…`` stands for one or more whole lines. A command may fail, as it may at a terminal.
+Code with a file name in its first line is saved under that name.
 """
 
 import contextlib
@@ -135,7 +136,10 @@ def as_pattern(text: str) -> str:
 
 
 def assert_prints(output: str, expected: str) -> None:
-    assert re.fullmatch(as_pattern(expected), output), f"{output}\nis not\n{expected}"
+    """Compare the whole output. An expected line with only ``…`` matches one or more lines."""
+    lines = expected.splitlines(keepends=True)
+    pattern = "".join(r"(?:.*\n)+?" if line == "…\n" else as_pattern(line) for line in lines)
+    assert re.fullmatch(pattern, output), f"{output}\nis not\n{expected}"
 
 
 def wait_for_lines(terminal: Terminal, expected: str) -> None:
