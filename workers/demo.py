@@ -46,15 +46,15 @@ def crash(request: Any) -> Any:
         case [name] if name.upper() in signal.Signals.__members__:
             os.kill(os.getpid(), signal.Signals[name.upper()])
         case ["exit", code] if code.isdecimal():
-            os._exit(int(code))  # sys.exit() would be an answer as any exception is
+            # sys.exit() would only raise SystemExit, and the worker answers that like any
+            # exception.
+            os._exit(int(code))
     return request
 
 
 def hang(request: Any) -> Any:
-    """Hang forever, holding the GIL, if the request is ``"hang"``.
-
-    The rest is echoed.
-    """
+    """Hang forever, holding the GIL, if the request is ``"hang"``. Echo any other request."""
     if request == "hang":
-        all(itertools.repeat(True))  # One call into C, as a wild regular expression is.
+        # This is a single call into C that never returns, like a runaway regular expression.
+        all(itertools.repeat(True))
     return request

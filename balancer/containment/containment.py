@@ -1,14 +1,17 @@
 """End one worker process, and with it all that its requests have started.
 
-===========  =======================================================================================
-``stop``     It finishes its requests. Only its process group ends with it.
-``end``      It writes its stack and dies, or first gets UNWIND_S for its ``finally`` blocks.
-``kill``     It dies at once.
-===========  =======================================================================================
+This code runs in the worker's supervisor, the process that started it. There are three ways to end
+a worker:
 
-Unless it has stopped as it was asked to, all its programs are killed after its death
-(``leftovers.py``). They are not killed before a worker that may not unwind, because its handler
-would notice that, and go on to its ``finally``.
+- ``stop``: The worker finishes its requests and exits. Only its process group ends with it.
+- ``end``: The worker writes its stack and dies. If it may *unwind*, it first gets an exception in
+  its handler, and UNWIND_S to run its ``finally`` blocks.
+- ``kill``: The worker dies at once.
+
+The worker's *programs* are the processes that it has started, directly or not. They are found by a
+*mark* that they inherit (``marks.py``). Unless the worker has stopped as it was asked to, they are
+all killed after its death (``leftovers.py``). If the worker may not unwind, they must not be killed
+earlier: its handler would notice their death, and go on to its ``finally`` blocks.
 """
 
 import sys
@@ -28,23 +31,28 @@ UNWIND_S = 1.0
 ABORT_GRACE_S = 0.5
 """Time that a worker gets to write its stack, before it is killed."""
 MEMORY_GRACE_S = 0.1
-"""The same above the memory limit, where the worker may go on growing."""
+"""Time that a worker above its memory limit gets to write its stack. It is short, because the
+worker may go on growing."""
 WRITTEN_LINES_MAX = 20_000
 NO_MEMORY_LIMIT = "" if sys.platform == "linux" else "memory_limit needs Linux: it has no effect"
-"""A warning for the log, on a system where memory cannot be measured."""
+"""The warning to log if ``memory_limit`` is set on a system where memory cannot be measured. It is
+empty on Linux."""
 
 
 class Containment:
-    """The limits of one worker process, and the ways to end it.
+    """The memory limit of one worker process, and the ways to end that process.
 
-    Start the process with ``variables`` and ``on_stack_line``, then call ``attach``.
+    Start the process with ``variables`` in its environment, pass each line from its stack pipe to
+    ``on_stack_line``, and call ``attach``.
     """
 
     def __init__(self, loop: Loop, handover: Handover, on_output: Callable[[str], None]) -> None:
-        """``on_output`` gets the stack of a crash, which no supervisor has asked for."""
+        """Prepare for a worker that is about to start. If it writes a stack although ``end`` was
+        not called, as in a crash, each line goes to ``on_output``."""
         self.variables = handover.variables
         self.is_ending = False
-        """True after ``end``."""
+        """True once ``end`` was called. The stack that the worker then writes is kept in
+        ``stack``."""
         self._loop = loop
         self._mark = handover.mark
         self._leftovers = Leftovers(handover)
@@ -53,7 +61,8 @@ class Containment:
         self._memory_check: Callable[[set[int]], None] | None = None
 
     def attach(self, process: Process, on_exit: Callable[[], None]) -> None:
-        """Call ``on_exit`` when the process has ended. Start no successor before ``clear``."""
+        """Watch the started process, and call ``on_exit`` when it has ended. Do not start its
+        replacement before ``clear`` has returned True."""
 
         def on_own_exit() -> None:
             self._stop_measuring()
@@ -71,7 +80,8 @@ class Containment:
 
     @property
     def stack(self) -> list[str]:
-        """Where the user's code was at ``end``. It is complete when the process has ended."""
+        """The lines that show where the user's code was when ``end`` was called. They are complete
+        only once the process has ended."""
         return own_stack(self._written)
 
     # --- the end ----------------------------------------------------------------------------------
@@ -82,7 +92,8 @@ class Containment:
         self._process.signal(signal_number)
 
     def end(self, *, may_unwind: bool, grace_s: float = ABORT_GRACE_S) -> None:
-        """Have the worker write its stack and end. Kill it if it does not."""
+        """Have the worker write its stack and exit. Kill it if it still runs after ``grace_s``, or
+        after UNWIND_S if it may unwind."""
         self._leftovers.note_failure()
         if not self.is_ending:
             self.is_ending = True
@@ -93,10 +104,14 @@ class Containment:
         self._loop.after(UNWIND_S if may_unwind else grace_s, self.kill)
 
     def _unwind(self) -> None:
-        """Send the signal, and kill the worker's programs, because a handler that waits for one in
-        C code, as in ``os.system``, cannot react before. The signal comes first, so that the
-        handler gets its exception before it can act on the death of a program."""
-        # Programs that a ``finally`` starts are not in this list, and have the whole time.
+        """Send the signal that raises an exception in the handler, and kill the worker's programs.
+
+        A handler that waits for a program in C code, as in ``os.system``, cannot get the exception
+        until that program has ended. The signal is sent first, so that the handler gets the
+        exception before it can react to the death of a program.
+        """
+        # List the programs before the signal is sent. A program that a ``finally`` block starts is
+        # then not in the list, and may run until UNWIND_S is over.
         programs = [pid for pid in all_pids() - {self._process.pid} if has_mark(pid, self._mark)]
         self._process.signal(UNWIND_SIGNAL)
         for pid in programs:
@@ -107,8 +122,8 @@ class Containment:
         self._process.kill_group()
 
     def clear(self) -> bool:
-        """Clear away what the ended process has left. Return False if that is not finished; then
-        call this again after CLEAR_INTERVAL_S."""
+        """Kill the programs and remove the temporary directories that the ended worker has left.
+        Return False if that is not finished yet; then call this again after CLEAR_INTERVAL_S."""
         return self._leftovers.clear(self._process.exit_code or 0)
 
     @property
@@ -118,8 +133,11 @@ class Containment:
     # --- the memory limit -------------------------------------------------------------------------
 
     def limit_memory(self, limit_bytes: int | None, on_exceeded: Callable[[str], None]) -> None:
-        """End the worker when it passes the limit, if there is one. ``on_exceeded`` gets the reason
-        just before, unless the worker is ending already. This replaces an earlier limit."""
+        """Measure the worker at intervals, and end it when it uses more than ``limit_bytes``.
+
+        ``on_exceeded`` is called with the reason just before, unless the worker is already being
+        ended. This limit replaces an earlier one, and None means no limit.
+        """
         self._stop_measuring()
         if limit_bytes is None or NO_MEMORY_LIMIT:
             return
@@ -128,7 +146,8 @@ class Containment:
         def check(marked: set[int]) -> None:
             pid = self._process.pid
             if pid is None:
-                return  # it waits for its template
+                # The worker has no process yet: it is still to be forked from a preloaded template.
+                return
             used_bytes = meter.bytes_if_above(pid, marked - {pid}, self._process.inherited_bytes)
             if used_bytes is not None:
                 self._stop_measuring()

@@ -1,6 +1,8 @@
-"""What a supervisor tells a new worker, so that it can clean up after it.
+"""The *handover*: what a supervisor tells a new worker, so that it can clean up after that worker.
 
-It is an environment variable and no flag, so that a worker of another release still starts.
+The handover has the mark that all processes of the worker inherit (``marks.py``), and the prefix of
+the worker's temporary directories. It is passed in an environment variable. A worker of another
+release ignores a variable that it does not know, but would refuse to start with an unknown flag.
 """
 
 import os
@@ -23,7 +25,7 @@ class Handover(NamedTuple):
 
     mark: int
     temp_prefix: str
-    """How the path of each of its temporary directories begins."""
+    """The prefix with which the path of each of the worker's temporary directories begins."""
 
     @property
     def text(self) -> str:
@@ -41,12 +43,14 @@ def new_handover(environment: Mapping[str, str]) -> Handover:
 
 
 def take_handover() -> Handover | None:
-    """Return what this process was told, if anything. The programs that it starts are not told."""
+    """Return the handover that this process was started with, or None. Remove it from the
+    environment, so that the programs that this process starts do not inherit it."""
     return read_handover(os.environ.pop(HANDOVER_VARIABLE, ""))
 
 
 def read_handover(text: str) -> Handover | None:
-    """Return the handover with this text. Return None if it is cut off, as by a full disk."""
+    """Parse the text of a handover. Return None if the text is invalid or cut off, as happens when
+    it was saved to a full disk."""
     mark, _, encoded = text.partition(":")
     with suppress(ValueError):
         if is_prefix(temp_prefix := os.fsdecode(bytes.fromhex(encoded))):

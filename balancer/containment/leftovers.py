@@ -1,4 +1,5 @@
-"""Clear away what a worker process has left: its programs, and its temporary directories."""
+"""Clean up after a worker process has ended: kill the programs that it has started, and remove its
+temporary directories."""
 
 import math
 import os
@@ -11,12 +12,13 @@ from balancer.containment.marks import has_mark, kill_all_marked, still_runs
 from balancer.containment.temp_dirs import remove_in_steps
 
 CLEAR_INTERVAL_S = 0.005
-"""How soon to call ``clear`` again."""
+"""How long to wait before calling ``clear`` again, after it has returned False."""
 WAIT_S_MAX = 5.0
-"""A killed program may be stuck in the kernel, as on a lost network drive. The next worker waits
-for it only this long."""
+"""The longest time to wait for the killed programs of a worker to end. One may be stuck in the
+kernel, as on a lost network drive, and must not delay the worker's replacement for ever."""
 REMOVING_S_MAX = 0.02
-"""One call of ``clear`` removes files only this long, because it blocks the supervisor's loop."""
+"""The longest time for which one call of ``clear`` removes files. The supervisor's event loop is
+blocked meanwhile, so a large directory is removed in several calls."""
 _EXIT_ON_EXCEPTION = 1
 """Python's exit code after an exception, such as one from the handler's ``close()``."""
 
@@ -34,7 +36,8 @@ class Leftovers:
         self._removal = remove_in_steps(handover.temp_prefix)
 
     def note_stop(self, signal_number: int) -> None:
-        """Note that the worker was asked to stop. If it does so, its detached programs live on."""
+        """Note that the worker was asked to stop with this signal. If it then exits normally,
+        ``clear`` does not kill the programs that it has detached."""
         self._stop_signal = signal_number
 
     def note_failure(self) -> None:
@@ -55,8 +58,9 @@ class Leftovers:
         return self.is_cleared
 
     def _has_stopped(self, exit_code: int) -> bool:
-        """Return True if the worker has ended as it was asked to. While it loads its handler, the
-        stop signal itself ends it."""
+        """Return True if the worker was asked to stop and has done so. Death by the stop signal
+        counts, too, because a worker that still loads its handler does not catch that signal yet.
+        """
         if self._has_failed or self._stop_signal is None:
             return False
         return exit_code in (0, _EXIT_ON_EXCEPTION, -self._stop_signal)
@@ -65,8 +69,8 @@ class Leftovers:
 def clear_after_killed_launcher(handover_texts: Iterable[str]) -> None:
     """Clear away what the workers of an earlier launcher have left, and wait until that is done."""
     handovers = filter(None, map(read_handover, handover_texts))
-    # One of those workers may have started this launcher. Its mark is then also on the shell or
-    # the script that waits for this launcher.
+    # Skip a worker whose mark this process has: that worker has started this launcher. Its mark is
+    # then also on the shell or the script that waits for this launcher, which must not be killed.
     left = [Leftovers(one) for one in handovers if not has_mark(os.getpid(), one.mark)]
     while left := [one for one in left if not one.clear(-signal.SIGKILL)]:
         time.sleep(CLEAR_INTERVAL_S)

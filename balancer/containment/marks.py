@@ -19,11 +19,13 @@ from contextlib import ExitStack, suppress
 
 NO_MARK = 0
 KILLING_S_MAX = 1.0
-"""The search ends after this time, even if new processes keep appearing on the machine."""
+"""The time after which ``kill_all_marked`` begins its last round, even if new processes keep
+appearing on the machine."""
 _RLIMIT_LOCKS = 10
 _OUTERMOST_MIN = 1 << 62
 _INNER_MIN = 1 << 61
-"""An inner mark is below every outermost one, because a soft limit cannot exceed the hard one."""
+"""The lowest marks of an outermost worker and of a worker inside another. Every inner mark is below
+every outermost one, because a soft limit cannot exceed the hard limit."""
 
 
 def new_mark() -> int:
@@ -39,7 +41,7 @@ def new_mark() -> int:
 
 def mark_this_process(mark: int) -> None:
     if mark != NO_MARK:
-        with suppress(OSError, ValueError):  # some sandboxes refuse it
+        with suppress(OSError, ValueError):  # some sandboxes refuse setrlimit
             hard = mark if mark >= _OUTERMOST_MIN else resource.getrlimit(_RLIMIT_LOCKS)[1]
             resource.setrlimit(_RLIMIT_LOCKS, (mark, hard))
 
@@ -60,7 +62,9 @@ def marks_of(pid: int) -> list[int] | None:
         limits = [*resource.prlimit(pid, _RLIMIT_LOCKS)]
     except ProcessLookupError:
         return None
-    except OSError:  # it runs as another user, but a worker may still have started it
+    except OSError:
+        # prlimit is refused for a process of another user. A worker may still have started that
+        # process, so read its limits from /proc.
         limits = _read_limits(pid)
     return [limit for limit in limits if limit >= _INNER_MIN]
 
@@ -81,8 +85,9 @@ def kill_if_marked(pid: int, mark: int) -> bool:
     if sys.platform != "linux":
         return False
     with suppress(OSError), ExitStack() as stack:
-        # The descriptor is opened before the check. So the signal cannot reach another process
-        # that gets this pid after the check. Linux before 5.3 has no such descriptors.
+        # Open a pidfd before the mark is checked, and send the signal through it. If the process
+        # ends after the check and another one gets its pid, the signal cannot reach the wrong
+        # process. Linux before 5.3 has no pidfds.
         descriptor = None
         with suppress(OSError, AttributeError):
             descriptor = os.pidfd_open(pid)
@@ -98,10 +103,11 @@ def kill_if_marked(pid: int, mark: int) -> bool:
 
 
 def kill_all_marked(mark: int) -> set[int]:
-    """Kill every other process that has the mark, and return their pids.
+    """Kill every process that has the mark, except this one, and return their pids.
 
-    A process may fork after the list was read, and before it is killed or ends. So the list is read
-    again, until none of its new entries has the mark or is gone.
+    A marked process may fork after the list of processes was read, and before it is killed or ends.
+    So the list is read again as long as the last round has found a process that had the mark, or
+    that was gone before its mark could be read.
     """
     seen = {os.getpid()}
     killed: set[int] = set()
@@ -109,7 +115,8 @@ def kill_all_marked(mark: int) -> set[int]:
     may_have_forked = mark != NO_MARK
     while may_have_forked:
         may_have_forked = False
-        # On a machine that is busy with these processes, one round may outlast the whole time.
+        # Check the time before the round, not after it. If these processes keep the machine busy, a
+        # single round may take longer than KILLING_S_MAX, and one more round must still follow it.
         is_last_round = time.monotonic() > ends_at
         for pid in sorted(all_pids() - seen, reverse=True):
             seen.add(pid)
@@ -122,8 +129,8 @@ def kill_all_marked(mark: int) -> set[int]:
 
 
 def still_runs(pid: int, mark: int) -> bool:
-    """Return True until a killed process has released its files and locks. Its main thread may be
-    a zombie before its other threads have ended."""
+    """Return True if a killed process with this mark may still hold its files and locks. It holds
+    them until all its threads have ended, even if its main thread is already a zombie."""
     with suppress(OSError, IndexError), open(f"/proc/{pid}/stat", "rb") as file:
         fields = file.read().rpartition(b") ")[2].split()
         state, threads = fields[0], int(fields[17])

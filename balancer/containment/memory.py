@@ -1,12 +1,13 @@
-"""Measure the memory of a worker and its programs for ``memory_limit``. Linux only.
+"""Measure the memory of a worker and the programs it has started, for ``memory_limit``. Linux only.
 
-What counts is resident memory that belongs to no file with a name: the heap, stacks, and anonymous
-shared mappings. Processes share such pages after a fork. So the forks of one program form a
-*family*, in which the private pages of all count, and the shared pages of the one that has most.
-A preloaded worker begins with the pages of its template, and their size is subtracted.
+What counts is resident memory that belongs to no named file: the heap, stacks, and anonymous shared
+mappings. After a fork, processes share such pages, which must not count several times. So a program
+and its forks form a *family*. The private pages of all its members count, but only the shared pages
+of the member that has the most. A preloaded worker is forked from a template process, and the size
+of the pages that it has inherited is subtracted.
 
-To tell private pages from shared ones, the kernel visits each, which takes 10 to 25 ms for each
-GiB. So that is done only if two cheap upper bounds are both above the limit.
+To tell private pages from shared ones, the kernel visits each page, which takes 10 to 25 ms for
+each GiB. So this exact measurement is made only if two cheap upper bounds are both above the limit.
 """
 
 import mmap
@@ -30,7 +31,8 @@ class Resident(NamedTuple):
 
     anonymous_bytes: int
     unclear_bytes: int
-    """Shared memory, which may be a mapped file in /dev/shm."""
+    """Resident memory that may or may not count. It is shared memory, which is either anonymous or
+    a mapped file in /dev/shm, and only the exact measurement tells which."""
 
 
 class Activity(NamedTuple):
@@ -39,16 +41,18 @@ class Activity(NamedTuple):
     faults: int = 0
     started_at_ticks: int = 0
     stack_address: int = 0
-    """Chosen at random by each exec and kept by a fork, so it names the family."""
+    """The start address of the process's stack. Each exec chooses it at random and a fork keeps it,
+    so all processes of one family have the same address."""
 
 
 class Pages(NamedTuple):
-    """The memory of a process that counts, in two parts."""
+    """The memory of a process that counts against the limit, split into its own and its shared
+    part."""
 
     own_bytes: int
     """Its private pages, and its proportional share of anonymous shared mappings."""
     shared_bytes: int = 0
-    """What is unchanged since a fork."""
+    """Its anonymous pages that are unchanged since a fork, and so are shared with its family."""
 
 
 class MemoryMeter:
@@ -58,7 +62,8 @@ class MemoryMeter:
         self.limit_bytes = limit_bytes
         self._measured_bytes = 0
         self._counters: dict[int, tuple[int, int]] = {}
-        """By pid: the resident bytes and the page faults at the last measurement."""
+        """By pid: the resident bytes and the page faults of each process at the last exact
+        measurement. They give an upper bound for the growth since then."""
 
     def bytes_if_above(self, worker: int, programs: set[int], inherited_bytes: int) -> int | None:
         """Return the memory of the worker and its programs if it is above the limit, else None."""
@@ -70,14 +75,18 @@ class MemoryMeter:
             return None
         used = used_bytes(worker, programs, inherited_bytes)
         if used > self.limit_bytes and programs:
-            # If one process frees shared pages while they are read, they may count twice.
+            # The processes are read one after another. If one frees shared pages in between, those
+            # pages may count twice. So measure again, and take the lower result.
             used = min(used, used_bytes(worker, programs, inherited_bytes))
         self._measured_bytes, self._counters = used, counters
         return used if used > self.limit_bytes else None
 
     def _growth_bytes_max(self, counters: dict[int, tuple[int, int]]) -> int:
-        """Return the most that can have been added since the last measurement. A write to a shared
-        page copies it, which only shows as a page fault."""
+        """Return an upper bound for the memory added since the last exact measurement.
+
+        A write to a shared page copies that page without changing the resident size. The copy shows
+        only as a page fault, so each fault counts as one page.
+        """
         growth_bytes = 0
         for pid, (size_bytes, faults) in counters.items():
             old_bytes, old_faults = self._counters.get(pid, (0, 0))
@@ -87,10 +96,11 @@ class MemoryMeter:
 
 
 def used_bytes(worker: int, programs: Iterable[int] = (), inherited_bytes: int = 0) -> int:
-    """Return the memory of a worker and its programs, without what it has inherited."""
+    """Return the memory of a worker and its programs, minus what it inherited from its template."""
     activities = {pid: _activity(pid) for pid in (worker, *programs)}
     families = defaultdict[int, list[int]](list)
-    # Parents come first. After a child has ended, its parent shows the shared pages as private.
+    # Measure parents before their children. If a child were measured first and then ended, its
+    # parent would show their shared pages as private, and those pages would count twice.
     for pid in sorted(activities, key=lambda pid: activities[pid].started_at_ticks):
         families[activities[pid].stack_address or pid].append(pid)
     return sum(
@@ -107,7 +117,8 @@ def _family_bytes(pids: list[int]) -> int:
 
 
 def _read(pid: int, name: str) -> bytes:
-    """Return a file of the process in /proc; nothing if it has ended or may not be read."""
+    """Return the content of /proc/PID/NAME. It is empty if the process has ended, or if the file
+    may not be read."""
     with suppress(OSError), open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
         return file.read()
     return b""
@@ -115,7 +126,7 @@ def _read(pid: int, name: str) -> bytes:
 
 def _resident(pid: int) -> Resident:
     sizes = {name: int(kib) * 1024 for name, kib in _STATUS_FIELD.findall(_read(pid, "status"))}
-    if b"RssAnon" not in sizes:  # some sandboxes only tell the sum
+    if b"RssAnon" not in sizes:  # some sandboxes report only the total resident size
         return Resident(0, sizes.get(b"VmRSS", 0))
     return Resident(sizes[b"RssAnon"], sizes.get(b"RssShmem", 0))
 

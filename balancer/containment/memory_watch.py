@@ -1,4 +1,8 @@
-"""Check all workers that have a ``memory_limit`` at intervals, with one list of processes."""
+"""Check the memory of all workers that have a ``memory_limit``, at intervals.
+
+A worker's memory includes the processes that it has started. They are found by the worker's *mark*,
+a number that they inherit. The machine's processes are listed once for all workers.
+"""
 
 import time
 from collections import defaultdict
@@ -10,21 +14,24 @@ from balancer.process.event_loop import Loop, ResettableTimer
 
 CHECK_INTERVAL_S = 0.1
 PAUSE_FACTOR = 2
-"""After a long check, the loop has this many times as long for its other work."""
+"""The pause after a round of checks is at least this many times the processor time that the round
+took, so that slow checks leave the event loop time for its other work."""
 
 Check = Callable[[set[int]], None]
-"""Gets the pids of the processes that have a worker's mark."""
+"""A function that checks the memory of one worker. It gets the pids of all processes that have the
+worker's mark."""
 
 
 class MemoryWatch:
-    """Calls the check of each watched worker. Without any, it does nothing."""
+    """Calls the check of each watched worker at intervals. While none is watched, no timer runs."""
 
     def __init__(self, loop: Loop) -> None:
         self._timer = ResettableTimer(loop)
         self._checks: dict[Check, int] = {}
         self._pids: set[int] = set()
         self._marks: dict[int, list[int]] = {}
-        """By pid. Each process is asked once, because a machine may have thousands."""
+        """The marks of each process, by pid. They are read only once for each process, because a
+        machine may have thousands of processes."""
 
     def add(self, check: Check, mark: int) -> None:
         if not self._checks:
@@ -47,8 +54,11 @@ class MemoryWatch:
             self._timer.set(max(CHECK_INTERVAL_S, pause_s), self._check_all)
 
     def _pids_by_mark(self) -> defaultdict[int, set[int]]:
-        """Return the marked processes that were there at the last check, too. Between vfork and
-        exec, a younger one shows all memory of its parent as its own."""
+        """Return the pids of the marked processes, by mark.
+
+        A process that has appeared since the previous check is left out. It may be between vfork
+        and exec, where it shows all the memory of its parent as its own.
+        """
         pids = all_pids()
         known = self._marks
         self._marks = {

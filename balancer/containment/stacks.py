@@ -1,6 +1,6 @@
-"""Reduce what ``faulthandler`` has written about a worker to the frames of the user's code.
+"""Reduce the stacks that ``faulthandler`` has written in a worker to the frames of the user's code.
 
-The supervisor does that, because a worker that hangs in C code cannot run Python.
+This runs in the worker's supervisor, because a worker that hangs in C code cannot run Python.
 """
 
 import re
@@ -13,11 +13,11 @@ _STANDARD_FRAME = re.compile(r'  File "(<frozen |.*/lib(64)?/python3\.\d+t?/(?!\
 
 
 def own_stack(lines: Sequence[str]) -> list[str]:
-    """Return the stacks of the threads and tasks that run user code, the main thread first. If
-    none does, return the whole stacks."""
+    """Return the stacks of the threads and asyncio tasks that run user code, the main thread first,
+    with only the user's frames. If none runs user code, return all stacks in full."""
     threads, tasks = _parse(lines)
     names = ["The main thread", *["Another thread"] * len(threads)]
-    # faulthandler writes the newest thread first.
+    # faulthandler writes the newest thread first, so the main thread is the last one.
     stacks = [(f"{name} is here", one) for name, one in zip(names, threads[::-1], strict=False)]
     stacks += tasks
     own = [(heading, _own_frames(frames)) for heading, frames in stacks]
@@ -26,8 +26,8 @@ def own_stack(lines: Sequence[str]) -> list[str]:
 
 
 def _parse(lines: Sequence[str]) -> tuple[list[list[str]], list[tuple[str, list[str]]]]:
-    """Return the frames of each thread, and the heading and the frames of each asyncio task. If
-    the worker has written its threads twice, return the first time."""
+    """Return the frames of each thread, and the heading and the frames of each asyncio task. If the
+    worker has written the stack of a thread twice, keep the first version."""
     threads: dict[str, list[str]] = {}
     tasks: list[tuple[str, list[str]]] = []
     frames: list[str] = []
@@ -44,7 +44,8 @@ def _parse(lines: Sequence[str]) -> tuple[list[list[str]], list[tuple[str, list[
 
 
 def _own_frames(frames: list[str]) -> list[str]:
-    """Return a stack without the worker's frames, and without those that lead to the user's."""
+    """Return a stack without the frames of this package's worker, and without the outer frames,
+    such as those of the standard library, that only lead to the user's code."""
     of_worker = [number for number, frame in enumerate(frames) if _WORKER_FRAME.match(frame)]
     inner = frames[: of_worker[-1]] if of_worker else frames
     own = [frame for frame in inner if not _WORKER_FRAME.match(frame)]

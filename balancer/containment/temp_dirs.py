@@ -1,7 +1,8 @@
 """Name and remove the directories of ``current().temp_dir``.
 
-All those of one worker process begin with the same random prefix. So its supervisor finds what a
-crash has left, and nothing exists until a handler asks for it.
+The paths of all temporary directories of one worker process begin with the same random prefix. The
+supervisor knows the prefix, so it can find the directories after a crash, and no directory has to
+be created until a handler asks for one.
 """
 
 import os
@@ -14,7 +15,8 @@ _USUAL_PARENTS = ("/tmp", "/var/tmp")
 
 
 def new_prefix(environment: Mapping[str, str]) -> str:
-    """Return a new beginning for paths, in the temporary directory of this environment."""
+    """Return a new random path prefix inside the temporary directory that this environment
+    names."""
     parents = [*(environment.get(name, "") for name in _VARIABLES), *_USUAL_PARENTS]
     usable = (one for one in parents if os.path.isdir(one) and os.access(one, os.W_OK | os.X_OK))
     parent = os.path.abspath(next(usable, _USUAL_PARENTS[0]))
@@ -22,7 +24,8 @@ def new_prefix(environment: Mapping[str, str]) -> str:
 
 
 def is_prefix(text: str) -> bool:
-    """Return True for a whole prefix. A part of one would also match the directories of others."""
+    """Return True if the text is a complete prefix from ``new_prefix``. A prefix that is cut off
+    would also match the directories of other workers."""
     return re.search(r"/failover-[0-9a-f]{12}-\Z", text) is not None
 
 
@@ -50,9 +53,10 @@ def _empty_in_steps(path: str) -> Iterator[None]:
 
 def remove_tree(path: str) -> None:
     """Remove a directory with its content, as far as that is possible. Follow no symbolic link."""
-    import shutil  # Slow to import, and most workers never need it.
+    import shutil  # shutil is slow to import, and most workers never need it
 
-    with suppress(RecursionError):  # an archive may unpack to any depth
+    # An archive that a handler has unpacked may be nested deeper than Python can recurse.
+    with suppress(RecursionError):
         shutil.rmtree(path, ignore_errors=True)
         if os.path.lexists(path):
             _allow_writing(path)
@@ -60,7 +64,8 @@ def remove_tree(path: str) -> None:
 
 
 def _allow_writing(path: str) -> None:
-    """Make our directories in a tree writable. An archive may unpack to read-only ones."""
+    """Make all directories of this user in a tree writable, so that they can be emptied. An archive
+    that a handler has unpacked may contain read-only directories."""
     with suppress(OSError):
         if os.path.isdir(path) and not os.path.islink(path) and os.stat(path).st_uid == os.getuid():
             os.chmod(path, 0o700)

@@ -1,13 +1,22 @@
 """One worker process, from its start to its exit: ``failover-cluster worker HANDLER --bind ADDR``.
 
-With ``--check`` in place of ``--bind`` it only imports the handler. Exit codes: 0 stopped by
-a signal or checked, 2 no such handler or bad arguments, 3 the handler or its socket could not be
-set up, 4 the handler asked to be replaced, 5 its attempt was ended and it has unwound. With
-``--key`` or ``--log-format json`` the process becomes a supervisor, which starts this program
-again.
+With ``--check`` in place of ``--bind`` it only imports the handler. With ``--key`` or
+``--log-format json`` the process becomes a supervisor, which starts this program again as its
+child. With ``--fork-workers`` it is a *template*: it loads the handler once, and forks workers from
+itself.
 
-SIGTERM stops it, unless its launcher has named another signal for that. A service manager sends
-SIGTERM to all processes at once, and accepted requests still need their workers.
+The exit codes are:
+
+- 0: a signal has stopped the worker, or the check has passed.
+- 2: there is no such handler, or the arguments are wrong.
+- 3: the handler or the socket could not be set up.
+- 4: the handler has asked for the worker to be replaced.
+- 5: the supervisor has ended an attempt, and the handler has *unwound*: it got an exception, and
+  ran its ``finally`` blocks.
+
+SIGTERM stops the worker, unless its launcher has named another stop signal. The launcher does that
+because a service manager sends SIGTERM to all processes at once, while the requests that the
+cluster has accepted still need their workers.
 """
 
 import argparse
@@ -60,7 +69,9 @@ from balancer.worker.sockets.inbox import Poll
 from balancer.worker.unwinding import unwind_on_signal
 
 ALARM_DELAY_S = 1.0
-"""The balancer enforces the limit of a task. If it is down, an alarm does so this much later."""
+"""How long after a ``@task(try_timeout=…)`` the worker ends itself by SIGALRM. Normally the
+balancer has the worker killed at that timeout. The alarm is for the case that the balancer is down.
+"""
 
 
 def main() -> int:
@@ -69,24 +80,29 @@ def main() -> int:
     if options.workers and options.launcher_fd is None:
         from balancer.config.cpus_and_thread_limits import thread_limits
 
-        # All workers inherit the limits. With several, each gets its own number later.
+        # Set the thread limits of native libraries here, so that all workers inherit them. If there
+        # are several workers, each gets its own WORKER_NUMBER later.
         os.environ.update(thread_limits(os.environ, options.workers), WORKER_NUMBER="1")
     lacks_supervisor = options.key is not None and options.private_dir is None
     lacks_log_writer = options.log_format == "json" and options.launcher_fd is None
     if options.bind and (lacks_supervisor or lacks_log_writer):
         _become_supervisor(options)
-    if options.app:  # its import may change these
+    # The import of the application may change the directory and the environment. Keep them as they
+    # are now, in case ``_start_again_in_event_loop`` has to start afresh.
+    if options.app:
         options.start = os.getcwd(), dict(os.environ), sys.orig_argv[1:]
-    # The programs that a handler starts must not inherit the variable.
+    # Remove RECORDS_VARIABLE from the environment, so that the programs that the handler starts do
+    # not inherit it.
     if (os.environ.pop(RECORDS_VARIABLE, "") or options.log_format == "json") and not options.check:
         switch_to_json(lambda: current().id)
     stack_output.write_stack_on_crash()
     _handle_signals(options)
-    atexit.register(ignore_handled_signals)  # the first one runs last
+    # Exit functions run in reverse order, so the one that is registered first runs last.
+    atexit.register(ignore_handled_signals)
     atexit.register(end_forked_worker if options.fork_workers else end_fresh_worker)
     keep_freed_memory()
     _look_first_in(options.import_path or [os.getcwd()])
-    # User code that reads the command line when it is imported finds no option of ours.
+    # User code may parse the command line when it is imported. It must not find our options there.
     sys.argv = [options.handler.partition(":")[0]]
     built = None
     if options.fork_workers:
@@ -106,7 +122,7 @@ def main() -> int:
     except (UnknownHandler, HiddenModule, UnguardedScript) as error:
         launcher.report("unknown_handler", f"error: {error}", error=str(error))
         return EXIT_UNKNOWN_HANDLER
-    # Whatever user code raises here is a failed start, SystemExit too.
+    # Whatever user code raises here counts as a failed start, even SystemExit.
     except BaseException as error:
         log_error("the worker cannot start", error, is_printed_elsewhere=True)
         launcher.report_boot_error(error)
@@ -118,10 +134,13 @@ def main() -> int:
         current_request.spans = AttemptSpans(options.name or options.bind)
     if options.concurrency > 1:
         current_request.concurrency = options.concurrency
-        current_request.set_task_timer = lambda seconds: None  # the balancer cancels such a task
+        # A timer that ends the process would also end its other requests. The balancer cancels a
+        # request that passes its ``try_timeout``.
+        current_request.set_task_timer = lambda seconds: None
     elif options.balancer_can_kill:
         current_request.set_task_timer = partial(set_alarm, delay_s=ALARM_DELAY_S)
-    # Not before user code was imported: a context does not survive a fork.
+    # Create the context only after user code was imported. A ZeroMQ context does not survive a
+    # fork, and the import may fork.
     with zmq.Context() as context:
         if handler is None:
             return _run_app(built[0], context, options, launcher)
@@ -129,7 +148,11 @@ def main() -> int:
 
 
 def _follow_handover() -> None:
-    """Let the supervisor find what this worker leaves behind, get its stack, and have it unwind."""
+    """Do what the supervisor needs in order to clean up after this worker.
+
+    Mark this process, so that the programs that it starts can be found. Use the supervisor's prefix
+    for temporary directories, write stacks to its pipe, and unwind the handler at its signal.
+    """
     if (handover := take_handover()) is not None:
         mark_this_process(handover.mark)
         temp_dir.supervised_prefix.append(handover.temp_prefix)
@@ -138,10 +161,11 @@ def _follow_handover() -> None:
 
 
 def _build(options: argparse.Namespace) -> tuple[Any, Any]:
-    """Run the user's code that preloaded workers share: import the handler or the application."""
+    """Import the handler or the web application. Return it, and its instance if the handler is a
+    class. With ``--preload`` this runs once in the template, and the workers share the result."""
     if not options.app:
         return build(options.handler)
-    from balancer.worker.app import loading  # most workers need none of this
+    from balancer.worker.app import loading  # only a worker with --app needs this module
 
     if options.import_in_loop:
         return loading.import_in_event_loop(options.handler, options.import_in_loop), None
@@ -162,15 +186,19 @@ def _refuse_batches_in_lanes(target: Any, options: argparse.Namespace) -> None:
 
 
 def _start_again_in_event_loop(options: argparse.Namespace, loop_module: str) -> NoReturn:
-    """Exec this program again, so that nothing is left of the import that has failed.
+    """Exec this program again, with an option that makes it import the application inside a running
+    event loop. The exec leaves nothing of the import that has just failed.
 
-    The first import runs outside a loop, because ``asyncio.run`` and Django's queries need that.
+    The first import is tried outside a loop, because an application that calls ``asyncio.run`` or
+    makes a Django query at import fails inside one.
     """
     print("the import needs a running event loop, so it starts again inside one", flush=True)
     if options.launcher_fd is not None:
         os.set_inheritable(options.launcher_fd, True)
     os.set_inheritable(stack_output.descriptor, True)
-    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # as the launcher starts us
+    # The launcher starts a worker with SIGTERM blocked, and ``_handle_signals`` unblocks it. The
+    # new program must start in the same way.
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
     directory, environment, arguments = options.start
     os.chdir(directory)
     command = [sys.executable, *arguments, f"--import-in-loop={loop_module}"]
@@ -183,17 +211,24 @@ def _handle_signals(options: argparse.Namespace) -> None:
         # Ctrl-C at a terminal reaches all processes; the launcher decides when each stops.
         set_signal_handler(signal.SIGINT, lambda: None)
     if signal.getsignal(signal.SIGQUIT) is signal.SIG_IGN:
-        # A shell ignores it for a background job. What a handler starts would inherit that.
+        # A shell makes a background job ignore SIGQUIT, and the programs that the handler starts
+        # would inherit that. They do not inherit a signal handler, so use one that does nothing.
         set_signal_handler(signal.SIGQUIT, lambda: None)
     if options.stop_signal != signal.SIGTERM:
-        # What waits for this worker is served all the same.
+        # A service manager sends SIGTERM to all processes at once. This worker must still serve the
+        # requests that wait for it, until the launcher sends its own stop signal.
         set_signal_handler(signal.SIGTERM, lambda: None)
-    # The launcher starts us with it blocked, so that it cannot come before this line.
+    # The launcher starts a worker with SIGTERM blocked, so that the signal cannot kill it before
+    # the signal handlers above are set.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
 
 
 def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace, tuple[Any, Any]]:
-    """Be a template process. Return only in a forked worker: its options, and the built handler."""
+    """Run this process as a template, which loads the handler once and forks workers from itself.
+
+    The call returns only in a forked worker, with that worker's options and the result of
+    ``_build``.
+    """
     from balancer.worker.preload.template_process import serve_as_template
 
     parent_death.die_with_parent(options.launcher_pid)
@@ -201,13 +236,13 @@ def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace
     own = parse_arguments([*arguments, f"--launcher-fd={fd}"])
     own.launcher_pid = options.launcher_pid
     own.template = True
-    _handle_signals(own)  # a fork resets them
+    _handle_signals(own)  # the fork has reset the signal handlers
     return own, built
 
 
 def _become_supervisor(options: argparse.Namespace) -> None:
-    """Exec the supervisor, which starts the worker. The exec frees the memory of libzmq and of the
-    worker's modules."""
+    """Replace this process by the supervisor, which then starts the worker as its child. The exec
+    frees the memory of libzmq and of the worker's modules, which the supervisor does not need."""
     runner = os.path.join(os.path.dirname(parent_death.__file__), "run_module.py")
     module = "balancer.remote.supervisor"
     supervisor = [sys.executable, "-P", runner, module, json.dumps(vars(options))]
@@ -241,14 +276,15 @@ def _run_handler(
     poll = _prepare_for(handler, has_alarm=has_alarm)
     try:
         if options.concurrency > 1:
-            from balancer.worker.async_handlers import process_loop  # slow to import
+            from balancer.worker.async_handlers import process_loop  # asyncio is slow to import
             from balancer.worker.lanes import functions
 
             listen = partial(listen_with_lanes, handler, context, options, launcher)
             with closing(handler):
                 process_loop().run(functions.serve(handler, listen))
                 return _report_end(launcher)
-        # The sockets close first: the balancer sees us gone before close() takes its time.
+        # The sockets are closed before the handler is. Its close() may take long, and the balancer
+        # should see at once that this worker is gone.
         with closing(handler), listen_alone(handler, context, options, launcher, poll) as setup:
             serve(setup, handler)
             return _report_end(launcher)
@@ -287,7 +323,8 @@ def _run_app(
 
 
 def _report_end(launcher: LauncherPipe) -> int:
-    """Report it if the handler has asked to be replaced. Return the exit code."""
+    """Return the worker's exit code. If the handler has asked for the worker to be replaced, report
+    that to the launcher first."""
     reason = current_request.spoilt_because
     if reason is None:
         return 0
@@ -296,25 +333,29 @@ def _report_end(launcher: LauncherPipe) -> int:
 
 
 def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:
-    """Make the signals that kill the worker print its stack first. For an async handler, return a
-    ``select.poll()`` substitute that runs the event loop while it waits."""
+    """Make the signals that kill the worker print its stack first.
+
+    For an async handler, return a substitute for ``select.poll()`` that runs the event loop while
+    it waits. Otherwise return None. ``has_alarm`` says that SIGALRM enforces a task's timeout.
+    """
     poll = None
     if handler.uses_event_loop:
-        from balancer.worker import async_handlers  # slow to import
+        from balancer.worker import async_handlers  # asyncio is slow to import
         from balancer.worker.sockets.polls import DescriptorSet
 
         for number in (signal.SIGABRT, signal.SIGALRM) if has_alarm else (signal.SIGABRT,):
             async_handlers.print_tasks_on(number)
         poll = DescriptorSet(async_handlers.process_loop().run_until_readable)
     if has_alarm:
-        # Print the stacks, then do what the signal did before: end the process.
+        # On SIGALRM, print the stacks and then take the signal's previous action, which ends the
+        # process.
         faulthandler.register(signal.SIGALRM, stack_output.descriptor, all_threads=True, chain=True)
     return poll
 
 
 def _look_first_in(folders: list[str]) -> None:
-    """Put these folders first on ``sys.path``, so that the handler is found. That must follow the
-    import of this package, because they may hold another one called ``balancer``."""
+    """Put these folders first on ``sys.path``, so that the handler is found. Call this only after
+    this package was imported, because a folder may hold another package called ``balancer``."""
     install()
     sys.path[:] = [*folders, *(folder for folder in sys.path if folder not in folders)]
 
@@ -323,7 +364,8 @@ def _tie_to_launcher(fd: int | None, pid: int | None) -> None:
     if pid is not None:
         parent_death.die_with_parent(pid)
     if fd is not None:
-        # What the handler starts must not hold the launcher's socket open.
+        # The programs that the handler starts must not inherit the socket to the launcher, or they
+        # would hold it open after this worker has ended.
         os.set_inheritable(fd, False)
         parent_death.kill_group_on_hangup(fd)
         parent_death.watch(fd)

@@ -21,8 +21,9 @@ class _WorkerParser(argparse.ArgumentParser):
 def parse_arguments(
     arguments: list[str] | None = None, *, is_own_command: bool = True
 ) -> argparse.Namespace:
-    """Read the options, by default from the command line. Without ``is_own_command`` the worker was
-    started under its older name."""
+    """Parse the worker's options, by default from the command line. ``is_own_command`` is False if
+    the worker was started by its older name, ``python -m workers``, which the usage text then
+    shows."""
     parser = _WorkerParser(
         prog="failover-cluster worker" if is_own_command else "python -m workers",
         description="Run one worker, or several with -w, until SIGTERM. Each serves the handler on "
@@ -133,7 +134,8 @@ def _duration_s(text: str) -> float:
 
 def _size_bytes(text: str) -> int:
     try:
-        size_bytes = parse_size_bytes(text.replace("_", ""))  # as ``int`` reads 1_000
+        # Allow underscores between digits, as ``int`` does in 1_000.
+        size_bytes = parse_size_bytes(text.replace("_", ""))
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
     if size_bytes < 1:

@@ -28,9 +28,11 @@ from balancer.worker.logs.exception_text import describe
 
 TASKS_PRINTED_MAX = 10
 FRAMES_PRINTED_MAX = 15
-"""The launcher keeps 200 lines of a stack. The frames of the threads come first."""
+"""The most tasks, and the most frames of each task, that a worker prints. The launcher keeps only
+200 lines of a stack, and the frames of the threads come before those of the tasks."""
 LANE_TASK = "Request "
-"""How the name of a request's task begins in a worker with lanes."""
+"""The prefix of the name of each asyncio task that runs a request, in a worker with
+``--concurrency``. The request's id follows it."""
 
 
 def run_async(call: Callable[..., Any]) -> Callable[..., Any]:
@@ -46,7 +48,9 @@ def run_async(call: Callable[..., Any]) -> Callable[..., Any]:
 def chunks_of(generator: AsyncGenerator[Any, None]) -> Iterator[Any]:
     """Wrap an async generator in a plain one that runs it on the worker's event loop."""
     loop = process_loop()
-    context = copy_context()  # each step is a task, and sees the variables that earlier ones set
+    # Each step of the generator runs as a new task. All steps share this context, so that a step
+    # sees the context variables that earlier steps have set.
+    context = copy_context()
     try:
         while True:
             try:
@@ -65,7 +69,8 @@ def process_loop() -> "EventLoop":
 
 
 class EventLoop:
-    """An asyncio loop that runs one request at a time to its end, beside the background tasks."""
+    """The asyncio loop of a worker. ``run`` blocks until one request has ended, and background
+    tasks make progress meanwhile."""
 
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
@@ -85,9 +90,12 @@ class EventLoop:
             running = None
         if running is None:
             return self._run(coroutine, context)
-        # Only with ``workers=0``: the program has an event loop of its own, as notebooks have.
+        # A loop already runs in this thread. That happens only with ``workers=0``, where the
+        # handler runs in the caller's process, for example in a notebook. A thread cannot run two
+        # loops, so run ours in another thread.
         if running is self._loop:
-            coroutine.close()  # or Python warns that it was never awaited
+            # Without this, Python warns that the coroutine was never awaited.
+            coroutine.close()
             raise RuntimeError(
                 "an async handler cannot wait for another one in the same process: start the "
                 "cluster with workers=1 or more"
@@ -95,7 +103,8 @@ class EventLoop:
         return _in_thread(lambda: self._run(coroutine, context))
 
     def adopt(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Go on with this loop, and make it the current one. Only the first call chooses a loop."""
+        """Use ``loop`` as the worker's event loop, and make it asyncio's current loop. Only the
+        first call replaces the loop; later calls keep the one that was chosen."""
         if not self._has_adopted and loop is not self._loop:
             self._loop.close()
             self._loop = loop
@@ -103,7 +112,9 @@ class EventLoop:
         asyncio.set_event_loop(self._loop)
 
     def adopt_current(self) -> None:
-        """Go on with the loop that ``asyncio.get_event_loop()`` has given to user code, if any."""
+        """Use the loop from ``asyncio.get_event_loop()`` as the worker's loop, because user code
+        may have started tasks on it at import. Keep our own if that loop is missing, closed or
+        running."""
         loop = self._loop
         if not self._has_adopted:
             with suppress(RuntimeError), warnings.catch_warnings(action="ignore"):
@@ -124,7 +135,7 @@ class EventLoop:
             self._loop.remove_reader(descriptor)
 
     def tasks(self) -> list[asyncio.Task[Any]]:
-        """Return the unfinished asyncio tasks, with that of the current request first."""
+        """Return the unfinished asyncio tasks, with the task of the current request first."""
         found = asyncio.all_tasks(self._loop)
         return sorted(found, key=lambda task: (task is not self.request_task, task.get_name()))
 
@@ -136,7 +147,8 @@ class EventLoop:
             while not task.done():
                 try:
                     self._loop.run_forever()
-                # These leave the loop at once, whichever task raised them.
+                # asyncio lets SystemExit and KeyboardInterrupt escape from run_forever, whichever
+                # task has raised them. So the request's task may not be done yet.
                 except SystemExit as error:
                     if not task.done():
                         _log_background_error(error)
@@ -184,22 +196,25 @@ def _in_thread(call: Callable[[], Any]) -> Any:
 
 def print_tasks_on(number: signal.Signals) -> None:
     """Make this fatal signal print where each asyncio task waits, beside the threads' stacks."""
-    # faulthandler prints the stacks, even if C code holds the GIL, and then calls the handler that
-    # was set before it. The stack of a thread does not show what a task waits for.
+    # faulthandler prints the stacks of the threads, even if C code holds the GIL, and then calls
+    # the signal handler that was set before it. A thread's stack does not show what an asyncio task
+    # waits for. So set our signal handler first, and then enable faulthandler again on top of it.
     faulthandler.disable()
     signal.signal(number, _print_tasks_and_end)
     stack_output.write_stack_on_crash()
 
 
 def unwind_request(on_unwound: Callable[[object], None]) -> bool:
-    """Print where the tasks wait, cancel that of the request, and call ``on_unwound`` at its end.
+    """Make the running request run its ``finally`` blocks, because its worker is about to be ended.
 
-    Call this in a signal handler. It returns True if user code is running, which a cancellation
-    does not interrupt. The caller must then raise an exception.
+    Print where the tasks wait, cancel the request's task, and call ``on_unwound`` when it has
+    ended. Call this in a signal handler. It returns True if the signal has interrupted running user
+    code. A cancellation would not stop that code, so the caller must then raise an exception.
     """
     task = process_loop().request_task
     if task is None:
-        return True  # a plain function, beside async ones
+        # The request runs in a plain function, of a handler that also has async ones.
+        return True
     _print_tasks()
     if task.done():
         on_unwound(task)
@@ -246,6 +261,6 @@ def _frames(waiting: Any) -> Iterator[str]:
             case _:
                 return
         if frame is None:
-            return  # it has ended
+            return  # the coroutine has ended
         code = frame.f_code
         yield f'  File "{code.co_filename}", line {frame.f_lineno} in {code.co_name}'

@@ -88,7 +88,11 @@ class Current(NamedTuple):
 
 
 class OwnedCurrent(Current):
-    """The ``Current`` of an attempt that may run beside others: in a lane, or in an application."""
+    """A ``Current`` whose temporary directory belongs to an ``owner`` of its own.
+
+    It is used where several attempts may run in one process: with ``--concurrency``, and in a web
+    application.
+    """
 
     owner: TempDirOwner
 
@@ -100,7 +104,8 @@ class OwnedCurrent(Current):
         return repr(Current(*self))
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Current, tuple(self)  # the owner has sockets and locks
+        # Pickle this as a plain Current, because the owner holds sockets and locks.
+        return Current, tuple(self)
 
 
 def owned_by(owner: TempDirOwner, described: Current) -> Current:
@@ -110,7 +115,8 @@ def owned_by(owner: TempDirOwner, described: Current) -> Current:
 
 
 def set_alarm(seconds: float, delay_s: float = 0.0) -> None:
-    """Have SIGALRM end this process after this time, even while C code holds the GIL."""
+    """Have SIGALRM end this process after ``seconds`` plus ``delay_s``. That works even while C
+    code holds the GIL. If ``seconds`` is 0, cancel the alarm."""
     signal.setitimer(signal.ITIMER_REAL, seconds and seconds + delay_s)
 
 
@@ -131,22 +137,30 @@ class CurrentRequest:
 
     def __init__(self) -> None:
         self.concurrency = 1
-        """Above 1, only ``own_request`` tells which request is meant."""
+        """How many requests this worker runs at once. Above 1, this object cannot tell which
+        request a caller of ``current()`` means, and only the context variable ``own_request`` can.
+        """
         self.make_current: Callable[[], Current] | None = None
-        """Creates the description, but only if user code calls ``current()``, which is rare."""
+        """A function that returns the ``Current`` of the running request; None between requests.
+        User code rarely calls ``current()``, so the object is only made on demand."""
         self.set_task_timer: Callable[[float], object] = set_alarm
-        """Has this process ended after so many seconds; 0 cancels that. It ends a task that takes
-        too long if no balancer does. A worker with a key tells its supervisor instead."""
+        """A function that arranges for this process to be ended after the given seconds; 0 cancels
+        that. It enforces ``@task(try_timeout=…)`` when no balancer does. By default it sets an
+        alarm. In a worker with ``--key`` it tells the supervisor instead."""
         self.task_ends_at: float | None = None
-        """When the ``try_timeout`` of the running task ends this process."""
+        """The time at which the running function reaches its ``@task(try_timeout=…)``, or None. The
+        deadline that ``current()`` reports is no later than this."""
         self.spoilt_because: str | None = None
-        """The reason that the handler gave to ``replace_worker``."""
+        """Why this process must take no further request, or None while it may. Usually this is the
+        reason that the handler gave to ``replace_worker``, which may be an empty text."""
         self.spans: AttemptSpans | None = None
-        """Set with ``--otel``."""
+        """Records an OpenTelemetry span for each attempt; None without ``--otel``."""
         self.is_unwinding = False
-        """True once the attempt was ended. The process sends nothing more, and exits."""
+        """True once the supervisor has ended the running attempt. The handler then only runs its
+        ``finally`` blocks, and the process exits without a reply."""
         self.temp_dir_owner: TempDirOwner | None = None
-        """Set if the running attempt of a worker without lanes has asked for ``temp_dir``."""
+        """The owner of the running attempt's temporary directory, or None if the attempt has not
+        asked for ``temp_dir``. A worker with ``--concurrency`` does not use this."""
 
     def remove_temp_dir(self) -> None:
         """Remove the directory of the attempt that has just ended, if it has one."""
@@ -155,12 +169,15 @@ class CurrentRequest:
             owner.remove_temp_dir()
 
 
-# One per process, not per thread or context: without lanes a worker handles one request at a time,
-# and threads that the handler starts for it ask about the same request.
+# There is one such object for the process, not one for each thread or context. Without
+# ``--concurrency`` a worker handles one request at a time, and the threads that the handler starts
+# must see that same request.
 current_request = CurrentRequest()
 own_request = ContextVar[Callable[[], Current] | None]("own_request", default=None)
-"""Set in each lane, while a failure is logged, and in the tasks of an ASGI application, which
-outlive their requests."""
+"""A function that returns the ``Current`` of this context's request. It takes precedence over
+``current_request``, and is set where process-wide state would name the wrong request or none: with
+``--concurrency``, while the failure of an ended call is logged, and in the tasks of an ASGI
+application, which may outlive their requests."""
 
 
 def current() -> Current:
@@ -188,7 +205,9 @@ def current_id() -> str | None:
 
 
 def _in_own_lane(function: str) -> Callable[[], Current]:
-    """Return what describes the caller's request, or raise RuntimeError if it has none."""
+    """Return the function that makes the ``Current`` of the caller's request, in a worker with
+    ``--concurrency``. If the caller works on no request, raise a RuntimeError that names
+    ``function``."""
     make_current = own_request.get()
     if make_current is None:
         raise RuntimeError(
@@ -229,16 +248,21 @@ class Handler:
         limits: TaskLimits = NO_LIMITS,
     ) -> None:
         self.call = call
-        """The user's function. Callers must set ``current_request`` as ``handle`` does."""
+        """The user's function, wrapped so that it takes a request and returns the result. A caller
+        that bypasses ``handle`` must set ``current_request.make_current`` itself."""
         self.call_async: Callable[[Any], Any] | None = None
-        """The user's function if it is async, for a caller that awaits its result itself."""
+        """For an async handler: like ``call``, but it returns the coroutine or async generator
+        without running it. A worker with ``--concurrency`` awaits that itself. None for a plain
+        handler."""
         self._close = close
         self.is_batch_handler = is_batch_handler
         """True if the handler takes a list of requests and returns a list of results."""
         self.never_returns = never_returns
-        """True if the handler never returns a value. None then means that its work is done."""
+        """True if the user's function has no statement that returns a value. A result of None then
+        means that the work is done, and not that the request was declined."""
         self.methods = methods = methods or {}
-        """By route, if each route has a method of its own."""
+        """The handler of each route, if the user's class has a method for each route; else
+        empty."""
         self.routes = [*self.methods]
         """The routes that the handler serves, unless the configuration names others."""
         self.uses_event_loop = uses_event_loop
@@ -247,16 +271,21 @@ class Handler:
         self.unpacks = False
         """True if the items of a request are the arguments of the user's function."""
         self.validate_in_batch: Callable[[Any], Any] | None = None
-        """With ``validate``: converts one request for ``batch()``, or raises BadRequest."""
+        """For a ``batch()`` with ``@task(validate=True)``: a function that converts one request or
+        raises BadRequest. Otherwise None."""
         self.has_try_timeout = any(one.limits.try_timeout_s for one in [self, *methods.values()])
         self.begin_stream: Callable[[Any], Any] | None = None
-        """The user's function, if it yields its results. ``call`` then returns a list of them."""
+        """For a handler that yields: a function that takes a request and returns the generator, for
+        a streamed result. ``call`` returns a list of all chunks instead. None for other handlers.
+        """
         self.take_chunk: Callable[[Any], Any] = next
-        """Returns the next chunk of a generator, within the limits of its task."""
+        """A function that returns the next chunk of a generator, within the handler's
+        ``try_timeout``."""
         self.stream: Any = None
-        """The ``GeneratorStream`` that this worker has open."""
+        """The ``GeneratorStream`` of the streamed result that this worker is sending, or None."""
         self.has_key = False
-        """True in a worker with a key. Each balancer with a key knows all kinds of replies."""
+        """True in a worker with ``--key``. Such a worker may send every kind of empty reply,
+        because each balancer that supports keys knows them all."""
 
     def for_route(self, route: str) -> "Handler":
         """Return the user's method that a request's route names, or else this handler."""
@@ -265,7 +294,7 @@ class Handler:
     def handle(self, request: Any, make_current: Callable[[], Current]) -> Any:
         """Call the handler and return its result. It may raise any exception.
 
-        ``make_current`` creates the answer to ``current()``.
+        During the call, ``current()`` returns what ``make_current`` makes.
         """
         current_request.make_current = make_current
         try:
@@ -294,10 +323,11 @@ def build(spec: str) -> tuple[Any, Any]:
 
 
 def load(spec: str, built: tuple[Any, Any] | None = None, *, keeps_limits: bool = True) -> Handler:
-    """Import the handler ``module:attribute`` unless it is ``built``, and set it up.
+    """Import the handler ``module:attribute``, call its ``setup()``, and return it ready for use.
 
-    Without ``keeps_limits`` the limits of tasks do not apply. Raises what ``import_handler``
-    raises.
+    ``built`` is the result of an earlier ``build``, which saves the import. If ``keeps_limits`` is
+    False, the ``try_timeout`` and ``retries`` of ``@task`` are ignored. Raises what
+    ``import_handler`` raises.
     """
     target, instance = built or build(spec)
     if not isinstance(target, type):
@@ -357,7 +387,9 @@ def _load_methods(
     instance: Any, routes: Sequence[str], close: Callable[[], object] | None, keeps_limits: bool
 ) -> Handler:
     def refuse(request: Any) -> None:
-        raise Decline  # during a reload, another worker may have the method already
+        # The request names no method of this class. Decline it instead of failing it: during a
+        # reload, a worker with newer code may already have the method.
+        raise Decline
 
     methods = {route: _load_call(getattr(instance, route), None, keeps_limits) for route in routes}
     return Handler(
@@ -371,12 +403,15 @@ def _load_methods(
 def _awaited(
     call: Callable[..., Any], through: Callable[..., Any] | None = None
 ) -> Callable[..., Any]:
-    """Return the function itself, or if it is async, one that waits for its result. ``through`` is
-    a wrapper of it that is called in its place."""
+    """Return a plain function that calls ``call`` and, if ``call`` is async, waits for its result.
+
+    If ``through`` is given, it is a wrapper around ``call``, and is called in its place.
+    """
     if not is_async(call):
         return through or call
     from balancer.worker.async_handlers import (
-        run_async,  # It takes a worker 50 ms to import asyncio.
+        # It takes a worker 50 ms to import asyncio.
+        run_async,
     )
 
     return run_async(through or call)
@@ -408,16 +443,16 @@ def _within_retries(call: Callable[[Any], Any], retries: int) -> Callable[[Any],
             return call(request)
         why = f"request {current().id!r} is not run again, because its task has retries={retries}"
         print(why, file=sys.stderr)
-        # An error would be the answer, even if the request was hedged and the first worker is only
-        # slow.
+        # Decline the request instead of failing it. An error would become the client's answer,
+        # although an earlier worker may still be running the request, and may only be slow.
         raise Decline
 
     return call_within_retries
 
 
 def collecting(call: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """Return a function that returns a list of what ``call`` yields. If ``call`` returns a value
-    before its first chunk, the function returns that."""
+    """Wrap a generator function in a function that returns a list of all that it yields. If the
+    generator returns a value without having yielded, the wrapper returns that value instead."""
 
     def call_and_collect(request: Any) -> Any:
         result = call(request)
@@ -437,7 +472,8 @@ def collecting(call: Callable[[Any], Any]) -> Callable[[Any], Any]:
 
 
 def mention_dropped_value(generator: Any) -> None:
-    """Log that a generator has returned a value after a chunk, once for each function."""
+    """Warn that a generator has yielded chunks and then returned a value, which no client gets. The
+    warning is logged once for each function."""
     name = generator.__qualname__
     if name not in _with_dropped_values:
         _with_dropped_values.add(name)

@@ -1,4 +1,8 @@
-"""Open the sockets of a worker, with or without lanes and a key, and report that it is ready."""
+"""Open the sockets of a worker, and report that it is ready.
+
+The kind of socket depends on whether the worker is encrypted (``--key``), and whether it has
+*lanes*, that is, takes several requests at once (``--concurrency``).
+"""
 
 import argparse
 import gc
@@ -19,12 +23,13 @@ from balancer.worker.request_loop import WorkerSetup
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
 
-if TYPE_CHECKING:  # most workers have no lanes
+if TYPE_CHECKING:  # only a worker with lanes needs this module when it runs
     from balancer.worker.lanes.router import LaneSetup
 
 
 class CannotListen(Exception):
-    """Raised after the reason was reported to the launcher."""
+    """Raised if the worker's sockets cannot be opened. The cause has already been reported to the
+    launcher."""
 
 
 @contextmanager
@@ -35,7 +40,8 @@ def listen_alone(
     launcher: LauncherPipe,
     poll: Poll | None,
 ) -> Iterator[WorkerSetup]:
-    """Open the worker's sockets, and report that it is ready. Raise CannotListen if that fails."""
+    """Open the sockets of a worker that takes one request at a time, and report that it is ready.
+    Raise CannotListen if that fails."""
     with closing(_prepare_to_listen(options)) as stop, ExitStack() as sockets:
         inbox: Any
         recycle_limits = _recycle_limits(options, launcher)
@@ -50,7 +56,8 @@ def listen_alone(
             sockets.callback(inbox.close)
             address = rep.endpoint
         else:
-            from balancer.worker.sockets.keyed_inbox import KeyedInbox  # most workers have no key
+            # Imported here, because most workers have no key.
+            from balancer.worker.sockets.keyed_inbox import KeyedInbox
 
             inbox = KeyedInbox(context, options.private_dir, options.max_body, stop, poll)
             sockets.callback(inbox.close)
@@ -67,7 +74,8 @@ def listen_with_lanes(
     options: argparse.Namespace,
     launcher: LauncherPipe,
 ) -> "Iterator[LaneSetup]":
-    """Do the same as ``listen_alone``, for a worker with ``--concurrency``."""
+    """Open the sockets of a worker with ``--concurrency``, and report that it is ready. Raise
+    CannotListen if that fails."""
     from balancer.worker.lanes.router import LaneSetup
     from balancer.worker.lanes.sockets import KeyedLaneSockets, LaneSockets
 
@@ -91,8 +99,10 @@ def listen_with_lanes(
 
 
 def _prepare_to_listen(options: argparse.Namespace) -> StopSignal:
-    """End the start of the worker, and return the signal that stops it."""
-    if not options.template:  # else the template has frozen what it loaded
+    """Exclude what is loaded from garbage collection, and set up the signals that stop the
+    worker."""
+    # In a worker that was forked from a preloaded template, the template has done this already.
+    if not options.template:
         _freeze_what_is_loaded()
     stop_signals = {options.stop_signal}
     if options.launcher_fd is None:
@@ -103,7 +113,8 @@ def _prepare_to_listen(options: argparse.Namespace) -> StopSignal:
 def _freeze_what_is_loaded() -> None:
     """Exclude all objects that exist now, such as modules and models, from garbage collection
     until the process ends."""
-    gc.collect()  # What is garbage by now would else stay, too.
+    # Collect first, or what is already garbage would be kept for ever, too.
+    gc.collect()
     gc.freeze()
 
 
@@ -130,7 +141,9 @@ def _listen_with_key(
 
 def _recycle_limits(options: argparse.Namespace, launcher: LauncherPipe) -> RecycleLimits | None:
     if options.max_requests is None and options.max_rss is None and options.key is None:
-        return None  # with a key, the balancer may send limits
+        # Nothing to check. A worker with a key always needs the object, because its balancer may
+        # send it limits later.
+        return None
     return RecycleLimits(
         options.max_requests,
         options.max_rss,
@@ -149,7 +162,8 @@ def _report_ready(
     if options.concurrency > 1:
         fields["lanes"] = str(options.concurrency)
     if options.describe:
-        from balancer.worker.loading.descriptions import describe_handler  # inspect is slow to load
+        # Imported here, because it needs the slow module inspect.
+        from balancer.worker.loading.descriptions import describe_handler
 
         fields["descriptions"] = describe_handler(options.handler)
     note_ready()

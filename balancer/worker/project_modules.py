@@ -1,7 +1,10 @@
 """Import hooks for a user's project whose module ``workers`` or ``balancer`` clashes with ours.
 
-A handler may say ``import workers; raise workers.Decline`` beside a ``workers`` of its project, in
-whatever form: a package, a folder without ``__init__.py`` or a module. The project's own names win.
+A handler may say ``import workers; raise workers.Decline`` although its project has a ``workers``
+of its own: a package, a folder without ``__init__.py``, or a module. The import then gives the
+project's module, and names such as ``Decline`` are added only where that module lacks them.
+
+A project's own ``balancer`` cannot be imported in a worker. The hooks raise an error that says so.
 """
 
 import os
@@ -14,7 +17,7 @@ from typing import Any
 
 from balancer.worker import handler
 
-# Each worker would pay half a megabyte for pathlib.
+# This uses os.path, because importing pathlib would cost each worker half a megabyte.
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 _CHECKOUT = os.path.dirname(_PACKAGE)
 _OURS = [os.path.join(_PACKAGE, "import_names"), _CHECKOUT]
@@ -44,7 +47,8 @@ class _CompletedModule(ModuleType):
 
 
 class _WorkersFinder:
-    """Finds the module ``workers``: the user's own if there is one, else this package's demo."""
+    """An import finder for the module ``workers``. It finds the user's own if there is one, and
+    otherwise this package's."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
@@ -62,14 +66,16 @@ class _WorkersFinder:
     ) -> ModuleSpec | None:
         others = (finder for finder in sys.meta_path if finder not in (self, PathFinder))
         found = (finder.find_spec(name, path, target) for finder in others)
-        if path is None:  # a checkout on the path, as after an editable install, is not theirs
+        # Skip our own checkout, which an editable install puts on sys.path. The ``workers`` in it
+        # is not the user's.
+        if path is None:
             path = [folder for folder in sys.path if os.path.realpath(folder) != _CHECKOUT]
         return PathFinder.find_spec(name, path, target) or next(filter(None, found), None)
 
 
 def _completed(theirs: ModuleSpec) -> ModuleSpec:
-    """Make a user's module ``workers`` get missing names from this package, unless it is
-    compiled."""
+    """Change the spec of a user's module ``workers`` so that the module gets missing names, such as
+    ``Decline``, from this package. A module that is not Python source is left as it is."""
     if theirs.loader is None or type(theirs.loader) is SourceFileLoader:
         module = module_from_spec(theirs)  # This gives a folder without __init__.py its loader.
         module.__class__ = _CompletedModule
@@ -89,7 +95,9 @@ class _BalancerFinder:
             return
         for folder in sys.path:
             if os.path.exists(os.path.join(folder, "_failover_cluster.py")):
-                continue  # An editable install leaves a folder ``balancer`` there.
+                # An editable install of this package leaves a folder ``balancer`` beside that file.
+                # That folder is not the user's.
+                continue
             spec = PathFinder.find_spec("balancer", [folder])
             places = [spec.origin, *(spec.submodule_search_locations or ())] if spec else []
             place = next(filter(None, places), _PACKAGE)
@@ -106,5 +114,7 @@ class _BalancerPackage(ModuleType):
 
     def __getattr__(self, name: str) -> Any:
         if not name.startswith("_"):
-            find_spec(f"balancer.{name}")  # _BalancerFinder explains what a project's own one has
+            # If the project has its own ``balancer``, this search reaches _BalancerFinder, which
+            # raises HiddenModule.
+            find_spec(f"balancer.{name}")
         return super().__getattribute__(name)  # raises Python's own error

@@ -1,22 +1,26 @@
 """The main loop of a worker: receive one message, send exactly one reply, repeat.
 
-This is the REP side of REQ/REP. The worker has no queue, and receives nothing while its handler
+This is the REP side of ZeroMQ's REQ/REP. The balancer sends a request, and the worker passes it to
+its *handler*, the user's function. The worker has no queue, and receives nothing while the handler
 runs. It does not fail over either: if its reply is empty, late or missing, the balancer sends the
 request to another worker.
 
 Each turn of ``serve`` has four steps:
 
-1. **Receive.** The inbox returns frames, or bytes if the message comes from the Unix stream.
-   Bytes may be only a part of a message; ``assemble`` then keeps them for the rest.
-2. **Answer.** ``answer`` in ``handler_calls.py`` makes the reply to any message: a request, a
-   batch, a step of a stream, or a ping. An exception of the handler becomes an error reply. Bytes
-   first go to ``answer_single``, a faster way to the same reply, which a first reading can skip.
-3. **Send.** The inbox sends the reply on the socket that the message came from.
-4. **Count.** At ``max_requests`` or ``max_rss`` the worker asks the launcher for a replacement. It
-   goes on serving until it is stopped.
+- **Receive.** The *inbox* waits on the worker's sockets. From the REP socket it returns a list of
+  frames. A worker that the launcher started also has a Unix stream, a cheaper connection for small
+  requests. From that stream the inbox may return raw bytes, which ``assemble`` splits into frames.
+- **Answer.** ``answer`` calls the handler and encodes the result. An exception of the handler
+  becomes an error reply. ``answer`` also replies to the other kinds of message: a batch of
+  requests, a call for the next chunk of a streamed result, and a ping. Raw bytes first go to
+  ``answer_single``, a faster way to the same reply, which a first reading can skip.
+- **Send.** The inbox sends the reply on the socket that the message came from.
+- **Count.** When the worker has reached ``max_requests`` or ``max_rss``, it asks the launcher for a
+  replacement. It goes on serving until the launcher stops it.
 
 The loop ends at the stop signal, or after the handler has called ``replace_worker``. In both cases
-a request that has begun is still answered. A web application has its own loop, in ``app/``.
+a request that has begun is still answered. A web application has its own loop in ``app/``, and a
+worker with ``--concurrency`` has its own in ``lanes/``.
 """
 
 import os
@@ -36,7 +40,7 @@ from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.unwinding import exit_if_unwinding
 
-if TYPE_CHECKING:  # most workers have no key
+if TYPE_CHECKING:  # only a worker with --key needs this module when it runs
     from balancer.worker.sockets.keyed_inbox import KeyedInbox
 
 
@@ -50,7 +54,8 @@ class WorkerSetup(NamedTuple):
 
 
 Listen = Callable[[Poll | None], AbstractContextManager[WorkerSetup]]
-"""Opens the sockets and reports that the worker is ready. Takes a substitute for select.poll()."""
+"""A function that opens the worker's sockets and reports that the worker is ready. Its argument is
+the object with which to wait for messages, or None for ``select.poll()``."""
 
 
 def serve(setup: WorkerSetup, handler: Handler) -> None:
@@ -58,14 +63,14 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
     inbox, _, max_body_bytes, recycle_limits = setup
     receive = inbox.receive
     has_fast_path = current_request.spans is None
-    while (message := receive()) is not None:  # 1. receive
-        # 2. answer
+    while (message := receive()) is not None:
         reply: bytes | list[bytes] | None = None
         request_count = 1
         is_ping = False
         if has_fast_path and isinstance(message, bytes):
             reply = answer_single(message, handler, max_body_bytes)
-        if reply is None:  # the message is frames, or the fast path has not taken it
+        # The message came as frames, or it is not a single ordinary request, or tracing is on.
+        if reply is None:
             frames = cast(Inbox, inbox).assemble(message) if isinstance(message, bytes) else message
             if frames is None:
                 continue  # the rest of the message has not arrived yet
@@ -73,9 +78,10 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
             is_ping = holds_ping(frames)
             reply = answer(frames, handler, max_body_bytes)
 
-        # 3. send
         if not handler_forks.is_original[0]:
-            os._exit(0)  # the handler returned in a child that it forked; only the parent replies
+            # The handler has forked, and has returned in the child process, too. A request must get
+            # only one reply, and the parent sends it.
+            os._exit(0)
         if current_request.temp_dir_owner is not None:
             current_request.remove_temp_dir()
         if current_request.spoilt_because is not None:
@@ -85,7 +91,6 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
                 return
         inbox.send(reply)
 
-        # 4. count
         if recycle_limits is not None and not is_ping:
             recycle_limits.record_requests(request_count)
 
@@ -93,9 +98,13 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
 def _as_last_reply(
     reply: bytes | list[bytes], message: bytes | Sequence[Blob]
 ) -> list[bytes] | None:
-    """Return the reply, marked so that the balancer sends this process no further request. Return
-    None if the reply cannot be the last one, because a stream is still open."""
+    """Return the reply with a mark that tells the balancer to send this process no further request.
+
+    Return None if the reply is a chunk of a streamed result. The worker finishes the stream first,
+    and marks the reply that ends it.
+    """
     frames = [frame_of(reply) or b""] if isinstance(reply, bytes) else reply
-    # A plain ZeroMQ client sends a single frame, and would not understand the mark.
+    # A ZeroMQ client may also talk to the worker directly, without a balancer. Such a client sends
+    # a single frame, and would not understand the mark.
     is_from_balancer = isinstance(message, bytes) or len(message) > 1
     return last_reply(frames, is_for_balancer=is_from_balancer)

@@ -10,7 +10,8 @@ descriptor = STDERR
 
 
 def take_stack_pipe() -> bool:
-    """Write stacks to the supervisor's pipe from now on. Return False if there is none."""
+    """If the supervisor has passed a pipe for stacks, write them to that pipe from now on. Return
+    whether it has."""
     global descriptor
     if number := os.environ.pop(STACK_VARIABLE, ""):
         descriptor = int(number)
@@ -20,6 +21,6 @@ def take_stack_pipe() -> bool:
 
 
 def write_stack_on_crash() -> None:
-    """Have fatal signals write the stacks of all threads. SIGABRT is one of them, and is how a
-    worker that hangs is asked for its stack, even where C code holds the GIL."""
+    """Make each fatal signal write the stacks of all threads. That includes SIGABRT, with which a
+    supervisor asks a hung worker for its stack. It works even while C code holds the GIL."""
     faulthandler.enable(descriptor, all_threads=True)

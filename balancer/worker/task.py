@@ -12,7 +12,8 @@ Mark = TypeVar("Mark")
 
 _LIMITS, _UNPACK, _VALIDATE = "_failover_limits", "_failover_unpack", "_failover_validate"
 TRY_TIMEOUT_MAX_S = 1e8
-"""The longest time that the system's timer takes is a little above this."""
+"""The upper limit of ``try_timeout``; a larger value is reduced to it. The system's timer accepts
+only slightly longer times."""
 
 
 class TaskLimits(NamedTuple):
@@ -21,7 +22,7 @@ class TaskLimits(NamedTuple):
     try_timeout_s: float | None
     """Seconds after which a worker that still runs the function is killed."""
     retries: int | None
-    """How many further workers may run the same request."""
+    """How many more workers may run a request after the first one has; None for no limit."""
 
 
 NO_LIMITS = TaskLimits(None, None)
@@ -100,7 +101,8 @@ def validate_option_of(call: Any) -> bool | None:
 def _mark_of(call: Any, attribute: str, kind: type[Mark]) -> Mark | None:
     for place in (call, type(call).__call__):
         mark = getattr(place, attribute, None)
-        if isinstance(mark, kind):  # some objects have every attribute
+        # Check the type, because some objects, such as proxies, return a value for every attribute.
+        if isinstance(mark, kind):
             return mark
     return None
 

@@ -11,22 +11,29 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 supervised_prefix: list[str] = []
-"""Has one item if a supervisor removes the directories with this prefix after a crash."""
+"""The path prefix that the supervisor has chosen for this worker's temporary directories, as the
+only item. The supervisor removes them after a crash. The list is empty without a supervisor."""
 making_lock = allocate_lock()
-"""Several threads of one request may ask for its directory at the same time."""
+"""Held while a directory is made, because several threads of one request may ask for it at once."""
 
 
 class TempDirOwner:
-    """An attempt that may have a temporary directory. Until it has one, it stores nothing."""
+    """Owns the temporary directory of one attempt, and makes it on first use. The defaults are
+    class attributes, so an attempt without a directory stores nothing."""
 
     _temp_dir: "Path | None" = None
     _temp_dir_pid = 0
     _has_removed_temp_dir = False
 
     def make_temp_dir(self) -> "Path":
-        """Return the directory, which the first call makes. Raise RuntimeError after its end, or
-        if the first call is in a forked child, because the worker would not know what to remove."""
-        import tempfile  # Both are slow to import, and most workers never need them.
+        """Return the attempt's directory. The first call makes it.
+
+        Raise RuntimeError if the attempt has ended. In a supervised worker, also raise it if the
+        first call comes from a child that the handler has forked: the worker would not know of that
+        directory, and could not remove it.
+        """
+        # tempfile and pathlib are slow to import, and most workers never need them.
+        import tempfile
         from pathlib import Path
 
         with making_lock:
@@ -45,7 +52,8 @@ class TempDirOwner:
             return self._temp_dir
 
     def remove_temp_dir(self) -> None:
-        """Remove the directory, if there is one. A child that the handler has forked leaves it."""
+        """Remove the directory, if there is one. In a child that the handler has forked, leave it
+        in place for the parent."""
         self._has_removed_temp_dir = True
         if self._temp_dir is not None and self._temp_dir_pid == os.getpid():
             remove_tree(str(self._temp_dir))

@@ -1,7 +1,8 @@
-"""Let the handler run its ``finally`` and ``with`` blocks before its worker is ended.
+"""*Unwinding*: let the handler run its ``finally`` and ``with`` blocks before its worker is ended.
 
-The supervisor sends UNWIND_SIGNAL only if the request will not run again, and kills the process a
-second later. The worker sends nothing after that signal, whatever the handler does.
+The supervisor sends UNWIND_SIGNAL, which raises an exception in the handler, and kills the process
+a second later. It sends that signal only if the request will not run again on another worker. After
+the signal the worker sends no reply, whatever the handler does.
 """
 
 import faulthandler
@@ -9,7 +10,9 @@ import os
 import signal
 import sys
 from functools import partial
-from time import monotonic, sleep  # by name, because gevent may patch them later
+
+# Import the functions themselves, because gevent may patch the module ``time`` later.
+from time import monotonic, sleep
 from types import FrameType
 from typing import NoReturn
 
@@ -19,7 +22,8 @@ from balancer.worker.handler import current_request
 from balancer.worker.lifetime.exit_codes import EXIT_UNWOUND
 
 PROGRAMS_WAIT_S_MAX = 0.25
-"""A killed program may be stuck in the kernel. The handler needs the rest of its second."""
+"""The longest time to wait for the worker's killed programs to end. One may be stuck in the kernel,
+and the handler needs the rest of the second that it has for unwinding."""
 PROGRAMS_CHECK_INTERVAL_S = 0.002
 
 
@@ -28,20 +32,23 @@ class AttemptEnded(BaseException):
 
 
 def unwind_on_signal(stack_descriptor: int, mark: int) -> None:
-    """On UNWIND_SIGNAL, write the stacks to the descriptor, end the programs that have the mark,
-    and then unwind the handler."""
+    """Install the signal handler for UNWIND_SIGNAL. It writes the stacks to the descriptor, kills
+    the programs that this worker has started (they have its ``mark``), and raises an exception in
+    the user's handler."""
     signal.signal(UNWIND_SIGNAL, partial(_unwind, mark))
     faulthandler.register(UNWIND_SIGNAL, stack_descriptor, all_threads=True, chain=True)
-    # faulthandler has system calls restarted, so a handler that waits in one would never return.
+    # faulthandler has asked the kernel to restart a system call that this signal interrupts. User
+    # code that waits in a system call would then never get its exception, so undo that.
     signal.siginterrupt(UNWIND_SIGNAL, True)
 
 
 def _unwind(mark: int, number: int, frame: FrameType | None) -> None:
     if current_request.make_current is None:
-        _exit()  # the handler has just returned
+        _exit()  # no handler is running, so there is nothing to unwind
     current_request.is_unwinding = True
-    # As after ``replace_worker``, the rest of a batch does not begin. The code that runs for each
-    # request checks this anyway, and asks for ``is_unwinding`` only if it is set.
+    # Give a reason for replacement, as ``replace_worker`` does, so that the remaining requests of a
+    # batch do not begin. The request loop checks this reason after each request anyway, and looks
+    # at ``is_unwinding`` only if there is one.
     current_request.spoilt_because = "its attempt was ended"
     _end_programs(mark)
     async_handlers = sys.modules.get("balancer.worker.async_handlers")
@@ -50,8 +57,8 @@ def _unwind(mark: int, number: int, frame: FrameType | None) -> None:
 
 
 def _end_programs(mark: int) -> None:
-    """Kill the programs of this worker, and wait until they are gone. A ``TemporaryDirectory``
-    cannot be removed while a program still adds files to it."""
+    """Kill the programs that this worker has started, and wait until they are gone. The handler's
+    cleanup may need that: a ``TemporaryDirectory`` cannot be removed while a program adds files."""
     dying = kill_all_marked(mark)
     ends_at = monotonic() + PROGRAMS_WAIT_S_MAX
     while any(still_runs(pid, mark) for pid in dying) and monotonic() < ends_at:
@@ -59,7 +66,8 @@ def _end_programs(mark: int) -> None:
 
 
 def is_from_unwinding(error: BaseException) -> bool:
-    """Return True if this exception has unwound the handler. It is no failure for the log."""
+    """Return True if the exception was raised to unwind the handler. Such an exception is not
+    logged as a failure of the handler."""
     return current_request.is_unwinding and not isinstance(error, Exception)
 
 
@@ -70,5 +78,6 @@ def exit_if_unwinding() -> None:
 
 
 def _exit(_: object = None) -> NoReturn:
-    # Neither close() nor exit functions run: the exception may have left any state behind.
+    # Skip the handler's close() and all exit functions. The exception has interrupted user code at
+    # an arbitrary point, so its state may be inconsistent.
     os._exit(EXIT_UNWOUND)

@@ -17,8 +17,8 @@ from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.rep_socket import RepSocket
 
 POLL_TIMEOUT_MS = 1000
-"""How often the stop signal is checked without a wake-up, in case user code has closed or reused
-the descriptor that signals write to."""
+"""The longest time that one poll waits. A stop signal normally wakes the poll through a pipe. User
+code may have closed or reused that pipe's descriptor, so the worker also checks this often."""
 NO_DESCRIPTORS_PAUSE_S = 0.1
 _BACKLOG = 16
 _NO_DESCRIPTOR = -1
@@ -33,8 +33,8 @@ class Poll(Protocol):
 
 
 class Inbox:
-    """Receives a worker's messages from its sockets, one at a time. ``send`` each one's reply
-    before you receive the next."""
+    """Receives a worker's messages from its sockets, one at a time. ``send`` the reply to each
+    message before you receive the next."""
 
     def __init__(
         self,
@@ -50,29 +50,34 @@ class Inbox:
         self._stop = stop
         self._max_body_bytes = max_body_bytes
         self._must_check_rep = True
-        """True if the REP socket may hold a message that its descriptor does not signal."""
+        """True if the REP socket must be read without waiting for its descriptor. ZeroMQ's
+        descriptor signals only changes, so another message may wait unsignalled after one was read.
+        """
         self._listener = _listen(stream_path) if stream_path is not None else None
         self._stream: Stream | None = None
         self._sender: RepSocket | Stream = rep
-        """Where the last message came from."""
+        """The socket that the last message came from, and on which its reply is sent."""
         self._rep_fd, self._stream_fd = rep.fileno(), _NO_DESCRIPTOR
         self._only_stream_ready: list[tuple[int, int]] | None = None
-        """What polling returns if only the stream is readable, which is almost always the case."""
+        """The result of a poll in which only the Unix stream is readable. That is the usual result,
+        and ``receive`` recognises it by one comparison with this list."""
         self._poll: Poll = select.poll() if poll is None else poll
         for source in (stop, rep, rep.refusals, self._listener):
             if source is not None:
                 self._poll.register(source, POLLIN)
 
     def receive(self, timeout_ms: int | None = None) -> bytes | Sequence[Blob] | None:
-        """Wait for a message or the stop signal. Return the message, or None after the signal.
-        With ``timeout_ms``, ignore the signal, and return None if no message has come by then.
+        """Wait for the next message and return it. Return None once the stop signal has come.
 
-        Bytes are the start of a message from the stream, almost always all of it. ``assemble``
-        makes frames of them.
+        With ``timeout_ms``, ignore the stop signal, and return None if no message has come in that
+        time.
+
+        The message is either a list of frames or raw bytes from the Unix stream. The bytes are the
+        start of a message, and almost always all of it. ``assemble`` splits them into frames.
         """
         if self._stream is not None and self._stream.has_ended:
-            # Only part of a reply may have been sent. Closing tells the balancer at once that no
-            # more will follow.
+            # The Unix stream has failed, perhaps in the middle of a reply. Closing it tells the
+            # balancer at once that the rest will not come.
             self._close_stream()
         wait_ms = POLL_TIMEOUT_MS if timeout_ms is None else timeout_ms
         while not self._stop.is_given or timeout_ms is not None:
@@ -116,8 +121,8 @@ class Inbox:
         return self._stream.assemble(chunk) if self._stream is not None else None
 
     def _receive_from_ready(self, ready: dict[int, int]) -> Sequence[Blob] | None:
-        """Return the next message, or None. The socket that was not served last comes first, so
-        that neither waits for long."""
+        """Read the next message from the sockets that are ``ready``, or return None. If both have a
+        message, take the socket that was not served last, so that neither waits for long."""
         frames = None
         if self._rep_fd in ready and not self._must_check_rep:
             frames = self._receive_from_rep()
@@ -133,12 +138,13 @@ class Inbox:
         self._sender = self._rep
         return frames
 
-    # --- the stream -------------------------------------------------------------------------------
+    # --- the Unix stream
+    # ------------------------------------------------------------------------------
 
     def _receive_from_stream(self, events: int) -> Sequence[Blob] | None:
         stream = self._stream
         assert stream is not None
-        # After a hangup nothing is read, because the reply could not be delivered.
+        # If the balancer has hung up, do not read its request, because no reply could reach it.
         frames = None if events & POLLHUP else stream.receive()
         if events & POLLHUP or stream.has_ended:
             self._close_stream()
@@ -154,7 +160,8 @@ class Inbox:
         except OSError as error:
             if error.errno not in (EMFILE, ENFILE):
                 raise
-            # User code has used up all file descriptors and may close some later.
+            # User code has used up all file descriptors, and may close some later. The listener
+            # stays readable, so without a pause the worker would spin.
             time.sleep(NO_DESCRIPTORS_PAUSE_S)
             return
         self._stream = Stream(_socket.socket(fileno=descriptor), self._max_body_bytes)
@@ -169,14 +176,17 @@ class Inbox:
             self._stream, self._stream_fd, self._only_stream_ready = None, _NO_DESCRIPTOR, None
 
     def close(self) -> None:
-        """Close the Unix socket, so the balancer sends no more. The ZeroMQ socket stays open."""
+        """Close the Unix stream and its listener, so that the balancer sends no more requests
+        there. The REP socket stays open."""
         self._close_stream()
         if self._listener is not None:
             self._listener.close()
 
 
 def _listen(path: str) -> _socket.socket:
-    # The module socket is slow to import. A Python without this method must fail at the start.
+    # This module uses the private ``_socket``, because ``socket`` is slow to import and user code
+    # may replace its class. Check here that ``_accept`` exists, so that a Python without it fails
+    # when the worker starts, and not at the first connection.
     private(_socket.socket, "_accept")
     listener = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     listener.setblocking(False)

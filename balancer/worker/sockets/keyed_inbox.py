@@ -2,6 +2,11 @@
 
 Handshakes are completed only between requests. So a balancer that reconnects sends no request to a
 worker that is still busy with an earlier one.
+
+A worker with a key has a *supervisor*, a parent process that ends it if it hangs. For each request
+the inbox writes a deadline into memory that the supervisor reads (``SharedRequest``). It also
+writes whether the handler may *unwind* then, that is, run its ``finally`` blocks before it is
+killed.
 """
 
 import math
@@ -34,15 +39,17 @@ from balancer.worker.sockets.keyed_sockets import (
 )
 
 HANG_GRACE_S = 1.0
-"""How long a handler may run after the balancer has given up its worker."""
+"""How long a handler may go on after the time limit of its request, before the supervisor ends
+it."""
 TASK_GRACE_S = 0.25
-"""The same after the limit of its task. The balancer's kill order is to come first, because only
-that tells whether the handler may unwind."""
+"""How long a handler may go on after its ``@task(try_timeout=…)``, before the supervisor ends it.
+The delay lets the balancer's kill order arrive first, because only that order tells whether the
+handler may unwind."""
 
 
 class KeyedInbox:
-    """Receives a worker's encrypted messages one at a time, and tells the supervising process who
-    has sent each and by when it must be answered."""
+    """Receives a worker's encrypted messages one at a time. It tells the supervisor who has sent
+    each message, and by when the message must be answered."""
 
     def __init__(
         self,
@@ -56,11 +63,13 @@ class KeyedInbox:
         self._incoming = self._messages(stop)
         self._wait_ms = KEY_CHECK_MS
         self._awaits_balancer = False
-        """True if the last reply has left its request open."""
+        """True if the last reply was a chunk or a question, so that its request is still open and
+        the balancer will send another message about it."""
         self._runs_between_messages = False
         self._limit_s = math.inf
         self._is_final = False
-        """True if the request cannot run again after its limit."""
+        """True if the time limit of the current request is also its deadline, so that no other
+        worker will run it afterwards. Only then may the handler unwind."""
         self._main_thread = get_ident()
         self._poll: Poll = select.poll() if poll is None else poll
         self._request = SharedRequest(directory)
@@ -85,7 +94,8 @@ class KeyedInbox:
         return None
 
     def _messages(self, stop: StopSignal) -> Iterator[Sequence[Blob] | None]:
-        """Yield each message, and None after a wait without any or with the stop signal."""
+        """Yield each message that arrives. Yield None whenever a wait has ended without a message,
+        and after each wait once the stop signal has come."""
         keyed = self._keyed
         authenticator = keyed.authenticator
         callbacks = {stop.fileno(): stop.clear, authenticator.fileno(): authenticator.answer}
@@ -137,16 +147,22 @@ class KeyedInbox:
         self._sender.send(reply)
 
     def _renew_deadline(self) -> None:
-        """Limit a web application, which may hang before it reads the balancer's next message. The
-        time limit in that message is not known yet."""
+        """Move the supervisor's deadline forward while a web application's request stays open.
+
+        The application keeps running between two messages, so it may hang before the worker reads
+        the next one. The time limit in that message is not known yet, so use the previous limit,
+        and at least CLEANUP_TIMEOUT_S.
+        """
         self._request.deadline = monotonic() + max(self._limit_s, CLEANUP_TIMEOUT_S) + HANG_GRACE_S
 
     def close(self) -> None:
-        # Else the handler's objects would be deleted only after the modules that they use.
+        # Drop the global reference to this inbox. With it, Python would delete the handler's
+        # objects only late in its exit, after the modules that they use.
         current_request.set_task_timer = set_alarm
         self._request.clear()
         if current_request.spoilt_because is not None:
-            # The supervisor ends this process if it does not end by itself.
+            # The handler has asked for its replacement, and the worker is about to exit. If the
+            # exit hangs, the supervisor ends the process at this deadline.
             self._request.deadline = monotonic() + CLEANUP_TIMEOUT_S
         if self._stop.is_given:
             self._keyed.refuse_last_requests()

@@ -19,15 +19,17 @@ from balancer.worker.sockets.rep_socket import RouterSocket
 
 KEY_CHECK_MS = 250
 REMOVED_KEY_GRACE_S = 2.0
-"""How long tasks with a removed secret are refused by a reply. After a disconnect, the balancer
-could not know that its task has not begun."""
+"""How long the socket of a secret stays open after the secret was removed from the key file. During
+this time the worker refuses new requests with a reply. If it only disconnected, the balancer could
+not know that its request had not begun."""
 REMOVED_KEY_STREAM_GRACE_S = 30.0
 STOP_GRACE_S = 0.1
-"""How long a worker that stops still refuses requests by a reply, for the same reason."""
+"""How long a stopping worker keeps its sockets open, to refuse late requests with a reply. The
+reply tells the balancer that the request has not begun, which a disconnect would not."""
 
 
 class KeyedSockets:
-    """Binds and closes sockets as the key file changes, and registers them in ``poll``."""
+    """Keeps one encrypted socket for each secret in the key file, and registers it in ``poll``."""
 
     def __init__(
         self,
@@ -41,7 +43,7 @@ class KeyedSockets:
         self.removed_at: dict[bytes, float] = {}
         """When each secret that still has a socket was removed from the key file."""
         self.check_at = 0.0
-        """When ``follow_key_file`` is due."""
+        """The time at which the owner must call ``follow_key_file`` again."""
         self._context = context
         self._directory = directory
         self._max_body_bytes = max_body_bytes
@@ -79,7 +81,8 @@ class KeyedSockets:
                 self.by_secret.pop(secret).close()
 
     def receive(self, rep: RouterSocket) -> list[Blob] | None:
-        """Return the socket's next message, or None. Answer the orders that come before it."""
+        """Return the socket's next message, or None. Orders that the balancer sends for the
+        worker's supervisor are answered here, and are not returned."""
         while (frames := rep.receive()) is not None and frames[0] == HEADER and self._orders:
             rep.send(self._orders.answer(frames, is_trusted=not self.has_removed_key(rep)))
         return frames
@@ -88,7 +91,12 @@ class KeyedSockets:
         return any(self.by_secret.get(one) is rep for one in self.removed_at)
 
     def refuse_last_requests(self) -> None:
-        """Tell a balancer that gives orders that its latest requests have not begun."""
+        """Refuse the requests that arrive while this worker stops, so that the balancer knows that
+        they have not begun.
+
+        This is done only if the balancer has sent an order for the supervisor, and that order was
+        not to restart: after an order to restart, the balancer sends no request.
+        """
         if self._orders is None or self._orders.latest is None or self._orders.latest.must_restart:
             return
         self._orders.report_stop()
@@ -104,7 +112,9 @@ class KeyedSockets:
 
     def _protect(self, secret: bytes, socket: zmq.Socket[bytes]) -> None:
         protect_server(socket, secret)
-        socket.handshake_ivl = 0  # the supervisor limits the time, and names the cause
+        # Turn off libzmq's timeout for handshakes. The supervisor has its own, and names the cause
+        # when it is reached.
+        socket.handshake_ivl = 0
         self._configure(socket)
 
     def close(self) -> None:

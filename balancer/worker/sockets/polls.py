@@ -2,7 +2,9 @@
 
 import select
 from collections.abc import Callable
-from select import poll  # before user code makes gevent or eventlet replace these
+
+# Keep the original functions, before user code can make gevent or eventlet replace them.
+from select import poll
 from selectors import EVENT_READ, DefaultSelector
 from typing import Any
 
@@ -12,10 +14,12 @@ _select = select.select
 
 
 class DescriptorSet:
-    """A poll object with a descriptor of its own, which is readable while a registered one is."""
+    """A substitute for ``select.poll()`` that has a descriptor of its own. That descriptor is
+    readable while any registered one is, so an event loop can wait for the whole set."""
 
     def __init__(self, wait: Callable[[int, float], object] = lambda *_: None) -> None:
-        """``wait`` takes that descriptor and the seconds for which to wait for it."""
+        """Create an empty set. ``poll`` waits by calling ``wait`` with the descriptor of the set
+        and a timeout in seconds."""
         self._wait = wait
         self._poll = poll()
         self._selector = DefaultSelector()
@@ -41,8 +45,11 @@ class DescriptorSet:
 
 
 def poll_for_main_thread() -> Poll:
-    """Return a poll object that any thread may use without a timeout. If gevent or eventlet has
-    patched ``select``, greenlets run while the main thread waits."""
+    """Return the poll object for a worker with a WSGI application.
+
+    If gevent or eventlet has patched ``select``, other greenlets run while the main thread waits in
+    it. Any thread may poll it with a timeout of 0.
+    """
     if select.select is _select:
         return poll()
     return DescriptorSet(lambda descriptor, wait_s: select.select([descriptor], [], [], wait_s))

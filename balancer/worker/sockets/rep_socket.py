@@ -1,4 +1,11 @@
-"""The worker's REP socket, which accepts requests from any ZeroMQ REQ client."""
+"""The worker's REP socket: it receives one request, and then sends the reply to it.
+
+The other end is normally the balancer's REQ socket, but any ZeroMQ REQ client may connect.
+
+A first reading needs only ``RepSocket``. ``RouterSocket`` takes its place in a worker that is
+encrypted (``--key``) or takes several requests at once (``--concurrency``). ``KeyedPeerLog`` logs
+that a peer with a key has tried to connect to a worker without one.
+"""
 
 import os
 import sys
@@ -16,15 +23,18 @@ from balancer.wire.size_limits import worker_frame_bytes_max
 LINGER_MS = 1000
 HANDSHAKE_IVL_MS = 1000
 
-# Plain numbers, because arithmetic with pyzmq's flags costs more than the calls themselves.
+# pyzmq's flags are enum members, and arithmetic with them costs more than the socket call that they
+# are for. These flags are used for every message, so keep them as plain integers.
 _NOBLOCK, _SNDMORE, _POLLIN = int(zmq.NOBLOCK), int(zmq.SNDMORE), int(zmq.POLLIN)
 
 
 class RepSocket:
-    """The ZeroMQ REP socket on which a worker receives requests, with a descriptor for polling.
+    """The ZeroMQ REP socket on which a worker receives requests and sends replies.
 
-    The descriptor signals changes, not a state (zmq_getsockopt(3), ZMQ_FD). After each wake-up and
-    after each ``send``, call ``receive`` until it returns None.
+    ``receive`` never blocks. To wait for a request, the caller polls the descriptor from
+    ``fileno``. That descriptor becomes readable when the state of the socket changes, and does not
+    stay readable while messages wait (ZMQ_FD in zmq_getsockopt(3)). So after each wake-up and after
+    each ``send``, call ``receive`` until it returns None. Otherwise a request may wait unnoticed.
     """
 
     _TYPE: int = zmq.REP
@@ -36,20 +46,25 @@ class RepSocket:
         max_body_bytes: int,
         configure: Callable[[zmq.Socket[bytes]], None] = lambda socket: None,
     ) -> None:
-        """Call ``configure`` with the socket, and bind it. Raises ZMQError if that fails."""
+        """Create the socket, let ``configure`` set further options, and bind it to ``address``.
+
+        Raise ZMQError if the address cannot be bound.
+        """
         self._socket = context.socket(self._TYPE)
-        # The last reply must still be sent if the process ends right after it.
+        # libzmq sends in a background thread. If the worker exits right after its last reply,
+        # closing must wait until that reply has gone out.
         self._socket.setsockopt(zmq.LINGER, LINGER_MS)
         self._socket.setsockopt(zmq.MAXMSGSIZE, worker_frame_bytes_max(max_body_bytes))
         self._socket.setsockopt(zmq.HANDSHAKE_IVL, HANDSHAKE_IVL_MS)
-        # By default, libzmq finds only IPv4 addresses.
+        # By default libzmq accepts only IPv4 addresses. An IPv6 address is written in brackets.
         self._socket.setsockopt(zmq.IPV6, int("[" in address))
         configure(self._socket)
         self.refusals = None
-        if address.startswith("tcp:"):  # only tcp has keys, and most workers use ipc
+        # Keys are only used over tcp, so an ipc socket needs no log of peers that use one.
+        if address.startswith("tcp:"):
             self.refusals = KeyedPeerLog(self._socket)
-        # Set the umask first: if the mode of an ipc path is changed after the bind, another user
-        # may already be connected.
+        # Only this user may connect to an ipc socket. The umask gives the socket's file that mode
+        # from the start. With a chmod after the bind, another user could connect in between.
         umask = os.umask(0o177)
         try:
             self._socket.bind(address)
@@ -58,7 +73,8 @@ class RepSocket:
             raise
         finally:
             os.umask(umask)
-        # Bypass pyzmq's wrapper, which only matters for draft socket types.
+        # pyzmq wraps ``send`` in a Python method, which adds only what ZeroMQ's draft socket types
+        # need. Call the compiled method directly, to save a Python call for each frame.
         self._send: Callable[..., object] = super(zmq.Socket, self._socket).send
 
     @property
@@ -83,10 +99,12 @@ class RepSocket:
         return frames
 
     def _receive_rest(self, frames: list[Blob]) -> None:
-        """Read the remaining frames of a multipart message whose first frame has arrived.
+        """Append the remaining frames of a message to ``frames``, which holds its first frame.
 
-        Reading the option RCVMORE costs more than reading a frame. Frames carry the same flag, and
-        almost always there is a second frame, so it is read without asking.
+        The usual way to learn whether another frame follows is the socket option RCVMORE, but
+        reading that option costs more than reading a frame. Almost every message has a second
+        frame, so this method reads it without asking. From then on, each frame tells whether
+        another follows. A large frame is not copied.
         """
         more = True
         while more:
@@ -95,7 +113,9 @@ class RepSocket:
             except zmq.ZMQError as error:
                 if error.errno != zmq.EFSM:
                     raise
-                break  # one frame only: the socket must send before it can receive again
+                # The message had only one frame. A REP socket refuses to receive again before it
+                # has replied, and reports that as EFSM.
+                break
             frames.append(frame.bytes if len(frame) < LARGE_BYTES else frame)
             more = frame.more
 
@@ -113,10 +133,14 @@ class RepSocket:
 
 
 class RouterSocket(RepSocket):
-    """A ROUTER socket that acts as a REP socket, for a worker with lanes or with a key.
+    """A ROUTER socket that is used like a REP socket, by a worker with ``--key`` or with lanes.
 
-    libzmq's REP drops its next reply, to any peer, after it has read a message without an empty
-    frame from a peer that has left. This class drops such messages instead.
+    A worker with lanes (``--concurrency``) has several requests open at once, which REP does not
+    allow. It keeps the ``envelope`` of each request, and replies with ``send_to``.
+
+    REP also has a fault. A valid message has an empty frame between its envelope and its body. If
+    libzmq's REP reads a message without that frame from a peer that has left, it drops its next
+    reply, whichever peer that is for. This class drops the invalid message instead.
     """
 
     _TYPE = zmq.ROUTER
@@ -129,7 +153,8 @@ class RouterSocket(RepSocket):
 
     @property
     def envelope(self) -> tuple[bytes, ...]:
-        """The frames that lead a reply to the sender of the last message."""
+        """The envelope of the last message: the frames up to the empty one. A reply that begins
+        with these frames goes to the sender of that message."""
         return tuple(self._envelope)
 
     def receive(self) -> list[Blob] | None:
@@ -155,12 +180,17 @@ class RouterSocket(RepSocket):
         super().send(self._envelope + reply)
 
     def send_to(self, envelope: tuple[bytes, ...], reply: list[bytes]) -> None:
-        """Send the reply to an earlier message. It is dropped if the socket is closed by now."""
+        """Send the reply to the earlier message that had this envelope. Drop the reply if the
+        socket has been closed since."""
         if not self._socket.closed:
             super().send([*envelope, *reply])
 
     def reaches(self, envelope: tuple[bytes, ...], message: list[bytes]) -> bool:
-        """Send a message if there is room. Return False if the peer's connection has closed."""
+        """Test whether a peer is still connected, by sending it ``message``.
+
+        Return False if its connection has closed. If the peer's queue is full, the message is
+        dropped, and the peer counts as connected.
+        """
         if self._socket.closed:
             return False
         self._socket.setsockopt(zmq.ROUTER_MANDATORY, 1)
@@ -180,14 +210,20 @@ _KEYED_PEER = (
 
 
 class KeyedPeerLog(Monitor):
-    """Logs that peers with a key were refused because this worker has none. Call ``write`` whenever
-    its descriptor is readable."""
+    """Logs that a peer with a key has tried to connect to this worker, which has no key.
+
+    libzmq refuses such a peer in silence, so this class watches the socket for failed handshakes.
+    Call ``write`` whenever the descriptor of this object is readable.
+    """
 
     def __init__(self, watched: zmq.Socket[bytes]) -> None:
         super().__init__(watched.context, watched, zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL)
-        self._pair.rcvhwm = 0  # a full queue would block libzmq during a long request
+        # Nobody reads the socket's events while the handler runs. If their queue had a limit and
+        # became full, libzmq would block.
+        self._pair.rcvhwm = 0
         self._throttle = LogThrottle()
-        self.write()  # the descriptor signals only after an empty read
+        # The descriptor signals new events only after a read has found none, so read once.
+        self.write()
 
     def write(self) -> None:
         """Log the connections refused since the last call, in at most one line a minute."""
