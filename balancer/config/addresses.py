@@ -28,12 +28,17 @@ def read_address(text: str) -> str:
 
 
 def is_dns_name(endpoint: str) -> bool:
+    """Return True if the endpoint is a DNS name, which stands for the workers at its addresses."""
     return endpoint.startswith("dns://")
 
 
 def read_endpoint(text: str, ports_max: int) -> list[str]:
-    """Return the addresses that an endpoint names, or raise ValueError. It is a worker's address or
-    ``dns://NAME:PORT``, and may have a range of ports such as ``6001-6008``."""
+    """Return the addresses that an endpoint stands for, or raise ValueError.
+
+    An endpoint says where a worker listens that the cluster does not start itself. It is an address
+    or ``dns://NAME:PORT``. It may have a range of ports such as ``6001-6008``, which gives one
+    address for each port.
+    """
     found = re.fullmatch(r"((?:tcp|dns)://.*):([0-9]{1,5})-([0-9]{1,5})", text)
     if not found:
         return [_read_single_endpoint(text)]
@@ -77,7 +82,8 @@ def _check_length(kind: str, path: str) -> None:
 
 
 def check_is_local(text: str) -> None:
-    """Raise ValueError unless the address is ipc or loopback. Any other needs a key file."""
+    """Raise ValueError unless the address is ipc or loopback. Other machines could reach any other
+    address, which is therefore allowed only with a key file."""
     scheme, _, rest = text.partition("://")
     if scheme != "ipc" and not is_loopback(rest.rpartition(":")[0]):
         raise ValueError(
@@ -104,14 +110,15 @@ def unix_path_of(address: str) -> str:
 
 
 def read_http_address(text: str) -> str:
-    """Return a valid HOST:PORT or unix:PATH, else raise ValueError. gunicorn's ``unix://PATH``
-    means the same."""
+    """Return the address of ``--http`` as HOST:PORT or unix:PATH, or raise ValueError. gunicorn's
+    spelling ``unix://PATH`` is accepted, too."""
     if re.fullmatch(r"[^:]*(/[^:]*|\.sock)|ipc://.*", text):
         raise ValueError(f"{text!r} is not an address; for a Unix socket write unix:PATH")
     if not text.startswith("unix:"):
         return read_web_address(text)
     path = os.path.expanduser(unix_path_of(text).removeprefix("//"))
-    # An abstract socket, @NAME, would be open to every user.
+    # A name that begins with @ means an abstract socket on Linux. Such a socket has no file
+    # permissions, so every user could connect to it.
     if not os.path.basename(path) or path.startswith("@") or not path.isprintable():
         raise ValueError(f"{text!r} names no file; write it like unix:/run/shop/http.sock")
     _check_length("socket's", path)

@@ -1,5 +1,12 @@
-"""The configuration of a cluster: merge file, environment and command line, and check the
-result."""
+"""Build the configuration of a cluster: merge the TOML file, the environment and the command line,
+and check the result.
+
+A *pool* is a group of workers that run the same handler. A *slot* is the place of one worker in its
+pool. An *endpoint* is the address of a worker that the cluster does not start itself. An
+*application* is the ASGI or WSGI application of ``--app``. With *overtime*, a worker that has
+passed ``try_timeout`` may finish while its client waits. A *draft* is a dict with the parsed keys
+of one pool, before the defaults are filled in.
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -39,12 +46,17 @@ from balancer.text.app_names import without_arguments
 from balancer.text.units import format_duration_s
 
 _SLOW_WORKER_OPTIONS = ("try_timeout", "hang_kill_after", "overtime")
-"""An application keeps its slow workers unless one of these is set, even to its default."""
+"""The options that give a web application the time limits of functions.
+
+By default, a worker of an application has the whole deadline for each request before it is
+replaced. Setting any of these options, even to its default value, turns that rule off.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config(Settings):
-    """The settings and the pools of a cluster. ``load`` checks them, this class does not."""
+    """The settings and the pools of a cluster. The constructor checks nothing: use ``load`` or
+    ``from_options`` to get a checked configuration."""
 
     pools: tuple[PoolConfig, ...] = ()
 
@@ -58,15 +70,18 @@ class Config(Settings):
 
     @property
     def stop_timeout_s(self) -> float:
-        """How long the cluster may take to stop: ``drain_timeout``, and any ``stop_grace`` above
-        the default. Callers add a margin."""
+        """How long the cluster may take to stop: ``drain_timeout``, plus the amount by which
+        ``stop_grace`` exceeds its default. Callers add a margin before they give up waiting."""
         return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
 
     def missing_protection(self, flag: str) -> list[str]:
-        """Return the flags that the web server of ``flag`` lacks to listen beyond loopback."""
+        """Return the flags for TLS and a token that must still be given before a web server may
+        listen beyond loopback. ``flag`` names the server: ``--http`` or ``--dashboard``."""
         files = {"--tls-cert": self.tls_cert, "--tls-key": self.tls_key, "--token": self.token}
         if self.allow_plain_http and not (flag == "--dashboard" and self.dashboard_admin):
-            return []  # without TLS and a token, the dashboard serves only metrics and probes
+            # The user has allowed plain HTTP. A dashboard without TLS and a token then serves only
+            # the metrics and the health probes.
+            return []
         if flag == "--http" and self.app is not None:
             del files["--token"]  # the application authenticates its users
         return [name for name, path in files.items() if path is None]
@@ -81,21 +96,24 @@ class Config(Settings):
         return replace(self, limits=replace(self.limits, **limits), **values)
 
     def pool_named(self, name: str) -> PoolConfig:
-        """Return this pool. One that a reload has removed has no options of its own."""
+        """Return the pool with this name. If a reload has removed the pool, return a placeholder
+        that has no options of its own."""
         found = (pool for pool in self.pools if pool.name == name)
         return next(found, None) or PoolConfig(name=name, handler=None)
 
     def longest_startup_s(self, pools: Iterable[PoolConfig] = ()) -> float:
-        """Return the highest ``startup_timeout`` of these pools; by default, of all."""
+        """Return the highest ``startup_timeout`` of the given pools, or of all pools if none are
+        given."""
         limits_s = [self.for_pool(pool).startup_timeout_s for pool in pools or self.pools]
         return max(limits_s, default=self.startup_timeout_s)
 
     def preloads(self, pool: PoolConfig) -> bool:
-        """Return True if the workers of this pool are to be forked from a template process."""
+        """Return True if the workers of this pool are to be forked from a template: a process that
+        has already loaded the handler."""
         return pool.handler is not None and (self.preload if pool.preload is None else pool.preload)
 
     def stops_first(self, pool: PoolConfig) -> bool:
-        """Return True if no slot of this pool may have two processes at a time."""
+        """Return True if a worker of this pool must have ended before its replacement starts."""
         return self.stop_first if pool.stop_first is None else pool.stop_first
 
     def concurrency_of(self, pool: PoolConfig) -> int:
@@ -112,11 +130,13 @@ class Config(Settings):
         return replace(pool.settings, range=bounds, stops_first=self.stops_first(pool))
 
     def pools_keeping_empty(self) -> set[str]:
-        """Return the names of the pools where returning None or "" answers and does not decline."""
+        """Return the names of the pools in which a handler's None or "" is the answer for the
+        client. In other pools, such a result passes the request on to another worker."""
         return {pool.name for pool in self.pools if (pool.on_empty or self.on_empty) == "answer"}
 
     def worker_slots(self) -> list[tuple[str, str, str]]:
-        """Return the name, pool and handler of every worker that runs on this machine."""
+        """Return the name, pool and handler of every worker that the cluster may start on this
+        machine."""
         return [
             (slot, pool.name, pool.handler)
             for pool in self.pools
@@ -185,8 +205,12 @@ def to_toml(config: Config) -> str:
 
 
 def _must_stay_unset(config: Config) -> set[str]:
-    """Return the options that are not set, and that would change the configuration if a file set
-    them to their present values."""
+    """Return the options that ``to_toml`` must write as comments.
+
+    For some options it matters whether they are set at all: setting ``try_timeout``, for example,
+    changes the time limits of an application. If the printed file set such an option, even to its
+    present value, it would describe another configuration.
+    """
     overridden = {name for pool in config.pools for name, _ in pool.overrides}
     unset = {"hang_kill_after"} if "hang_kill_after_s" in overridden else set()
     if config.limits.keeps_slow_workers or "overtime" in overridden:
@@ -200,8 +224,9 @@ def load(flags: Mapping[str, str], handlers: Sequence[str], environ: Mapping[str
     """Return the checked configuration. ``flags`` holds the texts from the command line by option
     name.
 
-    The command line overrides the environment, and the environment overrides the file. Handlers
-    replace all pools of a weaker source. Raise ConfigError if anything cannot work.
+    The command line overrides the environment, and the environment overrides the file. Pools are
+    not merged: they all come from the first of these three sources that names any. Raise
+    ConfigError if the configuration is invalid.
     """
     file = read_file(flags, environ)
     stronger = read_texts(flags, environ)
@@ -265,22 +290,30 @@ def _chosen(settings: Mapping[str, Any], owner: type[Config] | type[Limits]) -> 
 
 
 def _with_app_defaults(settings: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Add the defaults for an application. Its clients use HTTP, so ZeroMQ needs no port. Its
-    background tasks get as long as open requests do."""
+    """Return the settings with the defaults for a web application added.
+
+    The clients of an application use HTTP, so ZeroMQ gets a private ipc socket and takes no port.
+    At a stop, the application's background tasks get as much time (``stop_grace``) as open requests
+    get by default (``drain_timeout``).
+    """
     sockets = path_of(settings.get("name", Config().name), settings.get("runtime_dir"))
     addresses = {"http": APP_ADDRESS, "bind": f"ipc://{sockets}/clients"}
     return {**addresses, "stop_grace": Config().drain_timeout_s, **settings}
 
 
 def _limits(settings: Mapping[str, Any]) -> Limits:
+    """Return the balancer's limits for these settings. Some defaults depend on other options."""
     chosen = _chosen(settings, Limits)
     default = Limits()
     are_unset = settings.keys().isdisjoint(_SLOW_WORKER_OPTIONS)
     chosen["keeps_slow_workers"] = are_unset and settings.get("app") is not None
-    # Both options already say what happens to a worker that takes too long.
+    # A user who sets try_timeout or hang_kill_after has said when a slow worker is to be given up.
+    # Overtime would let the worker run for longer, so it is on by default only if neither option is
+    # set.
     chosen.setdefault("overtime", not {"try_timeout_s", "hang_kill_after_s"} & chosen.keys())
     deadline_s = chosen.get("deadline_s", default.deadline_s)
-    # A user who sets only a short deadline should not need to know the other option.
+    # try_timeout must be shorter than the deadline. If the user has set only a short deadline,
+    # shorten the default of try_timeout, so that the configuration is not refused.
     if deadline_s <= default.try_timeout_s:
         chosen.setdefault("try_timeout_s", max(deadline_s / 3, DURATION_MIN_S))
     try_timeout_s = chosen.get("try_timeout_s", default.try_timeout_s)
@@ -289,8 +322,11 @@ def _limits(settings: Mapping[str, Any]) -> Limits:
 
 
 def _overrides(settings: Mapping[str, Any], own: Mapping[str, Any]) -> Overrides:
-    """Return a pool's own values, and the limits that change with them. These are derived as for a
-    cluster that has the same values."""
+    """Return the fields in which a pool departs from the cluster's settings.
+
+    These are the options ``own`` that the pool sets itself, and the limits whose defaults follow
+    from them. For example, a pool's own ``try_timeout`` also changes its ``hang_kill_after``.
+    """
     usual = asdict(_limits(settings))
     derived = asdict(_limits({**settings, **own}))
     implied = {name: value for name, value in derived.items() if value != usual[name]}
@@ -343,7 +379,8 @@ def _check_times(limits: Limits, pool: PoolConfig) -> None:
 
 
 def check_workers(config: Config) -> None:
-    """Raise ConfigError if the pools are misconfigured, or an address needs a missing key file."""
+    """Raise ConfigError if the pools are misconfigured, if the key file cannot be used, or if an
+    address is beyond loopback and there is no key file."""
     _check_pools(config)
     _check_key(config)
     if config.on is not None and any(pool.endpoints or not pool.handler for pool in config.pools):
@@ -406,7 +443,8 @@ def _check_web_access(config: Config) -> None:
         if token is not None:
             read_tokens(token)
         if tls_cert is not None and tls_key is not None:
-            from balancer.net.keys.certificate import Certificate  # OpenSSL takes long to load
+            # Imported only here, because OpenSSL takes long to load.
+            from balancer.net.keys.certificate import Certificate
 
             Certificate(tls_cert, tls_key)
     except ValueError as error:

@@ -16,7 +16,8 @@ class ConfigError(ValueError):
 
 
 def read_value(kind: ValueType, value: object, source: str) -> Any:
-    """Parse an option's value from text or from TOML. Raise ConfigError if it is invalid."""
+    """Parse an option's value, given as text or as a TOML value. Raise ConfigError if it is
+    invalid. ``source`` begins the message, and says where the value was written."""
     if isinstance(value, bool):
         if kind is not SWITCH:
             raise ConfigError(f"{source}: write a value, not {str(value).lower()}")

@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Iterator, Mapping
-from os.path import join  # pathlib would delay the start of an Executor
+from os.path import join  # Not pathlib: importing it would delay the start of an Executor.
 
 THREAD_VARIABLES = (
     *("OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"),
@@ -16,16 +16,18 @@ _USUAL_MOUNTS = ("sys/fs/cgroup", "sys/fs/cgroup/cpu")
 
 
 def usable_cpus() -> int:
-    """Return the number of CPUs that this process may use: its affinity, and the quota of its
-    container or service rounded up."""
+    """Return the number of CPUs that this process may use. That is the size of its CPU affinity
+    mask, or the CPU quota of its container or service (rounded up) if the quota is lower."""
     cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     return min(cpus, quota_cpus() or cpus)
 
 
 def thread_limits(environment: Mapping[str, str], workers: int) -> dict[str, str]:
-    """Return variables such as OMP_NUM_THREADS that limit a worker to its share of the CPUs. Those
-    that are set already are left out."""
-    # The libraries follow this variable only while their own ones are not set.
+    """Return the environment variables, such as OMP_NUM_THREADS, that limit the native threads of
+    each worker to its share of the CPUs. Variables that ``environment`` already has are left
+    out."""
+    # The libraries obey OMP_NUM_THREADS only while their own variables, such as MKL_NUM_THREADS,
+    # are unset. If the user has set OMP_NUM_THREADS, adding ours would override that choice.
     if environment.get("OMP_NUM_THREADS"):
         return {}
     threads = max(1, usable_cpus() // max(1, workers))
@@ -35,8 +37,8 @@ def thread_limits(environment: Mapping[str, str], workers: int) -> dict[str, str
 
 
 def quota_cpus(root: str | os.PathLike[str] = "/") -> int | None:
-    """Return the CPU quota of this process's cgroups, rounded up, or None without one. ``root`` is
-    the directory that has proc and sys."""
+    """Return the lowest CPU quota of this process's cgroups, in CPUs and rounded up, or None if
+    there is no quota. ``root`` is the directory that contains proc and sys."""
     groups = [*_groups(os.fspath(root))] or [join(root, mount) for mount in _USUAL_MOUNTS]
     return min(filter(None, map(_quota_of, groups)), default=None)
 
@@ -47,7 +49,8 @@ def _groups(root: str) -> Iterator[str]:
     for kind, top, mount in _mounts(root):
         if kind not in own:
             continue
-        # A container may have only its own part of the hierarchy mounted.
+        # In a container, the mount may show only a subtree of the cgroup hierarchy, which begins at
+        # `top`. So take `top` off the front of the cgroup's path.
         path, hidden = (re.findall("[^/]+", one) for one in (own[kind], top))
         below = path[len(hidden) :] if path[: len(hidden)] == hidden and ".." not in path else []
         for depth in range(len(below) + 1):
@@ -76,16 +79,18 @@ def _mounts(root: str) -> Iterator[tuple[str, str, str]]:
 
 
 def _unescape(path: str) -> str:
+    """Decode the octal escapes with which mountinfo writes characters such as a space."""
     return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), path)
 
 
 def _quota_of(group: str) -> int | None:
+    """Return the quota of the cgroup in this directory, in CPUs and rounded up, or None."""
     files = ("cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us")
     try:
         text = " ".join(_read(join(group, file)) for file in files)
         quota_us, period_us = map(int, text.split())
         return max(1, -(-quota_us // period_us)) if quota_us >= 0 else None
-    except (ValueError, ZeroDivisionError):  # no file, or "max"
+    except (ValueError, ZeroDivisionError):  # the files are missing, or the quota is "max"
         return None
 
 

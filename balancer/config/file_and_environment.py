@@ -1,7 +1,7 @@
 """Read options from the command line, the environment and a TOML file.
 
-The file may be UTF-8, UTF-16 or UTF-32, with a byte-order mark and any line ends. For a Windows
-code page, the error names the line.
+The file may be UTF-8, UTF-16 or UTF-32, with a byte-order mark and any line ends. A file in a
+Windows code page is refused, and the error names the first line that is not UTF-8.
 """
 
 import re
@@ -34,6 +34,7 @@ def read_settings(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[
 
 
 def read_texts(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, Any]:
+    """Return the parsed options that flags or environment variables set. A flag wins."""
     _check_variables(environ)
     settings = {}
     for option in OPTIONS:
@@ -45,6 +46,7 @@ def read_texts(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str
 
 
 def read_file(flags: Mapping[str, str], environ: Mapping[str, str]) -> File:
+    """Return the contents of the TOML file that ``--config`` or CLUSTER_CONFIG names, if any."""
     path = flags.get("config") or _variable(environ, "CLUSTER_CONFIG")
     if not path:
         return File({})
@@ -80,7 +82,8 @@ def _check_variables(environ: Mapping[str, str]) -> None:
 
 
 def _variable(environ: Mapping[str, str], name: str) -> str:
-    """Return an environment variable without the line end that a file from Windows leaves."""
+    """Return an environment variable without a line end, or "" if it is unset. A value that was
+    loaded from a file with Windows line ends may end in a carriage return."""
     return environ.get(name, "").rstrip("\r\n")
 
 
@@ -90,7 +93,8 @@ def _parse_file(path: str) -> dict[str, Any]:
     lines = _read_lines(path)
     try:
         return tomllib.loads("\n".join([*lines, ""]))
-    # A number with too many digits raises a plain ValueError.
+    # Catch more than TOMLDecodeError: for a number with too many digits, tomllib raises a plain
+    # ValueError.
     except (ValueError, RecursionError) as error:
         place = re.search(r"\(at line (\d+), column (\d+)\)$", str(error))
         character = lines[int(place[1]) - 1][int(place[2]) - 1 : int(place[2])] if place else ""

@@ -1,4 +1,5 @@
-"""The table of options: flags, environment variables, TOML keys and help text follow it."""
+"""The table of all options. The flags, the environment variables, the TOML keys and the help text
+are all derived from it."""
 
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -52,7 +53,8 @@ class Settings:
     on: str | None = None
     """The address of the Dask scheduler that runs the workers; None if they run on this machine."""
     concurrency: int = 1
-    """How many requests each worker may hold at once, unless its pool has a number of its own."""
+    """How many requests each worker may run at once, unless its pool sets its own
+    ``concurrency``."""
     limits: Limits = field(default_factory=Limits)
     on_empty: str = "next_worker"
     startup_timeout_s: float = 120.0
@@ -69,12 +71,13 @@ class Settings:
     """HOST:PORT of the dashboard; None without one."""
     dashboard_admin: bool = False
     http: str | None = None
-    """HOST:PORT of the HTTP gateway; None without one."""
+    """The address of the HTTP gateway, HOST:PORT or unix:PATH; None if there is no gateway."""
     app: str | None = None
     """``module:attribute`` of the web application that the workers serve; None for functions."""
     max_upload_bytes: int | None = None
-    """The largest body of a request for the application's local workers; None if ``max_body`` was
-    set, and so is that limit."""
+    """The size limit for the body of a request to a web application whose workers are all local.
+    None if there is no application, or if the user has set ``max_body``: then ``max_body``
+    applies."""
     retry_post: bool = False
     trusted_proxies: str | None = None
     allow_plain_http: bool = False
@@ -114,7 +117,9 @@ class Option(NamedTuple):
 
     @property
     def field(self) -> str:
-        """The attribute that stores this option: its name plus any unit, such as ``_s``."""
+        """The attribute of ``Settings`` or ``Limits`` that stores this option: its name plus any
+        unit, such as ``_s``. It is empty for the options that are not stored there, such as
+        ``config``."""
         name = "ipc_mode" if self.name == "ipc_access" else self.name
         return next((one for one in (name, f"{name}_s", f"{name}_bytes") if one in _FIELDS), "")
 
@@ -401,8 +406,9 @@ OPTIONS = tuple(option for group in GROUPS.values() for option in group)
 FILE_KINDS = {option.name: option.kind for option in OPTIONS if option.name != "config"}
 """The type of each option that a TOML file may set."""
 PROCESS_LIMITS = ("max_requests", "max_rss", "memory_limit")
-"""The limits at which a worker's process is replaced."""
+"""The names of the options that set a limit at which a worker's process is replaced."""
 _POOL_LIMITS = (*PROCESS_LIMITS, "startup_timeout", "try_timeout", "batch_max", "batch_wait")
 POOL_OPTIONS = {option.name: option for option in OPTIONS if option.name in _POOL_LIMITS}
-"""The options whose value a pool may replace. ``Config.for_pool`` gives the result."""
+"""The options that a ``[[pool]]`` table may set for its own workers, by name. ``Config.for_pool``
+returns the configuration with a pool's values applied."""
 VARIABLES = (*(option.variable for option in OPTIONS), "CLUSTER_HANDLERS")

@@ -1,4 +1,12 @@
-"""Read the ``[[pool]]`` tables, and derive the names, sizes, variables and routes of pools."""
+"""Read the ``[[pool]]`` tables, and derive the names, sizes, variables and routes of pools.
+
+A *pool* is a group of workers that do the same work. The cluster starts the workers of a pool's
+*handler* itself, on this machine or on an *engine* (Dask). An *endpoint* is the address of a worker
+that is started elsewhere. A *slot* is the named place of one worker, which outlives its processes.
+A *route* is a name in a request that selects the pools for it. With a *range* such as ``1..8``, the
+number of workers follows the load. A *draft* is a dict with the parsed keys of one pool, before the
+defaults are filled in.
+"""
 
 import os
 import re
@@ -62,7 +70,8 @@ Variables = tuple[tuple[str, str], ...]
 Overrides = tuple[tuple[str, Any], ...]
 """The names and values of fields of ``Settings`` and ``Limits``."""
 VARIABLE_BYTES_MAX = 128 * 1024 - 1
-"""Linux starts no program with a longer ``NAME=value`` (execve(2))."""
+"""The longest ``NAME=value`` of a variable. Linux starts no program with a longer one
+(execve(2))."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -75,32 +84,36 @@ class PoolConfig:
     workers: int = 0
     """The number of workers that the cluster starts; with a range, its upper bound."""
     workers_min: int | None = None
-    """The lower bound of a range; None if the number is fixed."""
+    """The least number of workers if the pool has a range; None if the number is fixed."""
     concurrency: int | None = None
     """How many requests each worker may hold at once; None to use the cluster's ``concurrency``."""
     endpoints: tuple[str, ...] = ()
     endpoint_names: tuple[str, ...] | None = None
-    """The worker's name at each endpoint, which stays the same when the list changes at run time.
-    On an engine, these are the names of the pool's own workers."""
+    """The name of the worker at each of ``endpoints``, or None to number the workers in order. The
+    launcher sets the names, so that a worker keeps its name when the list changes at run time. With
+    an engine, the endpoints are those of the workers that the cluster has started there."""
     probe: bool = False
-    """True if static endpoints are pinged before use."""
+    """True if the worker at an endpoint must answer a ping before it gets requests."""
     routes: tuple[str, ...] = ()
     weight: int | None = None
     policy: Policy = Policy.RECENT
     overflow: str | None = None
     on_empty: str | None = None
-    """What a declined request does in this pool; None to use the cluster's ``on_empty``."""
+    """What happens to a request when a worker of this pool gives an empty reply; None to use the
+    cluster's ``on_empty``."""
     preload: bool | None = None
-    """True if its workers are forked from a template; None to use the cluster's ``preload``."""
+    """True if the pool's workers are forked from a process that has already loaded the handler;
+    None to use the cluster's ``preload``."""
     stop_first: bool | None = None
     """True if a worker ends before its replacement starts; None to use the cluster's option."""
     overrides: Overrides = ()
-    """The fields of the cluster's settings and limits that have another value in this pool, with
-    that value. Read them through ``Config.for_pool``."""
+    """The settings and limits in which this pool departs from the cluster, as pairs of a field's
+    name and the pool's value. Read them through ``Config.for_pool``."""
     env: Variables = ()
     """The environment variables for all workers of the pool."""
     worker: tuple[Variables, ...] = ()
-    """The additional variables of each worker, in order. The list repeats for further workers."""
+    """The additional environment variables of each worker, in order. If the pool has more workers
+    than the list has items, the list is used again from its start."""
 
     def variables_of(self, number: int) -> dict[str, str]:
         """Return the environment variables set for the worker with this number, counted from 1."""
@@ -112,8 +125,11 @@ class PoolConfig:
         return POOL_OPTIONS[option].field in dict(self.overrides)
 
     def where_to_set(self, option: str) -> str:
-        """Return what a message must name so that the user changes an option for this pool. The
-        flag has no effect on a pool with a value of its own."""
+        """Return where the user can change an option for this pool, for an error message.
+
+        That is normally the flag. But the flag has no effect on a pool that sets the option itself,
+        so the text then names the pool.
+        """
         return (
             f"{option} in the pool {self.name!r}"
             if self.sets(option)
@@ -131,7 +147,8 @@ class PoolConfig:
 
     @property
     def first_workers(self) -> int:
-        """How many workers start with the cluster. One must, to prove that the code loads."""
+        """How many workers start with the cluster. Even if the range begins at 0, one worker
+        starts, to prove that the handler can be loaded."""
         return self.workers if self.workers_min is None else max(self.workers_min, 1)
 
     @property
@@ -151,8 +168,12 @@ class PoolConfig:
         return dict(zip(names, self.endpoints, strict=True))
 
     def endpoint_name(self, number: int) -> str:
-        """Return the name of the worker at an endpoint. Beside a handler, its number follows an
-        ``r`` for remote, because ``scale`` may need any plain number for a local worker."""
+        """Return the name of the worker at the endpoint with this number.
+
+        If the pool also has a handler, the name is like ``pool-r1``, with ``r`` for remote. The
+        names ``pool-1``, ``pool-2`` and so on must stay free, because ``scale`` may add local
+        workers.
+        """
         return f"{self.name}-r{number}" if self.handler else slot_name(self.name, number)
 
     @property
@@ -163,8 +184,9 @@ class PoolConfig:
 
     @property
     def handler_name(self) -> str | None:
-        """The name of the handler's function or class, by which a request can choose the pool. None
-        for endpoints, and with a weight, which says that other pools do the same work."""
+        """The name of the handler's function or class, which a request can give as its route to
+        choose this pool. It is None if the pool has no handler. It is also None if the pool has a
+        weight, because a weight says that the pool shares its requests with other pools."""
         return _name_of(self.handler) if self.handler and self.weight is None else None
 
     @property
@@ -184,6 +206,7 @@ class PoolConfig:
 
 
 def read_pool(table: Mapping[str, Any], source: str) -> Mapping[str, Any]:
+    """Return the parsed values of one ``[[pool]]`` table, or raise ConfigError."""
     for name in FILE_KINDS:
         if name in table and name not in POOL_KEYS:
             text = f"{name} holds for all pools; write it above the first [[pool]]"
@@ -254,7 +277,8 @@ def _read_variable(name: object, value: object, source: str) -> tuple[str, str]:
             f"{source}: {name}: write one text; for a value of each worker, write a "
             "[[pool.worker]] table with an env for each"
         )
-    # The text of a boolean or a float may differ from what the user wrote: True, 3.1 for 3.10.
+    # Booleans and floats are refused, because their text may differ from what the user wrote: true
+    # would become "True", and 3.10 would become "3.1".
     if isinstance(value, bool) or not isinstance(value, str | int | os.PathLike):
         raise ConfigError(f"{source}: {name}: write a text in quotes, or a whole number")
     text = os.fsdecode(value) if isinstance(value, os.PathLike) else str(value)
@@ -271,9 +295,12 @@ def build_pools(
     settings: Mapping[str, Any],
     overrides_of: Callable[[Mapping[str, Any]], Overrides],
 ) -> tuple[PoolConfig, ...]:
-    """Create the pools from their parsed tables, with defaults for names and sizes. ``workers``,
-    from a flag or a variable, overrides the size of every pool. ``overrides_of`` gets the values
-    that a pool has for ``POOL_OPTIONS``."""
+    """Create the pools from their parsed tables, with defaults for names and sizes.
+
+    ``workers`` comes from a flag or a variable, and overrides the size of every pool.
+    ``overrides_of`` is called with the ``POOL_OPTIONS`` that a pool sets, and returns the pool's
+    ``overrides``.
+    """
     is_alone = sum("handler" in draft for draft in drafts) == 1
     default = usable_cpus() if is_alone else 1
     drafts = _join_by_name(drafts) or [{"handler": handler} for handler in DEMO]
@@ -349,8 +376,12 @@ def check_weights(pools: Sequence[PoolConfig]) -> None:
 
 
 def standby_notes(pools: Sequence[PoolConfig]) -> Iterator[str]:
-    """Yield a warning for each pool that is only a fallback for an earlier one with the same
-    handler but another environment. The user may expect both to work, for example on two GPUs."""
+    """Yield a warning for each pool that has the same handler and routes as an earlier pool, but
+    other environment variables.
+
+    The user probably expects both pools to share the load, for example on two GPUs. But without a
+    weight or an overflow, the later pool gets only the requests that the first cannot answer.
+    """
     first_pools: dict[tuple[str | None, tuple[str, ...]], PoolConfig] = {}
     for pool in pools:
         first = first_pools.setdefault((pool.handler, pool.routes), pool)
@@ -376,7 +407,8 @@ def _name_of(handler: str) -> str:
 
 
 def _free_name(handler: str, taken: set[str]) -> str:
-    # Python allows more letters and longer names than a pool's name may have.
+    # A function's name may be longer than a pool's name and have letters outside ASCII. 27
+    # characters leave room for a suffix such as _2 within the limit of 32.
     base = "".join(c if c.isascii() else "_" for c in _name_of(handler))[:27]
     numbered = (f"{base}_{number}" for number in range(2, WORKERS_MAX))
     return base if base not in taken else next(name for name in numbered if name not in taken)
@@ -385,8 +417,9 @@ def _free_name(handler: str, taken: set[str]) -> str:
 def with_reported_routes(
     pools: Sequence[PoolConfig], reported: Mapping[str, Sequence[str]]
 ) -> tuple[PoolConfig, ...]:
-    """Give each pool without ``routes`` the function names that its workers have reported, as
-    routes. A cluster's only function also gets the requests without a route."""
+    """Return the pools with routes for their functions: a pool without ``routes`` gets the function
+    names that its workers have reported. If the whole cluster has only one function, its pool also
+    gets the requests without a route."""
     found = [replace(pool, routes=pool.routes or (*reported.get(pool.name, ()),)) for pool in pools]
     if len(found) == 1 and not pools[0].routes and len(found[0].routes) == 1:
         found = [replace(found[0], routes=(*found[0].routes, NO_ROUTE))]
@@ -394,8 +427,12 @@ def with_reported_routes(
 
 
 def with_any_route(pools: Sequence[PoolConfig], loading: Container[str]) -> tuple[PoolConfig, ...]:
-    """Let pools whose workers are still starting, and that have no ``routes``, accept every route.
-    A request that no other pool serves then waits instead of getting a 404."""
+    """Return the pools, changed so that those in ``loading`` accept every route unless they have
+    ``routes``.
+
+    The workers of these pools are still starting, so the names of their functions are not known
+    yet. A request that no other pool serves then waits, instead of getting a 404.
+    """
     return tuple(
         replace(pool, routes=pool.routes or ("*", NO_ROUTE)) if pool.name in loading else pool
         for pool in pools

@@ -26,7 +26,8 @@ WORKERS_MAX = 4096
 BATCH_MAX = 1024
 CONCURRENCY_MAX = 4096
 DURATION_MIN_S = 0.001
-# epoll takes milliseconds as a C int, so a wait of 25 days would not fit.
+# The longest duration of an option is one week. There must be a limit, because epoll takes its
+# timeout in milliseconds as a C int, which overflows at about 25 days.
 DURATION_MAX_S = 7 * 24 * 3600.0
 COUNT_MAX = 1_000_000
 WEIGHT_MAX = 1000
@@ -36,7 +37,8 @@ ROUTE_LENGTH_MAX = 200
 SIZE_MAX_BYTES = 1 << 40
 
 
-# A named tuple, because creating a dataclass takes a millisecond at every start of the program.
+# This is a named tuple and no dataclass, because defining a dataclass takes about a millisecond at
+# every start of the program.
 class ValueType(NamedTuple):
     """How to parse and write one type of option value. ``read`` raises ValueError."""
 
@@ -44,7 +46,7 @@ class ValueType(NamedTuple):
     """The allowed values, as ``--help`` shows them. ``|`` separates alternatives."""
     read: Callable[[str], Any]
     write: Callable[[Any], str]
-    """Formats a value as text that ``read`` accepts."""
+    """The function that formats a value as text that ``read`` accepts."""
     is_bare: bool = False
     """True if the value is written without quotes in TOML."""
 
@@ -156,7 +158,7 @@ def _read_app(text: str) -> str:
 
 
 def _read_networks(text: str) -> str:
-    import ipaddress  # Most clusters need no such module.
+    import ipaddress  # Imported only here, because most clusters never need it.
 
     words = [word.strip() for word in text.split(",")]
     try:
@@ -185,7 +187,8 @@ def _read_size(text: str) -> int:
 
 def _read_share(text: str) -> float:
     match = re.fullmatch(r"([0-9]{1,4}(?:\.[0-9]{1,25})?)( ?%)?", text.strip())
-    # Do not divide by 100: only the decimal text itself gives the nearest float.
+    # A percentage is parsed with an exponent, as in "20e-2". Dividing by 100 would round a second
+    # time, and could give another float than the same share written as a fraction.
     share = float(f"{match[1]}e{-2 if match[2] else 0}") if match else -1.0
     if not match or share > (10 if match[2] else 1):
         raise ValueError(f"{text!r} is not a share; write it like 20% or 0.2")

@@ -5,8 +5,13 @@ The launcher sends ``Configure`` first, and then any ``Command``. The balancer s
 Either process may also get a ``Pulse``. Messages for a balancer that is down are lost, so the
 launcher tells each new one all that it must know.
 
+A *slot* is the named place of one worker in its pool. A pool with a *range*, such as ``1..8``,
+starts workers on demand, and its slots without a worker are *spare*. An *endpoint* is the address
+of a worker that the launcher has not started. A worker with *lanes* runs several requests at once.
+To *release* a worker means to disconnect from it once it has no request, so that it may stop.
+
 A worker process is named by its ``slot`` and its ``incarnation``, a number that grows with each
-``dial`` for that slot. This is its life:
+``dial`` for that slot. These are the messages in the life of a process, with their senders:
 
 ==========  ========================================================================================
 launcher    ``dial``: the process listens
@@ -17,16 +22,18 @@ launcher    ``exited``: the process has ended
 
 To read a message, use ``match message["op"]`` and ``message["field"]``. mypy checks these. It
 checks neither ``in`` nor the keys of a mapping pattern, and ``get`` only if the result must have a
-type. The files that dispatch switch on ``exhaustive-match``, so a new kind is an error until it is
-handled.
+type. The files that dispatch on ``op`` enable mypy's check ``exhaustive-match``, so a new kind of
+message is a type error until they handle it.
 """
 
 from collections.abc import Mapping, Sequence
 from typing import Literal, NotRequired, TypedDict
 
 JsonObject = Mapping[str, object]
-"""Data that this protocol carries, but does not describe."""
+"""A JSON object whose keys this module does not declare."""
 NO_SUPERVISOR = "it has no key, and so no supervisor"
+"""The reason why a worker at an endpoint cannot be restarted if it was started without ``--key``.
+Only a worker with a key has a supervisor process that could restart it."""
 
 
 class Pulse(TypedDict):
@@ -52,28 +59,31 @@ class Configure(TypedDict):
     config: JsonObject
     """A ``Config``, as ``to_json`` returns it."""
     life: str
-    """The id of this run of the cluster. It is the same for all of its balancers."""
+    """The id of this run of the cluster. It stays the same when the balancer is replaced."""
     once_names: list[str]
-    """The names that earlier balancers have sent in ``KeepOnceId``."""
+    """The hashed ids of the ``once`` requests that earlier balancers have forwarded and reported in
+    ``KeepOnceId``. The new balancer must not run these requests again."""
 
 
 class Reconfigure(TypedDict):
-    """Apply new limits, pools and endpoints. The launcher's own workers are added and removed by
-    the commands for slots."""
+    """Tells the balancer to apply new limits, pools and endpoints. The workers that the launcher
+    starts itself are not added or removed by this message, but by a ``SlotCommand``."""
 
     op: Literal["reconfigure"]
     config: JsonObject
 
 
 class Watch(TypedDict):
-    """Start or stop to send the events that are not logged."""
+    """Tells the balancer whether anybody follows the cluster's events, as ``top`` does. Only then
+    does the balancer also send the events that are left out of the log."""
 
     op: Literal["watch"]
     is_watched: bool
 
 
 class Drain(TypedDict):
-    """Answer the accepted requests within ``timeout_s``, then exit."""
+    """Tells the balancer to answer the requests that it has accepted within ``timeout_s``, and then
+    to exit."""
 
     op: Literal["drain"]
     timeout_s: float
@@ -83,7 +93,7 @@ class Drain(TypedDict):
 
 
 class AddSlot(TypedDict):
-    """Expect a worker in this slot. Requests may wait for it."""
+    """Tells the balancer to expect a worker in this slot. Requests may wait for that worker."""
 
     op: Literal["add"]
     slot: str
@@ -91,14 +101,16 @@ class AddSlot(TypedDict):
 
 
 class RetireSlot(TypedDict):
-    """Let the slot's worker finish its requests, then release it and remove the slot."""
+    """Tells the balancer to let the slot's worker finish its requests, then to release the worker
+    and remove the slot."""
 
     op: Literal["retire"]
     slot: str
 
 
 class VacateSlot(TypedDict):
-    """Let this process finish its requests, then release it. Expect another one in its slot."""
+    """Tells the balancer to let this worker process finish its requests, and then to release it.
+    The slot stays, because another process will take it."""
 
     op: Literal["vacate"]
     slot: str
@@ -106,31 +118,34 @@ class VacateSlot(TypedDict):
 
 
 class RemoveSlot(TypedDict):
-    """Expect no worker in this slot any more."""
+    """Tells the balancer that no worker will come for this slot any more."""
 
     op: Literal["removed"]
     slot: str
 
 
 class SpareSlot(TypedDict):
-    """Let the slot of a pool with a range get a worker on demand. Retire one that it still has."""
+    """Tells the balancer that this slot is spare: it gets a worker only when the balancer asks for
+    one. If the slot still has a worker, that worker finishes its requests and is released."""
 
     op: Literal["spare"]
     slot: str
     pool: str
     is_free: bool
-    """False while its last process still exits. The message is then sent again."""
+    """False while the slot's last process is still exiting. When the process has ended, the
+    launcher sends this message again with True."""
 
 
 class Dial(AboutWorker):
-    """Connect to a worker process that listens."""
+    """Tells the balancer to connect to a worker process, which has begun to listen."""
 
     op: Literal["dial"]
     endpoint: str
     stream_path: str
-    """The path of its Unix stream, or empty if it has none."""
+    """The path of the worker's plain Unix socket, a faster way than ZeroMQ for small requests. It
+    is empty if the worker has no such socket."""
     beside: bool
-    """True if the process that it replaces serves until this one is ready."""
+    """True if the slot's old process keeps serving until this new process is ready."""
     has_lanes: NotRequired[bool]
 
 
@@ -141,16 +156,21 @@ class OverMemory(AboutWorker):
 
 
 class Exited(AboutWorker):
-    """The worker process has ended. Close its link if that stays open."""
+    """Tells the balancer that the worker process has ended. The balancer closes its connection to
+    the process, unless the connection breaks by itself."""
 
     op: Literal["exited"]
     cause: str
-    """Its exit code or signal, as a text for the log."""
+    """The exit code or the signal of the process, as a text for the log."""
 
 
 class RestartEndpoints(TypedDict):
-    """Restart these workers at endpoints in turn, and answer with ``EndpointsRestarted``. Ignore a
-    repetition with the same ``since``."""
+    """Tells the balancer to restart the workers at endpoints in these ``slots``, one after another,
+    and to answer with ``EndpointsRestarted``.
+
+    ``since`` is the time of the user's command, and identifies the restart: the balancer ignores a
+    second message with the same value.
+    """
 
     op: Literal["restart"]
     since: float
@@ -161,14 +181,15 @@ class RestartEndpoints(TypedDict):
 
 
 class StatusQuery(TypedDict):
-    """Answer with ``Status`` and the same ``id``."""
+    """Asks the balancer for its figures. It answers with a ``Status`` that has the same ``id``."""
 
     op: Literal["status"]
     id: int
 
 
 class TraceQuery(TypedDict):
-    """Answer with ``Traces`` and the same ``id``. The query has either ``request`` or ``last``."""
+    """Asks the balancer for the history of one ``request``, or of the ``last`` few requests. It
+    answers with ``Traces`` that have the same ``id``."""
 
     op: Literal["trace"]
     troubled: bool
@@ -179,7 +200,8 @@ class TraceQuery(TypedDict):
 
 
 class InUseQuery(TypedDict):
-    """Answer with ``InUse`` and the same ``round``. The process for Dask asks this."""
+    """Asks the balancer which workers at endpoints it still uses. It answers with an ``InUse`` that
+    has the same ``round``. The question comes from the process that runs workers on Dask."""
 
     op: Literal["in_use"]
     round: int
@@ -189,20 +211,24 @@ class InUseQuery(TypedDict):
 
 
 class Bound(TypedDict):
-    """Clients can connect."""
+    """Reports that the balancer listens on the cluster's address, so that clients can connect."""
 
     op: Literal["bound"]
 
 
 class BindFailed(TypedDict):
-    """The address for clients cannot be used. The balancer exits."""
+    """Reports that the balancer cannot listen on the address for clients, and therefore exits."""
 
     op: Literal["cannot_bind"]
     error: str
 
 
 class KeepOnceId(TypedDict):
-    """Keep the id of a ``once`` request for the next balancer. The request goes to a worker."""
+    """Asks the launcher to remember the id of a ``once`` request, which must run at most once.
+
+    The balancer sends this before it forwards the request to a worker. If the balancer dies, the
+    launcher passes the id to the next balancer, which then does not run the request again.
+    """
 
     op: Literal["once"]
     name: str
@@ -210,7 +236,8 @@ class KeepOnceId(TypedDict):
 
 
 class LogLine(TypedDict):
-    """A line for the log, or with ``event`` only for the subscribers of events."""
+    """A line for the launcher's log. If ``op`` is ``event``, the line is not logged, and goes only
+    to those who follow the cluster's events."""
 
     op: Literal["log", "event"]
     level: str
@@ -218,27 +245,32 @@ class LogLine(TypedDict):
     fields: JsonObject
     """Further keys of the line in the JSON log."""
     dropped_before: NotRequired[int]
-    """The number of lines that the channel has dropped since the previous one, if any."""
+    """How many lines before this one were dropped because the launcher read too slowly. The key is
+    missing if none were."""
 
 
 # --- from the balancer: workers -------------------------------------------------------------------
-# ``request`` has the ids of the requests that the worker holds, as a text for the log.
+# In these messages, the field ``request`` names the requests that the worker is running, by their
+# ids, as a text for the log.
 
 
 class Ready(AboutWorker):
-    """The worker gets requests from now on."""
+    """Reports that the worker is ready, and gets requests from now on."""
 
     op: Literal["ready"]
     why_no_orders: NotRequired[str]
-    """For a worker at an endpoint: why the balancer cannot restart it, if it cannot."""
+    """Why the balancer cannot order this worker to restart, for example ``NO_SUPERVISOR``. The key
+    is present only for a worker at an endpoint that takes no such orders."""
 
 
 class EndpointsRestarted(TypedDict):
-    """A ``RestartEndpoints`` is complete, or has ended at ``slot`` because of ``trouble``."""
+    """Reports the end of the ``RestartEndpoints`` with the same ``since``. If the restart has
+    failed, ``slot`` names the worker and ``trouble`` says why. Otherwise both are empty."""
 
     op: Literal["restarted"]
     since: float
     left_out: dict[str, str]
+    """The slots whose workers were skipped, each with the reason."""
     slot: str
     trouble: str
 
@@ -250,7 +282,7 @@ class Disconnected(AboutWorker):
 
 
 class Lost(AboutWorker):
-    """The link to the worker has broken, or could not be opened."""
+    """Reports that the connection to the worker has broken, or could not be opened."""
 
     op: Literal["lost"]
     cause: str
@@ -261,42 +293,50 @@ class Lost(AboutWorker):
 
 class _RestartRequest(AboutWorker):
     address: NotRequired[str]
-    """The worker's endpoint, if the launcher did not start it. The process for Dask may have."""
+    """The worker's endpoint. The key is present only if the launcher has not started the worker
+    itself, as with a worker on Dask."""
 
 
 class KillRequest(_RestartRequest):
-    """Kill the worker. With ``hung``, log its stack first. With ``unneeded``, no client needs the
-    result that it computes."""
+    """Asks the launcher to kill the worker. If ``op`` is ``hung``, the launcher logs the worker's
+    stack first. ``unneeded`` means that no client needs the result that the worker is computing."""
 
     op: Literal["hung", "unneeded"]
     request: str | None
     task_timeout_s: float | None
-    """The ``try_timeout`` of its ``@task``, if that was the limit."""
+    """The ``try_timeout`` of the function's ``@task`` decorator, if that is the limit which the
+    worker has exceeded; otherwise None."""
     is_blocked: NotRequired[bool]
-    """True if it has lanes, and its event loop is blocked."""
+    """True if the worker runs several requests at once, and its event loop is blocked."""
     may_unwind: NotRequired[bool]
-    """True if its handler may run its ``finally`` blocks first."""
+    """True if the worker's handler may run its ``finally`` blocks before the process is killed."""
     is_deadlocked: NotRequired[bool]
-    """True if its request has waited for a call to its own pool."""
+    """True if the handler has called its own pool and waited for the answer, which is the likely
+    cause of the hang."""
 
 
 class ReplaceRequest(_RestartRequest):
-    """Start a replacement for the worker, which may still finish its overdue request."""
+    """Asks the launcher to start a replacement for a slow worker. The slow worker is not killed,
+    and may still finish the request that has timed out."""
 
     op: Literal["replace"]
     request: str | None
 
 
 class RecycleRequest(_RestartRequest):
-    """Start a replacement for the worker, which serves until that is ready."""
+    """Asks the launcher to start a replacement for the worker. The old process keeps serving until
+    the new one is ready."""
 
     op: Literal["recycle"]
     why: str
 
 
 class ScaleRequest(TypedDict):
-    """Start a worker in a spare slot, or stop the idle worker of a slot. The launcher answers with
-    ``AddSlot`` or ``SpareSlot``, which hold even if this message has crossed one of its own."""
+    """Asks the launcher to start a worker in a spare slot, or to stop the idle worker of a slot.
+
+    The launcher answers with ``AddSlot`` or ``SpareSlot``. It may have changed the slot while this
+    request was on its way, so its answer decides what the slot is, whatever was asked.
+    """
 
     op: Literal["start", "stop"]
     slot: str
@@ -306,26 +346,31 @@ class ScaleRequest(TypedDict):
 
 
 class WorkerActivity(TypedDict, total=False):
-    """What a worker does now. It is empty for a removed worker."""
+    """What a worker is doing at the moment. The dict is empty for a worker that has been
+    removed."""
 
     state: str
     request: str | None
     request_age_ms: float
-    """With several requests, that of the oldest."""
+    """For how long the worker has had its request; with several requests, the oldest of them."""
     running: int
     concurrency: int
-    """How many requests it holds, and how many it may. Only a worker with lanes has these two."""
+    """``running`` is how many requests the worker has, and ``concurrency`` how many it may have at
+    once. Both keys are present only for a worker with lanes."""
     overdue_s: float
     back_in_s: float
-    """The rest of its ejection."""
+    """The seconds until an ejected worker gets requests again. A worker is ejected, which means
+    taken out of use for a while, after repeated failures."""
     why: str
-    """Why a worker with lanes gets no requests, if its state does not say that."""
+    """Why a worker with lanes gets no requests, in cases where ``state`` does not show the
+    reason."""
     problem: str
-    """Why its endpoint cannot be used."""
+    """Why the balancer cannot use the worker at this slot's endpoint."""
 
 
 class WorkerCounts(TypedDict, total=False):
-    """How the attempts of all processes of one slot have ended, and how long they took."""
+    """The counts of a slot's attempts by their outcome, and their durations. They cover all
+    processes that the slot has had."""
 
     served: int
     errors: int
@@ -364,7 +409,7 @@ class Figures(TypedDict):
     """The balancer's part of ``status --json``."""
 
     workers: dict[str, WorkerFigures]
-    """By slot."""
+    """The figures of each worker, by the name of its slot."""
     pools: list[PoolFigures]
     queue: QueueFigures
     totals: JsonObject
@@ -402,5 +447,6 @@ Answer = Status | Traces
 RestartRequest = KillRequest | ReplaceRequest | RecycleRequest
 WorkerReport = Ready | Disconnected | Lost | RestartRequest
 PassedOn = Bound | WorkerReport | ScaleRequest | Answer | InUse | EndpointsRestarted
-"""The reports that the launcher handles outside ``BalancerProcess``."""
+"""The reports that the launcher's class ``BalancerProcess`` does not handle itself, but passes on
+to the rest of the launcher."""
 Report = BindFailed | KeepOnceId | LogLine | PassedOn

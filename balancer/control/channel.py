@@ -16,7 +16,7 @@ from balancer.net.byte_stream import ByteStream
 Message = dict[str, Any]
 
 LINE_BYTES_MAX = 8 * 1024 * 1024
-"""Largest message. The status of a thousand workers is below 1 MiB."""
+"""The size of the largest message. The status of a thousand workers is below 1 MiB."""
 LOG_BACKLOG_BYTES_MAX = 1024 * 1024
 BACKLOG_BYTES_MAX = 16 * 1024 * 1024
 
@@ -24,7 +24,8 @@ BACKLOG_BYTES_MAX = 16 * 1024 * 1024
 class Channel:
     """A non-blocking connection that carries JSON messages, driven by a selector.
 
-    The selector key holds a callback as data, which the loop calls when the socket is ready.
+    The socket is registered with a callback as the ``data`` of its selector key. The owner's event
+    loop must call that callback when the socket is ready.
     """
 
     def __init__(
@@ -49,7 +50,8 @@ class Channel:
         self._dropped = 0
 
     def send(self, message: Mapping[str, object]) -> None:
-        """Queue a message. Close the channel if the peer has left megabytes unread."""
+        """Queue a message. If the peer does not read, and the unsent data exceeds
+        ``backlog_bytes_max``, close the channel."""
         if self.is_open:
             self._stream.send(encode_message(message))
             if len(self._stream.unsent) > self._backlog_bytes_max:
@@ -85,7 +87,7 @@ class Channel:
             self._on_close()
 
     def finish(self, timeout_s: float) -> None:
-        """Send what is queued, wait at most ``timeout_s``, then close."""
+        """Send what is queued, for at most ``timeout_s``, and then close the channel."""
         self._stream.flush(timeout_s)
         self.close()
 
@@ -119,7 +121,8 @@ def decode_message(line: bytes | bytearray) -> Message | None:
 
 
 def read_first_message(connection: socket.socket) -> Message:
-    """Wait for the settings that the launcher sends to its child process, and read no further."""
+    """Wait for the first message from the launcher, which has the settings of this child process,
+    and return it. Later messages stay unread in the socket."""
     line = b""
     while not line.endswith(b"\n"):
         peeked = connection.recv(1 << 16, socket.MSG_PEEK)
@@ -139,7 +142,8 @@ def listen(name: str, runtime_dir: str | None = None) -> socket.socket:
     try:
         listener.bind(str(unready))
         listener.listen(128)
-        # Rename it only now: between bind and listen, connections would be refused.
+        # Between bind and listen, a command would find the socket file and be refused. So the
+        # socket is bound under a temporary name, and gets its real name only once it listens.
         unready.rename(path)
     except OSError:
         listener.close()

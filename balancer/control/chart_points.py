@@ -28,6 +28,8 @@ class Point:
 
 
 class ChartPoints:
+    """The latest points of the charts, oldest first. Each new status adds a point."""
+
     def __init__(self) -> None:
         self.points: deque[Point] = deque(maxlen=POINTS_MAX)
         self._at = 0.0

@@ -1,6 +1,6 @@
 """The launcher's commands to the process that runs workers on Dask.
 
-The launcher also passes on those of the balancer's reports that concern these workers.
+The launcher also forwards to that process the balancer's reports about workers on Dask.
 """
 
 from typing import Any, Literal, TypedDict
@@ -9,8 +9,9 @@ from balancer.control.balancer_protocol import InUse, RestartRequest
 
 
 class EngineSettings(TypedDict):
-    """Use this configuration. ``start`` is the first message. ``scale`` changes only the numbers of
-    workers. ``reload`` sends the project's code again, and replaces all workers."""
+    """Gives the Dask process a configuration to apply. ``start`` is its first message. ``scale``
+    changes only the numbers of workers. ``reload`` makes it send the project's code to the machines
+    again, and replace all workers."""
 
     op: Literal["start", "scale", "reload"]
     config: dict[str, Any]
@@ -19,14 +20,18 @@ class EngineSettings(TypedDict):
     project: str
     had_workers: bool
     spare: list[str]
-    """As in ``SpareSlots``."""
+    """The names of the slots that are to have no worker; see ``SpareSlots``."""
     waiter: float | None
-    """Identifies the user's command that waits for the result, if there is one."""
+    """A number that identifies the user's command that waits for the result, such as ``reload``.
+    The Dask process repeats the number in its answer. None if no command waits."""
 
 
 class SpareSlots(TypedDict):
-    """Have no worker in these slots, and one in each other. A worker stops once the balancer has
-    disconnected from it."""
+    """Tells the Dask process which slots (places for a worker in a pool) are not needed at present.
+
+    Every other slot is to have a worker. A worker in a slot of the list is stopped once the
+    balancer has disconnected from it.
+    """
 
     op: Literal["spare"]
     spare: list[str]

@@ -1,4 +1,5 @@
-"""Find the control socket of a cluster, also if it was started in another environment."""
+"""Find the control socket of a cluster, even if the cluster was started with other environment
+variables or another ``runtime_dir`` than this process has."""
 
 import os
 import re
@@ -35,8 +36,8 @@ def known_names() -> list[str]:
 
 
 def is_listening(name: str) -> bool:
-    """Return True if Linux lists a control socket of this user's named cluster. Its file may be
-    missing."""
+    """Return True if Linux's table of Unix sockets lists a control socket of this user's cluster
+    with this name. The table lists the socket even if its file has been removed."""
     return any(directory.name == name for directory in _own_directories())
 
 
@@ -45,22 +46,25 @@ def _own_directories() -> list[Path]:
 
 
 def listed_clusters() -> list[tuple[Path, int]]:
-    """Return the directory and user id of each cluster in Linux's table of Unix sockets, which
-    every user can read. The directory may be in another mount namespace."""
+    """Return the runtime directory and the user id of each cluster in Linux's table of Unix
+    sockets, which every user can read. A directory may be in another mount namespace, and so be
+    invisible to this process."""
     try:
         table = os.fsdecode(Path("/proc/net/unix").read_bytes())
     except OSError:
         return []
-    # The table has the name that a socket was bound to, before it was renamed.
+    # The launcher binds its socket as control.new, and then renames the file. The table keeps the
+    # name from the time of the bind.
     path = r"(/.*failover-cluster-([0-9]{1,10})/[^/\n]+)/control\.new"
-    # These flags mark a listening socket. Its connections may stay open a little longer.
+    # The flags 00010000 mark a listening socket. Other entries are left out, because a cluster's
+    # connections may stay open a little longer than it listens.
     found = re.findall(rf" 00010000 [^/\n]* {path}$", table, re.M)
     return [(Path(directory), int(uid)) for directory, uid in dict.fromkeys(found)]
 
 
 def other_user_of(name: str) -> str | None:
-    """Return the name of another user who runs a cluster of this name, or None. Outside Linux, only
-    root finds one."""
+    """Return the name of another user who runs a cluster of this name, or None. Outside Linux, the
+    search has to look into the private directories of other users, so it succeeds only for root."""
     for directory, uid in listed_clusters():
         if directory.name == name and uid != os.getuid():
             return user_name(uid)
@@ -78,7 +82,8 @@ def hidden_directory_of(name: str) -> Path | None:
 
 
 def user_name(uid: int) -> str:
-    """Return the user's name, or ``#UID``, which sudo accepts, if the user has none."""
+    """Return the name of the user with this id. For a user without a name, return ``#UID``, a form
+    that sudo accepts."""
     import pwd
 
     try:
@@ -88,7 +93,8 @@ def user_name(uid: int) -> str:
 
 
 def _socket_if_ours(directory: Path) -> list[Path]:
-    """Return the directory's control socket in a list, which is empty if another user owns it."""
+    """Return a list with the path of the directory's control socket. Return an empty list if the
+    socket is missing, or if it or the parent directory belongs to another user."""
     try:
         owners = {path.lstat().st_uid for path in (directory.parent, directory / CONTROL)}
     except OSError:

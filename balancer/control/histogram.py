@@ -24,13 +24,15 @@ class Histogram:
         self._sum_s = 0.0
         self._durations_s: list[float] = []
         self.record = self._durations_s.append
-        """Add a duration in seconds. This only appends to a list; ``settle`` counts the durations.
+        """The function that adds a duration in seconds. It only appends the duration to a list.
 
-        Counting many durations together runs Python lines for each bucket, not for each duration.
+        ``settle`` later counts the whole list at once. That is cheaper, because it runs Python code
+        once for each bucket, and not once for each duration.
         """
 
     def settle(self) -> None:
-        """Sort the newly added durations into buckets. Call this regularly to bound memory."""
+        """Count the newly recorded durations in their buckets. Call this regularly, because the
+        list of uncounted durations grows until then."""
         durations_s = self._durations_s
         durations_s.sort()
         self._sum_s += sum(durations_s)

@@ -1,7 +1,9 @@
 """Connect to a running cluster, send it commands, and follow its events.
 
-Each message is an object with ``op``. A reply has the ``op`` of its request, and an ``error`` that
-says the fix if the request was refused. A client may name itself in ``by``, for the log.
+Each message is a JSON object whose key ``op`` names its kind. A reply has the ``op`` of its
+request. If the request was refused, the reply has an ``error`` that says what to do. A client may
+name itself in the key ``by``, for the log. The table lists each ``op``, and after the colon the
+further keys of its request.
 
 ============================================  =====================================================
 request                                       reply
@@ -32,7 +34,8 @@ from balancer.control.channel import LINE_BYTES_MAX, Message, decode_message, en
 from balancer.control.discovery import control_paths, is_listening, known_names
 
 RESTORE_TIMEOUT_S = 2.0
-"""Time that a running cluster gets to create its control socket again after a removal."""
+"""How long a command waits for a running cluster to create its control socket again, if the
+socket's file has been removed."""
 
 
 class NotRunning(Exception):
@@ -46,11 +49,14 @@ def connect(name: str, timeout_s: float = 5.0) -> socket.socket:
         try:
             return _connect_once(name, timeout_s)
         except BlockingIOError as error:
-            # The accept backlog is full: unix(7), EAGAIN.
+            # The cluster exists, but its queue of connections to accept is full (EAGAIN in
+            # unix(7)). Try again until the timeout.
             if time.monotonic() >= began_at + timeout_s:
                 raise NotRunning(name) from TimeoutError(*error.args)
             time.sleep(0.01)
         except OSError as error:
+            # If Linux still lists the cluster's socket, only the file has been removed, and the
+            # launcher will soon create it again.
             is_late = time.monotonic() >= began_at + min(timeout_s, RESTORE_TIMEOUT_S)
             if is_late or not is_listening(name):
                 raise NotRunning(name) from error

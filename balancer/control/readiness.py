@@ -1,7 +1,9 @@
 """Tell from a cluster's status whether it is ready for requests.
 
-A pool that is added or restarted after the start does not make the cluster unready. A pool that
-starts a worker on demand is ready without one, unless a worker of it is down or restarts.
+At the start, the cluster becomes ready when each pool has had a ready worker. After that, one
+usable worker in any pool is enough, so a pool that is added or restarted does not make the cluster
+unready. A pool that starts workers on demand counts as usable even without a worker, unless one of
+its workers is down or restarting.
 """
 
 from collections.abc import Mapping
@@ -16,7 +18,8 @@ def why_not_ready(status: Mapping[str, Any]) -> str:
     """Return why a cluster with this status is not ready for requests, or "" if it is."""
     if status["cluster"]["draining"]:
         return "the cluster is stopping"
-    if starting := status["cluster"].get("starting_pools"):  # older versions do not report them
+    # A cluster that runs an older version does not report this key.
+    if starting := status["cluster"].get("starting_pools"):
         return f"no worker has been ready yet in: {', '.join(starting)}"
     if not status["totals"]:
         return "the balancer does not answer"

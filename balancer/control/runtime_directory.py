@@ -1,14 +1,16 @@
 """The private directory of a running cluster: its sockets, and the lock that keeps its name unique.
 
-Its path is ``/tmp/failover-cluster-UID/NAME``. That is short, because the path of a Unix socket may
-have at most 107 bytes. It is the same in every shell of a user, so that commands find it. Where
-/tmp cannot be written, as in some containers, variables name another directory. The option
-``runtime_dir`` overrides both.
+Its path is ``/tmp/failover-cluster-UID/NAME``. The path is short, because the path of a Unix socket
+may have at most 107 bytes. It is the same in every shell of a user, so that commands find it. Where
+/tmp cannot be written, as in some containers, XDG_RUNTIME_DIR or TMPDIR takes its place. The option
+``runtime_dir`` overrides all of these.
 
-If the directory or its files are removed, they are created again within a second, with the same
-checks of owner and mode. On Linux, commands wait for that. An ipc address of the cluster is bound
-again as soon as its directory exists. Running workers keep serving, and are replaced when the
-balancer next has to connect to them. While the directory cannot be created, no process can start.
+Something may remove the directory or its files while the cluster runs. The launcher then creates
+them again within a second, with the same checks of owner and mode. On Linux, commands wait for the
+new control socket. An ipc address of the cluster is bound again as soon as its directory exists.
+Running workers have lost their socket files: they keep serving over their open connections, and are
+replaced when the balancer next has to connect to them. While the directory cannot be created, no
+process can start.
 """
 
 import contextlib
@@ -33,8 +35,8 @@ class NameTaken(Exception):
 
 
 def usual_parents() -> list[str]:
-    """Return where a cluster's socket directory may be: in /tmp, XDG_RUNTIME_DIR or TMPDIR. /tmp is
-    first, because the others may be removed when a login or a batch job ends."""
+    """Return the directories in which a runtime directory may be: /tmp, XDG_RUNTIME_DIR and TMPDIR.
+    /tmp comes first, because the other two may be removed when a login or a batch job ends."""
     named = (os.environ.get(variable, "") for variable in ("XDG_RUNTIME_DIR", "TMPDIR"))
     return [_TMP, *filter(os.path.isabs, named)]
 
@@ -59,16 +61,22 @@ class RuntimeDirectory:
         self.path = path_of(name, runtime_dir)
         self._runtime_dir = runtime_dir
         self._usual: RuntimeDirectory | None = None
+        """With a ``runtime_dir``: a second directory in the default place, which holds a symbolic
+        link to the control socket."""
         self._files = {_OWNER: f"{os.getpid()}\n"}
-        """The text of each plain file, by its name."""
+        """The text of each regular file that the directory must have, by the file's name. It is
+        kept so that a removed file can be written again."""
         self.inherited_notes: list[str] = []
-        """The notes that a killed launcher of the same name has left."""
+        """The texts that an earlier launcher of the same name wrote with ``leave_note``, and did
+        not remove because it was killed. The new launcher uses them to clean up after the old
+        workers."""
         _check_length(self.path)
         self._lock = self._create()
         try:
             self._write_missing_files()
             if runtime_dir and os.path.realpath(path_of(name)) != str(self.path.resolve()):
-                # Commands find a cluster with its own ``runtime_dir`` by a link in the usual place.
+                # A command that is typed without --runtime-dir looks in the default place. So lock
+                # a directory there, too, and put a link to the control socket into it.
                 with contextlib.suppress(OSError):
                     self._usual = RuntimeDirectory(name)
                 self._restore_link()
@@ -77,8 +85,9 @@ class RuntimeDirectory:
             raise
 
     def restore(self) -> bool:
-        """Create the directory and its plain files again if they were removed. Return True if the
-        directory was. Raise NameTaken or OSError if that is impossible."""
+        """Create the directory and its regular files again if they have been removed. Return True
+        if the directory itself had been removed. Raise NameTaken or OSError if it cannot be
+        restored."""
         was_removed = not _is_at(self._lock, self.path)
         if was_removed:
             old_lock, self._lock = self._lock, self._create()
@@ -90,7 +99,8 @@ class RuntimeDirectory:
     def _create(self) -> int:
         """Create the directory or empty it, and return the descriptor that holds its lock."""
         if self._runtime_dir is not None:
-            with contextlib.suppress(OSError):  # the next step reports it
+            # If the directory cannot be created, _make_private below raises the error for the user.
+            with contextlib.suppress(OSError):
                 os.makedirs(self._runtime_dir, 0o755)
         _make_private(self.path.parent)
         lock = self._take_lock(self.path.name)
@@ -110,26 +120,30 @@ class RuntimeDirectory:
             try:
                 path.touch(0o600, exist_ok=False)
                 path.write_text(text)
-            except OSError as error:  # a full disk
+            except OSError as error:  # for example, the disk is full
                 path.unlink(missing_ok=True)
                 raise _cannot_write(self.path, error) from error
 
     def _restore_link(self) -> None:
         if self._usual is not None:
-            with contextlib.suppress(NameTaken, OSError):  # it may be there already
+            with contextlib.suppress(NameTaken, OSError):  # the link may exist already
                 self._usual.restore()
                 (self._usual.path / CONTROL).symlink_to(self.path / CONTROL)
 
     def _take_lock(self, name: str) -> int:
-        """Lock the directory itself. A lock file could be lost when /tmp is cleaned up, but
-        systemd-tmpfiles leaves a locked directory alone. The kernel releases the lock with its last
-        owner, so a dead launcher never blocks a new one."""
+        """Create and lock the directory, and return the descriptor that holds the lock. Raise
+        NameTaken if another cluster has the lock.
+
+        The lock is on the directory itself. A lock file could be deleted when /tmp is cleaned up,
+        but systemd-tmpfiles leaves a locked directory alone. The kernel releases the lock when the
+        last process that holds it ends, so a dead launcher never blocks a new one.
+        """
         while True:
             try:
                 _make_private(self.path)
                 lock = os.open(self.path, os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
             except FileNotFoundError:
-                continue  # its last owner has just removed it
+                continue  # the previous cluster of this name has just removed the directory
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
@@ -141,12 +155,14 @@ class RuntimeDirectory:
                 ) from None
             if _is_at(lock, self.path):
                 return lock
-            # Removed between the two steps: the directory that we have locked has no name any more.
+            # The directory was removed between open and flock, so the lock protects nothing. Begin
+            # again with a new directory.
             os.close(lock)
 
     def worker_endpoint(self, place: int, incarnation: int) -> str:
-        """Return the ipc address for a worker process. Each process gets a new one, so that its
-        messages cannot reach its replacement."""
+        """Return the ipc address for a worker process. ``place`` is the number of the worker's
+        slot, and ``incarnation`` counts the processes of that slot. Each process gets a new
+        address, so that messages meant for a dead process cannot reach its replacement."""
         return f"ipc://{self.path}/w{place}.{incarnation}"
 
     def stream_path(self, endpoint: str) -> str:
@@ -158,16 +174,22 @@ class RuntimeDirectory:
         return _is_at(self._lock, self.path) and os.path.exists(address.removeprefix("ipc://"))
 
     def write_secret(self, name: str, text: str) -> Path:
-        """Keep the text in a file that only our user can read. It is removed with the directory."""
+        """Write the text to a file that only our user can read, and return its path. ``restore``
+        writes the file again if it gets lost, and ``close`` removes it."""
         self._files[name] = f"{text}\n"
         self._unlink(name)
-        with contextlib.suppress(NameTaken, OSError):  # the next ``restore`` reports it
+        # The launcher calls ``restore`` regularly, and reports the error then.
+        with contextlib.suppress(NameTaken, OSError):
             self.restore()
         return self.path / name
 
     def leave_note(self, endpoint: str, text: str) -> None:
-        """Keep a text about a worker for the next launcher, in case this one is killed. It is
-        written only once, if at all: on a full disk, the worker must start without it."""
+        """Write a text about the worker at ``endpoint`` to a file. If this launcher is killed, the
+        next one finds the text in ``inherited_notes``.
+
+        A failure is ignored, and the file is not written again later: a worker must be able to
+        start even if the disk is full.
+        """
         opener = partial(os.open, mode=0o600, dir_fd=self._lock)
         name = os.path.basename(endpoint) + _NOTE_SUFFIX
         with contextlib.suppress(OSError), open(name, "w", opener=opener) as file:
@@ -180,13 +202,15 @@ class RuntimeDirectory:
             self._unlink(os.path.basename(path))
 
     def _unlink(self, name: str) -> None:
-        """Remove a file from the directory that we have locked. Its path may be another's now."""
+        """Remove a file from the directory that we have locked. This uses the descriptor and not
+        the path: if our directory has been removed, the path may belong to another cluster by
+        now."""
         with contextlib.suppress(FileNotFoundError):
             os.unlink(name, dir_fd=self._lock)
 
     def close(self) -> None:
         if _is_at(self._lock, self.path):
-            with contextlib.suppress(FileNotFoundError):  # it is being removed
+            with contextlib.suppress(FileNotFoundError):  # something else is removing the directory
                 self._sweep()
                 self.path.rmdir()
         os.close(self._lock)
@@ -206,6 +230,7 @@ def _owner_of(path: Path) -> str:
 
 
 def _is_at(descriptor: int, path: Path) -> bool:
+    """Return True if ``path`` still leads to the directory that is open as ``descriptor``."""
     try:
         return os.path.samestat(os.fstat(descriptor), path.stat())
     except OSError:
@@ -220,8 +245,11 @@ def _check_length(path: Path) -> None:
 
 
 def _make_private(path: Path) -> None:
-    """Create the directory. Raise PermissionError if that is impossible or if it belongs to another
-    user, because every user can create it in /tmp."""
+    """Create the directory if it is missing, and make it accessible only to our user.
+
+    Raise PermissionError if that is impossible, or if the directory belongs to another user. Every
+    user can write to /tmp, so somebody else may have created the directory first.
+    """
     try:
         path.mkdir(mode=0o700)
     except FileExistsError:
@@ -234,7 +262,7 @@ def _make_private(path: Path) -> None:
     try:
         path.chmod(0o700)
     except FileNotFoundError:
-        raise  # its last owner has just removed it
+        raise  # the previous cluster of this name has just removed it, and _take_lock tries again
     except OSError as error:
         raise _cannot_write(path, error) from error
 

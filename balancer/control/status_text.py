@@ -1,4 +1,8 @@
-"""The status of a cluster as a text table."""
+"""Format the status of a cluster as the text that the command ``status`` prints.
+
+The cluster may run an older version of this package than the command, so newer keys may be missing
+from its status.
+"""
 
 from collections.abc import Mapping, Sequence, Set
 from typing import Any
@@ -26,12 +30,14 @@ _COLUMNS = (
     ("errors", "ERRORS"),
     ("why", "WHY"),
 )
-"""Scripts read the columns by position, so a new one goes last, before the free text of WHY."""
+"""The key in a worker's status and the title of each column. Users' scripts read the columns by
+position, so add a new column at the end, just before WHY, whose text may contain spaces."""
 _MEMORY = {"own_memory_bytes", "shared_memory_bytes"}
 _OPTIONAL = {"endpoint", "running", *_MEMORY}
-"""The columns that are left out if no worker has a value. An older cluster reports no memory."""
+"""The columns that are left out if no worker has a value for them."""
 _NOT_COUNTED = dict.fromkeys(("served", "empty", "timeout", "died", "garbled", "busy_ms"))
-"""Replaces the zeros that the status has while the balancer does not answer."""
+"""A None for each of a worker's counters. While the balancer does not answer, the status has zeros
+for them, which would be misleading. They are replaced with None, and so shown as "-"."""
 _TEXTS = {"name", "state", "endpoint", "why"}
 _DURATIONS_MS = {"busy_ms", "request_age_ms"}
 """The fields that are durations: a worker's total busy time, and the age of its request."""
@@ -70,8 +76,8 @@ def _cluster_lines(cluster: Mapping[str, Any]) -> list[str]:
 
 
 def range_text(pool: Mapping[str, Any]) -> str | None:
-    """Return a pool's range of workers, like "1..8". Return None for a single number, and for the
-    pools of an older cluster."""
+    """Return a pool's range of workers, like "1..8". Return None if the number of workers is fixed,
+    or if the cluster runs an older version that reports no range."""
     least = pool.get("workers_min")
     most = pool.get("workers_max")
     return None if least == most else f"{least}..{most}"
@@ -88,7 +94,8 @@ def _range_line(pool: Mapping[str, Any]) -> str:
 def pool_lines(pools: Sequence[Mapping[str, Any]]) -> list[str]:
     """Return a table that compares the pools, or nothing if there is only one."""
     pools = [pool for pool in pools if pool["name"]]
-    if len(pools) < 2 or "errors" not in pools[0]:  # a cluster of an older version has no errors
+    # A cluster that runs an older version does not report the errors of its pools.
+    if len(pools) < 2 or "errors" not in pools[0]:
         return []
     shown = ["weight", *(["overflow"] if any(pool["overflow"] for pool in pools) else [])]
     titles = ["POOL", "ANSWERS", "ERRORS", "FAILED", "P50", "P99", *map(str.upper, shown), "ROUTES"]
@@ -131,8 +138,8 @@ def _tcp_address(worker: Mapping[str, Any]) -> str | None:
 
 
 def running_text(worker: Mapping[str, Any]) -> str | None:
-    """Return how many requests a worker with concurrency holds, like "12 of 64". Return None for
-    other workers, and for those of an older cluster."""
+    """Return how many requests a worker with ``--concurrency`` is running, like "12 of 64". Return
+    None if the worker's status has no ``concurrency``."""
     concurrency = worker.get("concurrency")
     return None if concurrency is None else f"{worker['running']} of {concurrency}"
 
@@ -185,7 +192,7 @@ def _totals_lines(queue: Mapping[str, Any], totals: Mapping[str, Any]) -> list[s
         f"tries     {totals['tries']}, failovers {totals['failovers']}, "
         f"late replies {totals['late_replies']}",
     ]
-    if totals.get("hedged"):  # a cluster of an older version does not count them
+    if totals.get("hedged"):  # older versions do not report this key
         lines.append(f"hedged    {totals['hedged']} of {totals['tries']} tries")
     if totals["batches"]:
         lines.append(f"batches   {totals['batches']}, of {totals['batched']} tries")
