@@ -10,10 +10,11 @@ import sys
 
 if __name__ == "__main__":
     try:
-        # With ``python -m run_cluster`` a project's own ``balancer`` would come first.
+        # With ``python -m run_cluster``, the working directory is first on the path. If a project
+        # there has its own ``balancer``, Python would import that one, so put our directory first.
         sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
         from balancer.cli.main import main
 
         sys.exit(main(sys.argv[1:]))
-    except KeyboardInterrupt:  # before there was anything to stop
+    except KeyboardInterrupt:  # Ctrl-C came before the program had set up its own handling
         sys.exit(130)

@@ -2,9 +2,10 @@
 
 Clients import ``Client`` and ``AsyncClient``. ``Cluster`` starts a cluster from Python.
 ``Executor`` is a process pool, whose calls may fail with ``WorkerDied`` or ``CallTimedOut``.
-Handlers import ``Decline`` to say *not mine*, ``Retry`` to say *not now*, ``BadRequest`` to say
-*your request is wrong*, and ``current``, which returns the ``Current`` request. ``replace_worker``
-asks for a new process. ``task`` marks functions that clients call by their names.
+A handler raises ``Decline`` to leave a request to another worker, ``Retry`` to have it run again
+later, and ``BadRequest`` to tell the client that the request is wrong. ``current`` returns the
+``Current`` request. ``replace_worker`` asks for a new process in place of the handler's worker.
+``task`` marks functions that clients call by their names.
 ``register_type`` lets objects of a class be sent.
 A failed call of a client raises a subclass of ``ClusterError``.
 """
@@ -70,20 +71,23 @@ _MODULES = {
     "worker.handler": ("BadRequest", "Current", "Decline", "Retry", "current", "replace_worker"),
     "worker.task": ("task",),
 }
-"""The module of each public name. The names that are missing here are in ``errors``."""
+"""The public names of each module, for importing them on demand. A public name that is not listed
+here comes from ``balancer.errors``."""
 
 
 def __dir__() -> list[str]:
-    """Include the names that are loaded on demand, so that a prompt can complete them."""
+    """Return the package's names, including those that are not imported yet, so that an interactive
+    prompt can complete them."""
     return sorted({*globals(), *__all__})
 
 
 def __getattr__(name: str) -> Any:
-    # On demand: the processes of the cluster import this package and need neither zmq nor asyncio
-    # to start.
+    # The public names are imported on first use. Every process of a cluster imports this package,
+    # and would start more slowly if that also loaded zmq and asyncio.
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     module = next((module for module, names in _MODULES.items() if name in names), "errors")
-    # The next use finds it without this function: ``current`` is called for every request.
+    # Store the object in the module, so that later uses skip this function. That matters for
+    # ``current``, which a handler may look up for every request.
     found = globals()[name] = getattr(import_module(f"balancer.{module}"), name)
     return found

@@ -11,5 +11,5 @@ if __name__ == "__main__":
         from balancer.cli.main import main
 
         sys.exit(main(sys.argv[1:]))
-    except KeyboardInterrupt:  # before there was anything to stop
+    except KeyboardInterrupt:  # Ctrl-C came before the program had set up its own handling
         sys.exit(130)

@@ -1,4 +1,4 @@
-"""The command line: ``run_cluster.py`` and its commands."""
+"""The command line: the program ``failover-cluster`` (or ``run_cluster.py``) and its commands."""
 
 from balancer.process.supported_systems import refuse_windows
 

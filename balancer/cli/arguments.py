@@ -39,9 +39,10 @@ class ClusterArguments(NamedTuple):
 
 
 def parse_cluster(argv: Sequence[str], command: str = "") -> ClusterArguments:
-    """Parse the arguments that run a cluster, or those of a ``command`` that takes the same ones.
+    """Parse the arguments that start a cluster. ``command`` is set for a command that takes the
+    same arguments, such as ``check``.
 
-    Raise ConfigError if they are wrong, and NothingToRun after --help or --version.
+    Raise ConfigError if the arguments are wrong, and NothingToRun after --help or --version.
     """
     namespace, unknown = _cluster_parser(command).parse_known_intermixed_args(argv)
     flags = vars(namespace)
@@ -89,7 +90,8 @@ class NothingToRun(Exception):
 
 def fail(text: str, code: int) -> int:
     """Print an error in one line and return ``code``."""
-    from balancer.process import systemd  # it imports socket, which is slow to load
+    # Imported only here, because it imports socket, which is slow to load.
+    from balancer.process import systemd
 
     line = f"{PROGRAM}: error: {short_message(text)}\n"
     sys.stderr.write(systemd.with_priority(line, "error") if systemd.is_journal() else line)
@@ -206,7 +208,7 @@ _OF_WEB_SERVERS = {
     ),
     "--log-level": "the log has one level, and --access-log adds each request",
 }
-"""What to do in place of a flag of gunicorn or uvicorn."""
+"""Advice for users who type a flag of gunicorn or uvicorn: what to do here instead, by flag."""
 
 
 def _refuse_unknown(arguments: Sequence[str]) -> None:
@@ -231,10 +233,12 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
 
 
 def _refuse_stray_word(word: str) -> None:
+    """Raise ConfigError if an argument in the place of a handler is not ``module:attribute``."""
     if word in COMMANDS:
         raise ConfigError(f"{word!r} must be the first word: {TO_TYPE} {word} [options]")
     if ":" not in word:
-        # A first letter is rarely mistyped, and 'atop' must not become 'stop'.
+        # Suggest only commands with the same first letter. People rarely mistype the first letter,
+        # and a slip such as 'atop' must not lead the user to 'stop', which ends the cluster.
         intended = intended_name(word, [one for one in COMMANDS if one[:1] == word[:1]])
         hint = f"; did you mean {intended!r}?" if intended else ""
         raise ConfigError(
@@ -244,7 +248,8 @@ def _refuse_stray_word(word: str) -> None:
 
 
 def _equivalent(word: str) -> str:
-    """Return a hint for an unknown argument that other tools accept, such as ``reload``, or ""."""
+    """Return a hint for a word that is neither a command nor a handler, but whose intent is clear,
+    such as a TOML file or ``serve``. Return "" for any other word."""
     if word.endswith(".toml"):
         return f"; write --config {excerpt(word, PATH_CHARACTERS_MAX)}"
     module, _, attribute = word.rpartition(".")

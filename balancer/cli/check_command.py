@@ -13,8 +13,8 @@ if TYPE_CHECKING:
 
 
 def check_handlers(config: Config) -> int:
-    """Import every handler in a trial process and print a line for each. Tracebacks go to
-    stderr."""
+    """Import every handler in a temporary process, print a line with the result for each, and
+    return the exit code. Tracebacks go to stderr."""
     from balancer.launcher.reload.handler_check import check
 
     results = check(config, _show_output)
@@ -25,7 +25,7 @@ def check_handlers(config: Config) -> int:
     width = max(map(len, lines))
     for name, line in lines.items():
         print(short_message(f"{name:<{width}}  {line}"), flush=True)
-    # Two handlers of one module fail with the same traceback.
+    # Two handlers of the same module fail with the same traceback, so print each text only once.
     for trace in dict.fromkeys(result.traceback for result in results if result.traceback):
         print(printable_block(trace), file=sys.stderr)
     if any(result.is_unknown for result in results):

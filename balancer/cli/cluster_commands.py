@@ -27,9 +27,11 @@ from balancer.text.printable_text import printable_line, quoted
 from balancer.text.run_and_install_commands import TO_TYPE
 
 STOP_MARGIN_S = 15.0
-"""Extra time after ``drain_timeout`` that the launcher gets to end all processes."""
+"""How much longer than the cluster's own time limit for a stop to wait, so that the launcher can
+end all its processes."""
 ENDPOINTS_BYTES_MAX = 65_000
-"""Largest list of endpoints in one command. The launcher refuses much longer commands."""
+"""The largest list of worker addresses that the command ``endpoints`` sends, as bytes of JSON. The
+launcher refuses messages that are much longer."""
 POLL_INTERVAL_S = 0.1
 LAST_EVENTS = 10
 EVENTS_MAX = 2000
@@ -88,8 +90,8 @@ def stop(name: str) -> int:
 
 
 def fail_without_cluster(name: str, error: Exception) -> int:
-    """Print that the cluster does not answer or is not running. ``error`` is the NotRunning
-    exception."""
+    """Print that the cluster does not answer or is not running, and return the exit code. ``error``
+    is the NotRunning exception, whose cause tells the two cases apart."""
     if isinstance(error.__cause__, TimeoutError):
         return fail(f"cluster {name!r} does not answer", FAILED)
     print(not_running(name), file=sys.stderr)
@@ -190,7 +192,8 @@ def _add_last(parser: argparse.ArgumentParser, default: int, maximum: int) -> No
 
 
 def _count_or_range(text: str) -> int | str:
-    """Return a number of workers, or the text of a range, which the cluster checks."""
+    """Parse the argument of ``scale``. Return a number of workers as an int. Return a range such as
+    ``1..8`` as text, because the cluster checks ranges itself."""
     return text if ".." in text else _count(text)
 
 

@@ -1,7 +1,8 @@
 """Check that modules compiled with mypyc are not out of date with their Python sources.
 
-Python prefers a compiled module, however old it is. pyproject.toml says what can be compiled, and
-with which tool.
+Python imports a compiled module in preference to its source, even if the source is newer. After an
+edit or a ``git pull``, the old code would run without a warning. pyproject.toml lists the modules
+that can be compiled.
 """
 
 import os

@@ -11,7 +11,8 @@ from balancer.text.printable_text import printable_line, quoted
 
 
 def show_events(name: str, words: Mapping[str, Any], as_json: bool) -> int:
-    """Print the latest events, then new ones until the cluster ends or output is closed."""
+    """Print the latest events. Unless ``--no-follow`` was given, then print each new event, until
+    the cluster ends or stdout is closed."""
     for record in follow(name, dict(words)):
         print(json.dumps(record) if as_json else format_event(record), flush=True)
     return OK
@@ -27,7 +28,7 @@ def format_event(record: Mapping[str, Any]) -> str:
 
 
 def time_of_day(date: str) -> str:
-    """Return the local time of day, in the format of the log."""
+    """Return the local time of day of an ISO date, in the format of the log."""
     return datetime.fromisoformat(date).astimezone().strftime("%H:%M:%S.%f")[:-3]
 
 

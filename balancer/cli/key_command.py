@@ -10,11 +10,15 @@ from balancer.net.keys.key_file import KEY_COMMAND, format_line
 
 
 def print_key(argv: list[str]) -> int:
-    """Print a new secret key for a key file. If stdout is a file, first make it private."""
-    from balancer.net.keys.curve import new_secret  # It loads zmq.
+    """Print a new secret key for a key file. If stdout is redirected to a file, first make that
+    file readable only by its owner."""
+    # Imported only here, because it loads zmq, which other commands do not need.
+    from balancer.net.keys.curve import new_secret
 
     parse_command(argv, "key")
-    with suppress(OSError):  # some file systems have no modes; reading the file reports that
+    # Some file systems have no permissions. If the file stays readable by others, the program that
+    # later reads the key reports that.
+    with suppress(OSError):
         if stat.S_ISREG(os.fstat(sys.stdout.fileno()).st_mode):
             os.fchmod(sys.stdout.fileno(), 0o600)
     print(format_line(new_secret()), end="", flush=True)

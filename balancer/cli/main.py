@@ -26,7 +26,8 @@ from balancer.text.run_and_install_commands import PROGRAM, how_to_get_dependenc
 
 def main(argv: list[str]) -> int:
     """Run the command in ``argv`` (without the program's name) and return the exit code."""
-    # Escape what this terminal cannot show: a worker's name or error may hold any character.
+    # A worker's name or error may contain any character. Print an escape for a character that the
+    # terminal's encoding lacks, instead of failing with UnicodeEncodeError.
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     try:
@@ -38,8 +39,8 @@ def main(argv: list[str]) -> int:
     except NothingToRun:
         return OK
     except BrokenPipeError:
-        # The reader has closed the pipe. Without this, Python would print an error when it flushes
-        # at exit.
+        # The program that reads our output, such as head, has closed the pipe. Point stdout at
+        # /dev/null, or Python would print an error when it flushes stdout at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return FAILED
 
@@ -89,7 +90,8 @@ def _command(word: str, argv: list[str]) -> int:
     if word == "worker":
         from balancer.process.child_process import python
 
-        # A new interpreter, so that the worker has loaded no more than one of a launcher.
+        # Replace this process with a fresh interpreter. The worker then has none of the command
+        # line's modules loaded, like a worker that the launcher starts.
         os.execv(sys.executable, [*python("balancer.worker"), *argv])
     if word == "systemd":
         from balancer.cli.systemd_command import print_unit
@@ -113,7 +115,9 @@ def _refuse_impossible_web_servers(config: Config) -> None:
     if config.dashboard_admin and config.dashboard is None:
         raise ConfigError("dashboard_admin needs a page: add --dashboard 127.0.0.1:8080")
     web = {name: name for name in ("httptools", "starlette", "uvicorn")}
-    if config.dashboard:  # first, because its packages include those of HTTP
+    # The dashboard needs all packages of --http and one more. Check it first, so that a single
+    # message lists everything that is missing.
+    if config.dashboard:
         metrics = {"prometheus-client": "prometheus_client"}
         _refuse_without({**web, **metrics}, "the dashboard", "--dashboard")
     if config.http:
@@ -136,7 +140,8 @@ def _refuse_outdated_modules() -> None:
 
 
 def _missing(names: dict[str, str]) -> list[str]:
-    """Return those of the packages that are not installed, without the delay of importing any."""
+    """Return the names of the packages that are not installed. ``names`` maps each package to its
+    module. The modules are only looked up, because importing them would delay the start."""
     import importlib.util
 
     return [name for name, module in names.items() if not importlib.util.find_spec(module)]

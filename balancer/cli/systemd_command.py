@@ -30,21 +30,25 @@ _RESTART = (
 
 
 class Service(NamedTuple):
-    """What differs between the units of a cluster and of a worker."""
+    """The parts of a unit file that differ between a cluster and a worker."""
 
     unit: str
     description: str
     addresses: list[str]
-    """Where it listens."""
+    """The addresses on which the service listens. A port below 1024 needs a capability in the
+    unit."""
     directories: list[str]
-    """The settings that create its directories in /run."""
+    """The lines of the unit that make systemd create the service's directories in /run."""
     variables: Sequence[str]
-    """The variables to copy. Others may hold secrets, and every user can read a unit."""
+    """The names of the environment variables to copy into the unit. No others are copied, because
+    they may hold secrets, and every user can read a unit file."""
     supervision: list[str]
+    """The lines of the unit that say how systemd starts, stops and restarts the service."""
 
 
 def print_unit(argv: Sequence[str], environ: Mapping[str, str]) -> int:
-    """Print a systemd unit file. Raise ConfigError if the arguments would start nothing."""
+    """Print a systemd unit file that runs a cluster or a worker with these arguments. Raise
+    ConfigError if the arguments are invalid."""
     is_for_user = "--user" in argv
     argv = [word for word in argv if word != "--user"]
     service = _worker(argv[1:]) if argv[:1] == ["worker"] else _cluster(argv, environ)
@@ -91,11 +95,13 @@ def _worker(argv: list[str]) -> Service:
             read_secrets(options.key)
     except ValueError as error:
         raise ConfigError(str(error)) from None
-    # A machine may run several workers. The port, or the name of the socket, tells them apart.
+    # A machine may run several workers, and each needs a unit name of its own. So the name ends
+    # with the worker's port, or with the file name of its socket.
     suffix = re.sub(r"\W", "-", re.split("[:/]", options.bind)[-1], flags=re.ASCII)
     directories = _runtime_directories([options.bind.removeprefix("ipc://")], "failover-cluster")
     if directories:
-        directories.append("RuntimeDirectoryPreserve=yes")  # other workers may have sockets there
+        # Keep the directory when this worker stops, because other workers may have sockets in it.
+        directories.append("RuntimeDirectoryPreserve=yes")
     return Service(
         unit=f"failover-cluster-worker-{suffix}",
         description=f"failover-cluster worker on {options.bind}",
@@ -118,7 +124,8 @@ def _instructions(unit: str, is_for_user: bool) -> list[str]:
 
 
 def _user(environ: Mapping[str, str]) -> str:
-    """Return the user who has typed the command, also after sudo."""
+    """Return the name of the user who has typed the command. Under sudo, that is the user who
+    called sudo, and not root."""
     user = environ.get("SUDO_USER") if os.getuid() == 0 else None
     return user or user_name(os.getuid()).lstrip("#")
 
@@ -138,8 +145,12 @@ def _low_ports(addresses: Sequence[str], is_for_user: bool) -> list[str]:
 
 
 def _runtime_directories(paths: Sequence[str], own_name: str) -> list[str]:
-    """Return the RuntimeDirectory= lines for these paths' directories in /run, which only root can
-    create. systemd removes them at the end, so those of other programs are left out."""
+    """Return a RuntimeDirectory= line for each directory in /run that holds one of these paths.
+
+    Only root can create a directory in /run, so systemd must do it. But systemd also removes the
+    directory when the service stops. So a directory that exists already, and does not have our
+    name, gets no line: it may belong to another program.
+    """
     names = {found[1] for path in paths if (found := re.match(r"/run/([\w.-]+)/[^/]*$", path))}
     return [
         f"RuntimeDirectory={name}"
@@ -151,7 +162,9 @@ def _runtime_directories(paths: Sequence[str], own_name: str) -> list[str]:
 def _start(argv: Sequence[str], environ: Mapping[str, str], names: Sequence[str]) -> list[str]:
     directory = _working_directory(environ)
     variables = [f"{name}={environ[name]}" for name in names if environ.get(name)]
-    if directory != os.getcwd():  # a reload follows the link only if the launcher knows it
+    # The working directory is reached through a symbolic link, such as one to the current release.
+    # A reload follows that link again only if the launcher knows its path, which PWD provides.
+    if directory != os.getcwd():
         variables.append(f"PWD={directory}")
     return [
         f"WorkingDirectory={_escaped(directory)}",
@@ -163,9 +176,11 @@ def _start(argv: Sequence[str], environ: Mapping[str, str], names: Sequence[str]
 def _command_line(argv: Sequence[str], environ: Mapping[str, str]) -> str:
     """Return this program with these arguments, quoted for a unit file."""
     program = [os.path.normpath(os.path.join(_working_directory(environ), sys.argv[0]))]
-    if not os.path.exists(program[0]):  # ".." after a link
+    # normpath gives a wrong path if ".." follows a symbolic link.
+    if not os.path.exists(program[0]):
         program = [os.path.abspath(sys.argv[0])]
-    # systemd replaces variables in the arguments, but not in the path of the executable.
+    # systemd expands $NAME in the arguments, so a $ there must be doubled. It does not expand the
+    # path of the executable.
     words = [sys.executable, *(word.replace("$", "$$") for word in (*program, *argv))]
     if PROGRAM.startswith("failover-cluster"):
         words[:2] = program
@@ -178,7 +193,8 @@ def _cluster_supervision(config: Config, environ: Mapping[str, str]) -> list[str
     starts = 1 + max(pool.workers for pool in config.pools)
     return [
         f"ExecReload={_command_line(reload, environ)}",
-        # A cluster without workers of its own may wait for the first one for any length of time.
+        # With Type=notify, systemd waits until the cluster is ready. A cluster that starts no local
+        # workers may wait for its first worker for any length of time, so it gets Type=exec.
         f"Type={'notify' if config.worker_slots() else 'exec'}",
         "# This also limits a reload, which starts one worker after another.",
         f"TimeoutStartSec={math.ceil(starts * config.longest_startup_s() + START_MARGIN_S)}",

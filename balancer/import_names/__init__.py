@@ -1,6 +1,9 @@
-"""Older names of this package: ``workers`` and ``run_cluster``, where a project has no such module.
+"""The modules that provide this project's older import names, ``workers`` and ``run_cluster``.
 
-``_failover_cluster.py`` has every Python of an environment look here for these names after all
-other places. The folder itself is on no search path. Do not rename it: each editable install has a
-copy of that file, which looks for this name and which ``git pull`` does not update.
+A user's project may have its own modules with these names, which must win. So this folder is not on
+``sys.path``. Instead, ``_failover_cluster.py`` installs an import hook that looks here after all
+other places have failed.
+
+Do not rename this folder. Each editable install has a copy of ``_failover_cluster.py`` that looks
+for the folder by name, and ``git pull`` does not update that copy.
 """

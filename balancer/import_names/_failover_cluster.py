@@ -1,8 +1,9 @@
 """Start the command ``failover-cluster``, and help Python to find ``workers`` and ``run_cluster``.
 
-An install puts this file beside the installed packages, where no ``balancer`` of a project can hide
-it. ``zz_failover_cluster.pth``, or from Python 3.15 on ``zz_failover_cluster.start``, has every
-Python of the environment call ``install``.
+The installer copies this file to the top of site-packages. It is outside the package ``balancer``,
+so it can be imported even if a user's project has its own ``balancer``. Every Python of the
+environment calls ``install`` at its start, because of ``zz_failover_cluster.pth`` or, from Python
+3.15 on, ``zz_failover_cluster.start``.
 """
 
 import os
@@ -17,12 +18,13 @@ def run() -> int:
         sys.path.insert(0, next(filter(_has_package, places)))
         import balancer  # noqa: F401
 
-        # Installed packages may have modules that are called like some of the standard library.
+        # Take the directory off the front of the path again. It may be site-packages, where a
+        # module with the name of a standard module would hide the standard one.
         del sys.path[0]
         from balancer.cli.main import main
 
         return main(sys.argv[1:])
-    except KeyboardInterrupt:  # before there was anything to stop
+    except KeyboardInterrupt:  # Ctrl-C came before the program had set up its own handling
         return 130
 
 
@@ -36,10 +38,11 @@ def install() -> None:
 
 
 class _ProjectFolders:
-    """An import finder that prefers a project's ``tests`` and ``workers`` to our checkout's.
+    """An import finder that prefers the ``tests`` and ``workers`` of a user's project to ours.
 
-    After an editable install, the checkout is on the path. Python would take its packages of these
-    names, although the project comes first.
+    After an editable install, our checkout is on ``sys.path``, and it has packages with these two
+    names. Python prefers a regular package to a folder without ``__init__.py``, even if that folder
+    is earlier on the path. So this finder searches only the entries before our checkout.
     """
 
     def find_spec(self, name: str, *_: object) -> object:
@@ -49,8 +52,9 @@ class _ProjectFolders:
 
 
 class _OlderNames:
-    """A last-resort import finder for ``workers`` and ``run_cluster``, and for a
-    ``balancer.client`` that a project hides."""
+    """The last finder that Python asks. It looks for ``workers`` and ``run_cluster`` in the folder
+    ``balancer/import_names``. If a project's own ``balancer`` hides ours, it also supplies a
+    ``balancer.client`` that explains the problem."""
 
     def find_spec(self, name: str, *_: object) -> object:
         if name not in ("workers", "run_cluster", "balancer.client"):
@@ -60,13 +64,15 @@ class _OlderNames:
 
 
 def _find(name: str, places: list[str]) -> object:
-    from importlib.machinery import PathFinder  # Not before it is needed: every Python comes here.
+    # Imported only here, because every Python of the environment loads this file at its start.
+    from importlib.machinery import PathFinder
 
     return PathFinder.find_spec(name, places)
 
 
 def _has_package(place: str) -> bool:
-    """Return True if the directory has all of ``balancer``, unlike in an editable install."""
+    """Return True if this directory contains our package ``balancer``. That is true of a checkout,
+    and of site-packages unless the install is editable."""
     return os.path.exists(os.path.join(place, "balancer", "import_names", "__init__.py"))
 
 

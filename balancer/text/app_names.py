@@ -4,21 +4,24 @@ from typing import Any, NamedTuple
 
 
 class FactoryCall(NamedTuple):
-    """What a factory is called with."""
+    """The arguments for a factory: the function that creates the web application."""
 
     arguments: tuple[Any, ...]
     keywords: dict[str, Any]
 
 
 def without_arguments(spec: str) -> str:
-    """Return ``module:attribute``. Names and messages use this, as arguments may be secret."""
+    """Return only the ``module:attribute`` of an application's name. Pool names and messages use
+    this form, because the arguments of a factory may contain secrets."""
     return spec.partition("(")[0].rstrip()
 
 
 def split_app(spec: str) -> tuple[str, FactoryCall | None]:
-    """Return ``module:attribute``, and what to call it with; None if there are no parentheses.
+    """Split an application's name into ``module:attribute`` and the arguments for its factory. The
+    second part is None if the name has no parentheses.
 
-    Raise ValueError unless all arguments are literals. Its text has none of them.
+    Raise ValueError unless all arguments are literals. The error message does not quote the
+    arguments, because they may contain secrets.
     """
     name, (_, parenthesis, rest) = without_arguments(spec), spec.partition("(")
     try:
@@ -31,11 +34,11 @@ def split_app(spec: str) -> tuple[str, FactoryCall | None]:
 
 
 def _read_call(source: str) -> FactoryCall:
-    import ast  # Most clusters need no such module.
+    import ast  # Imported only here, because most clusters never need it.
 
     match ast.parse(source, mode="eval").body:
         case ast.Call(ast.Name(), arguments, pairs):
             keywords = {pair.arg: ast.literal_eval(pair.value) for pair in pairs if pair.arg}
-            if len(keywords) == len(pairs):  # none is repeated, and none is **
+            if len(keywords) == len(pairs):  # no keyword is repeated, and there is no **mapping
                 return FactoryCall(tuple(map(ast.literal_eval, arguments)), keywords)
     raise ValueError("not one call")

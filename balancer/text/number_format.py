@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 NOTHING = "·"
-"""Stands for a missing value in a table."""
+"""The sign that a table shows in place of a missing value."""
 
 
 def plural(amount: int, one: str, many: str = "", write: Callable[[int], str] = str) -> str:
@@ -12,7 +12,8 @@ def plural(amount: int, one: str, many: str = "", write: Callable[[int], str] = 
 
 
 def number(value: float) -> str:
-    """Format a number with at least three digits: ``12,345``, ``12.3``, ``0.05``."""
+    """Format a number with three significant digits, or from 100 on as a whole number: ``0.05``,
+    ``12.3``, ``12,345``."""
     if value >= 100 or value == int(value):
         return f"{value:,.0f}"
     return f"{value:.3g}"

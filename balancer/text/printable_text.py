@@ -8,7 +8,7 @@ MESSAGE_CHARACTERS_MAX = 1500
 # Characters that could move the cursor, colour the screen, begin a line or reverse the text.
 _CONTROLS = [*range(0x20), *range(0x7F, 0xA0), 0x2028, 0x2029, *range(0x202A, 0x202F)]
 _CONTROLS += range(0x2066, 0x206A)
-# Written as in JSON, so that JSON text stays valid.
+# The escapes have JSON's syntax, so that a JSON text is still valid after it has been escaped.
 _ESCAPES = {code: f"\\u{code:04x}" for code in _CONTROLS}
 _ESCAPES_IN_BLOCKS = {code: text for code, text in _ESCAPES.items() if chr(code) not in "\n\t"}
 _ESCAPES |= {ord("\n"): r"\n", ord("\t"): r"\t"}
@@ -27,7 +27,8 @@ def printable_block(text: str) -> str:
 def marked_lines(text: str) -> list[str]:
     """Split a log message into lines, and prefix all but the first with "| ", so that text from a
     user cannot pass for a log entry."""
-    first, *rest = text.removesuffix("\n").split("\n")  # splitlines would split at more characters
+    # Not splitlines(), which would also split at other control characters, such as a form feed.
+    first, *rest = text.removesuffix("\n").split("\n")
     return [first, *(f"| {line}" for line in rest)]
 
 

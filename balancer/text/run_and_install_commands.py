@@ -6,7 +6,8 @@ import sys
 
 _SCRIPT = "failover-cluster"
 _MODULES = {"balancer.__main__": "balancer", "run_cluster": "run_cluster"}
-"""The modules that run the command, each with the name that users type after ``python -m``."""
+"""Maps the name of each module that can start the program to the name that users type after
+``python -m``."""
 _ROOT = os.path.abspath(os.path.join(__file__, "..", "..", ".."))
 _CHECKOUT_SCRIPT = os.path.join(_ROOT, "run_cluster.py")
 PYTHON = shlex.quote(sys.orig_argv[0] if sys.orig_argv else sys.executable)
@@ -24,8 +25,11 @@ def command_name(program: str, module: str | None) -> str:
 
 
 def _to_type(program: str, module: str | None) -> str:
-    """Return the shell command that starts a cluster, for hints in messages: as the user typed it
-    or, in a worker or a client process, one that works in this installation."""
+    """Return the shell command that starts this program, for hints in messages.
+
+    If this process was started by such a command, return the command as the user typed it. In other
+    processes, such as a worker or a client, return a command that works in this installation.
+    """
     if module in _MODULES:
         return f"{PYTHON} -m {_MODULES[module]}"
     if os.path.basename(program) == "run_cluster.py":
@@ -66,8 +70,8 @@ def how_to_install(packages: str) -> str:
 
 
 def how_to_get_dependencies(arguments: str) -> str:
-    """Return the shell commands to suggest if pyzmq or msgpack is missing. In a git checkout they
-    also run Python again with these arguments."""
+    """Return the shell commands to suggest if pyzmq or msgpack is missing. In a git checkout, the
+    commands create a virtual environment, and then run its Python with ``arguments``."""
     if not os.path.exists(_CHECKOUT_SCRIPT):
         return how_to_install("pyzmq msgpack")
     install = f".venv/bin/pip install -e {shlex.quote(os.path.relpath(_ROOT))}"
@@ -76,5 +80,6 @@ def how_to_get_dependencies(arguments: str) -> str:
 
 _SPEC = getattr(sys.modules["__main__"], "__spec__", None)
 PROGRAM = command_name(sys.argv[0], _SPEC and _SPEC.name)
+"""The name of this program in usage and error messages."""
 TO_TYPE = _to_type(sys.argv[0], _SPEC and _SPEC.name)
-"""How the user starts the program, for hints that can be copied."""
+"""The shell command that starts this program, for hints that the user can copy."""

@@ -3,14 +3,16 @@
 from collections.abc import Collection
 
 SIMILARITY_MIN = 0.8
-"""difflib's ratio from which a word counts as misspelt. Its default, 0.6, pairs unrelated words."""
+"""The least similarity, as difflib measures it, at which a word counts as a misspelling of a name.
+difflib's default of 0.6 also matches unrelated words."""
 ABBREVIATION_CHARACTERS_MIN = 3
 TYPO_CHARACTERS_MIN = 4
 
 
 def intended_name(word: str, names: Collection[str]) -> str | None:
-    """Return the name that the word misspells, or the only one that begins with it, or None."""
-    import difflib  # Needed only after a mistake.
+    """Return the name of which ``word`` is a misspelling, or else the only name that begins with
+    ``word``. Return None if there is neither."""
+    import difflib  # Imported only here, because it is needed only after a user's mistake.
 
     misspelt = difflib.get_close_matches(word, names, n=1, cutoff=SIMILARITY_MIN)
     misspelt += [name for name in names if _is_typo(word, name)]
@@ -21,8 +23,9 @@ def intended_name(word: str, names: Collection[str]) -> str | None:
 
 
 def _is_typo(word: str, name: str) -> bool:
-    """Return True if one letter is wrong or two are swapped. In a short word, that lowers the ratio
-    below SIMILARITY_MIN."""
+    """Return True if ``word`` is ``name`` with one wrong letter or with two letters swapped.
+    difflib misses such a typo in a short word, where it lowers the similarity below
+    SIMILARITY_MIN."""
     if len(word) != len(name) or len(word) < TYPO_CHARACTERS_MIN:
         return False
     pairs = [(typed, right) for typed, right in zip(word, name, strict=True) if typed != right]

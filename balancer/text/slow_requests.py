@@ -9,8 +9,12 @@ DEADLOCKED = f"it has waited for a call to its own pool: {OWN_POOL}"
 
 
 def fix_for_hang(task_timeout_s: float | None, is_deadlocked: bool, option: str) -> str:
-    """Return what helps a request that was stopped. ``task_timeout_s`` is set if a task's own limit
-    was hit. ``option`` says where the ``try_timeout`` of its pool is set."""
+    """Return the advice for the log after a request was stopped because it took too long.
+
+    ``task_timeout_s`` is the ``try_timeout`` of the function's ``@task``, if that was the limit.
+    ``is_deadlocked`` means that the handler waited for a call to its own pool. ``option`` tells the
+    user where to set the pool's ``try_timeout``, for example ``--try-timeout``.
+    """
     if is_deadlocked:
         return DEADLOCKED
     if task_timeout_s is None:

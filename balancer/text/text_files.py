@@ -12,20 +12,25 @@ LINE_CHARACTERS_MAX = 128 << 20
 
 
 def read_lines(chunks: Iterable[bytes], encoding: str = "utf-8") -> Iterator[str]:
-    """Decode chunks of bytes and yield each line, without its end, as soon as it is complete. The
-    caller checks each with ``check_line``.
+    """Decode chunks of bytes, and yield each line without its line end as soon as it is complete.
+    Bytes that are not UTF-8 raise no error here, so the caller must pass each line to
+    ``check_line``.
 
-    ``encoding`` applies unless the first bytes show another one. Raise ValueError if UTF-16 or
-    UTF-32 is damaged, or if a line is too long: its end may never come.
+    ``encoding`` applies unless the first bytes show another encoding. Raise ValueError if UTF-16 or
+    UTF-32 text is damaged. Also raise it if a line is too long, because an endless input without a
+    line end would fill the memory.
     """
     unfinished: list[str] = []
     follows_return, number, characters = False, 1, 0
     for text in filter(None, _decode(iter(chunks), encoding)):
         text = text.removeprefix("\n") if follows_return else text
-        *ends, rest = _LINE_END.split(text) if "\n" in text or "\r" in text else [text]  # faster
+        # A very long line arrives in many chunks without a line end. For such a chunk, the two
+        # tests with `in` are hundreds of times as fast as the regular expression.
+        *ends, rest = _LINE_END.split(text) if "\n" in text or "\r" in text else [text]
         follows_return = text.endswith("\r")
         for end in ends:
-            # Files that were joined with cat have a mark at the start of each.
+            # If several files were joined with cat, a byte-order mark may stand at the start of any
+            # line.
             yield "".join([*unfinished, end]).lstrip(_BYTE_ORDER_MARK)
             unfinished.clear()
         unfinished.append(rest)
@@ -64,17 +69,19 @@ def lookalike_hint(character: str) -> str:
 
 
 def _decode(chunks: Iterator[bytes], encoding: str) -> Iterator[str]:
-    import json  # A cluster without a configuration file starts sooner without it.
+    import json  # Imported only here, so that a cluster without a configuration file starts sooner.
 
     start = b""
     for chunk in chunks:
         start += chunk
-        # The writer of a short line may wait for its answer before it writes more.
+        # Detecting the encoding takes four bytes. But a program that writes to our pipe may send a
+        # shorter line and then wait for the answer, so a complete line must be enough, too.
         if len(start) >= _BYTES_TO_DETECT or (start.strip() and start.endswith((b"\n", b"\r"))):
             break
     if (detected := json.detect_encoding(start)) != "utf-8":
         encoding = detected
-    elif encoding == "ascii":  # the C locale, as under cron
+    elif encoding == "ascii":
+        # ASCII comes from the C locale, as under cron. The text is more likely to be UTF-8.
         encoding = "utf-8"
     is_wide = encoding.startswith(("utf-16", "utf-32"))
     decoder = codecs.getincrementaldecoder(encoding)("strict" if is_wide else "surrogateescape")

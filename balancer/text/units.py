@@ -5,7 +5,8 @@ import re
 from balancer.text.printable_text import quoted
 
 SECONDS_MAX = 1e9
-"""The longest timeout: 31 years. A message has no room for the milliseconds of much longer ones."""
+"""The longest timeout, about 31 years. Messages carry a timeout as a number of milliseconds, and a
+much longer one would not fit."""
 
 _NUMBER_AND_UNIT = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,25})?) ?([A-Za-z]*)")
 _UNITS_S = {"": 1, "s": 1, "m": 60, "h": 3600}
@@ -48,7 +49,8 @@ def parse_size_bytes(text: str) -> int:
     match = _NUMBER_AND_UNIT.fullmatch(text.strip())
     unit_bytes = match and _UNITS_BYTES.get(match[2].lower())
     if match and unit_bytes:
-        # A float would lose the last digits of a long number, so only fractions become one.
+        # A float would lose the last digits of a long whole number, so float() is used only for a
+        # number with a decimal point.
         number = float(match[1]) if "." in match[1] else int(match[1])
         size_bytes = number * unit_bytes
         if size_bytes == int(size_bytes):

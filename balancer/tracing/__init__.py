@@ -1,1 +1,2 @@
-"""OpenTelemetry spans for calls and attempts. Only ``otel`` loads the modules that make them."""
+"""OpenTelemetry spans for calls and attempts. The modules that import OpenTelemetry are loaded only
+if the option ``otel`` is set."""

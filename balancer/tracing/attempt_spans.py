@@ -1,7 +1,8 @@
-"""The spans that a worker records: its own attempts, and those that other workers have lost.
+"""The OpenTelemetry spans that a worker records: for its own attempts, and for lost attempts.
 
-A worker that dies exports nothing. The balancer therefore passes each attempt that ended without a
-reply on to another worker (``server/reports/lost_attempts.py``).
+An *attempt* is one run of a request on one worker. It is *lost* if it ends without a reply, as when
+its worker dies. A dead worker cannot export its span. So the balancer passes the facts of each lost
+attempt to another worker (``server/reports/lost_attempts.py``), which records the span.
 """
 
 import sys
@@ -22,7 +23,8 @@ from balancer.wire.trace_context import LostAttempt, lost_attempts_in, parent_in
 from balancer.wire.worker_reply import decode_worker_reply
 
 _OUTCOMES = {Outcome.NOTHING: "empty", Outcome.DONE: "answer"}
-"""The outcomes that ``trace`` and ``tried`` call by another word."""
+"""The words for two outcomes in a span's ``failover.outcome``. They are the words that the command
+``trace`` and a reply's list ``tried`` use. Other outcomes go by the value of their enum member."""
 
 
 class AttemptSpans:
@@ -31,14 +33,16 @@ class AttemptSpans:
     def __init__(self, worker: str) -> None:
         self._worker = worker
         self._open: dict[tuple[str, int], Span] = {}
-        """By the id of the request and the number of the attempt."""
+        """The spans that have not ended yet, by the id of the request and the number of the
+        attempt."""
 
     def start(self, task: Task) -> "AttemptSpan":
         """Start the span of an attempt, as a child of its caller's span if there is one."""
         return self._start(task, task.route, _caller_of(task), SpanKind.SERVER, {})
 
     def start_http(self, task: Task, request: HttpRequest) -> "AttemptSpan":
-        """Start the span of a web application's attempt, and name it in the request's headers."""
+        """Start the span of an attempt of a web application. Where ``pass_on`` allows it, also make
+        this span the parent in the request's header ``traceparent``."""
         parent = http_requests.read_context(request, _caller_of(task))
         attributes = http_requests.attributes_of(request)
         method = str(attributes["http.request.method"]).replace("_OTHER", "HTTP")
@@ -65,11 +69,14 @@ class AttemptSpans:
 
     def _on_ended(self, task: Task) -> None:
         self._open.pop((task.id, task.attempt), None)
-        # Not earlier: if this worker dies first, the balancer passes them on again.
+        # The lost attempts that came with this request are recorded only at its end. If this worker
+        # dies before it replies, the balancer passes them to another worker, and they would be
+        # recorded twice.
         self.record_lost(task)
 
     def record_lost(self, task: Task) -> None:
-        """Record the lost attempts that have come with a request or a ping."""
+        """Record a span for each lost attempt that the balancer has attached to this request or
+        ping."""
         for lost in lost_attempts_in(task.trace):
             _record_lost(lost)
 
@@ -83,7 +90,8 @@ class AttemptSpans:
 
 
 class AttemptSpan:
-    """The span of one attempt. It is current in ``with`` blocks: one, or one for each chunk."""
+    """The span of one attempt. Run the user's code in a ``with`` block of this object, so that the
+    span is the current one there. A stream enters the block again for each chunk."""
 
     _token: Token[Context]
     _has_failed_response = False
@@ -91,18 +99,22 @@ class AttemptSpan:
     def __init__(self, span: Span, inside: Context, on_ended: Callable[[], None]) -> None:
         self.span = span
         self.inside = inside
-        """The context of the user's code."""
+        """The OpenTelemetry context that is active while the user's code runs in the ``with``
+        block."""
         self._on_ended: Callable[[], None] | None = on_ended
 
     def __enter__(self) -> None:
         self._token = context.attach(self.inside)
 
     def __exit__(self, *_: object) -> None:
-        self.inside = context.get_current()  # a generator may yield inside a span of its own
+        # A generator may yield while a span of its own is current. Keep that context, so that the
+        # generator continues in it for the next chunk.
+        self.inside = context.get_current()
         context.detach(self._token)
 
     def record_status(self, status: int) -> None:
-        """Add the status of an HTTP response, or 0 if that has not begun."""
+        """Add the status code of the HTTP response to the span. A ``status`` of 0 means that the
+        response has not begun, and is ignored."""
         if status and self._on_ended is not None:
             self.span.set_attribute("http.response.status_code", status)
             if status >= 500:
@@ -111,7 +123,8 @@ class AttemptSpan:
                 self.span.set_status(StatusCode.ERROR)
 
     def end(self, reply: Sequence[bytes] | None) -> None:
-        """End the span with the worker's last reply, or with None if nobody waits for one."""
+        """End the span, with the outcome that the worker's last reply shows. ``reply`` is None if
+        the attempt was cancelled. Further calls do nothing."""
         on_ended, self._on_ended = self._on_ended, None
         if on_ended is not None:
             outcome = "cancelled" if reply is None else self._record_reply(reply)

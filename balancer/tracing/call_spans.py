@@ -17,10 +17,11 @@ Item = TypeVar("Item")
 
 
 class CallSpan:
-    """A child of the caller's current span. It ends with its ``with`` block.
+    """The span of one call, map or stream. It is a child of the caller's current span, and ends
+    with its ``with`` block.
 
-    It never becomes the current span, because the caller's own code runs between the items of a map
-    or a stream.
+    It never becomes the current span itself. The caller's own code runs between the items of a map
+    or a stream, and the spans of that code would wrongly become children of this one.
     """
 
     def __init__(self, what: str, route: str | None) -> None:
@@ -28,7 +29,8 @@ class CallSpan:
         fields: dict[str, str] = {}
         PROPAGATOR.inject(fields, set_span_in_context(self._span))
         self.header_fields = parent_in(fields) or None
-        """What makes the attempts of a request children of this span."""
+        """The trace context to send in the header of each request, or None if there is none. It
+        makes the spans of the workers' attempts children of this span."""
 
     def record(self, reply: Reply) -> Reply:
         """Mark the span as failed if the reply is an error. Return the reply."""
@@ -51,7 +53,9 @@ class CallSpan:
         self.end(error)
 
     def end(self, error: BaseException | None = None) -> None:
-        """End the span. A cancellation, or a ``break`` in a loop, is no failure."""
+        """End the span, and mark it as failed if ``error`` is an ``Exception``. Other errors, such
+        as a cancellation or the ``GeneratorExit`` after a ``break`` in the caller's loop, are no
+        failure."""
         if isinstance(error, ClusterError):
             self.record(error.reply)
         elif isinstance(error, Exception):
@@ -69,9 +73,9 @@ class CallSpan:
             yield from items
 
     async def around_async(self, items: AsyncGenerator[Item, None]) -> AsyncGenerator[Item, None]:
-        """Do the same as ``around`` on an event loop."""
+        """Yield the items of an async generator, and end the span when the iteration ends."""
         with self:
             async with aclosing(items):
                 async for item in items:
                     yield item
-                    del item  # it may be large
+                    del item  # Do not keep a large item in memory while waiting for the next.

@@ -1,7 +1,9 @@
-"""What the span of a web application's attempt reads from the HTTP request, and changes in it.
+"""Read the trace context and the span attributes from an HTTP request, and update its header
+``traceparent``. This is for the span that a worker records around a web application.
 
-An application with instrumentation of its own must record the same spans as without ours. So its
-code gets no current span from us, and its sampler sees the decision that the caller has made.
+The application may have OpenTelemetry instrumentation of its own, which must record the same spans
+as it would without our span. So our span is not made current for such an application, and the
+sampling decision in the caller's header is never changed.
 """
 
 import sys
@@ -14,24 +16,27 @@ from balancer.tracing.tracer import PROPAGATOR
 from balancer.wire.http_messages import HttpRequest
 
 _INSTRUMENTATIONS = ("opentelemetry.instrumentation.asgi", "opentelemetry.instrumentation.wsgi")
-"""The instrumentation of each web framework imports one of these."""
+"""The modules by which to recognise instrumentation: OpenTelemetry's instrumentation of each web
+framework imports one of them."""
 _KNOWN_METHODS = {"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"}
 
 
 def has_instrumentation() -> bool:
-    """Return True if OpenTelemetry's instrumentation for web applications is loaded. Below a
-    current span, it would ignore the headers and record no server span."""
+    """Return True if OpenTelemetry's instrumentation for web applications is loaded. If our span
+    were current, that instrumentation would ignore the request's headers and record no server
+    span."""
     return any(name in sys.modules for name in _INSTRUMENTATIONS)
 
 
 def read_context(request: HttpRequest, base: Context) -> Context:
-    """Return ``base`` with the trace and the baggage that the user's propagators find."""
+    """Return the context ``base``, extended by the trace and the baggage in the request's headers.
+    They are read with the propagators that the user has configured."""
     return propagate.extract(_headers_of(request), base)
 
 
 def attributes_of(request: HttpRequest) -> dict[str, str | int]:
-    """Return the attributes of the conventions for HTTP servers. The query is left out, because it
-    may have secrets."""
+    """Return the span attributes that OpenTelemetry's semantic conventions define for an HTTP
+    server. The query string is left out, because it may contain secrets."""
     method, client, server = request["method"], request["client"], request["server"]
     found = {
         "http.request.method": method if method in _KNOWN_METHODS else "_OTHER",
@@ -48,8 +53,12 @@ def attributes_of(request: HttpRequest) -> dict[str, str | int]:
 
 
 def pass_on(request: HttpRequest, attempt: Span, *, may_begin_trace: bool) -> None:
-    """Name the attempt in ``traceparent``, so that a framework that reads the header puts its spans
-    below the attempt. The caller's trace and its flags never change."""
+    """Write the span ``attempt`` into the request's header ``traceparent``, so that a framework
+    that reads the header records its spans as children of the attempt.
+
+    If the caller has sent the header, it is replaced only if the trace id and the flags stay the
+    same. If the caller has sent none, it is added only with ``may_begin_trace``.
+    """
     caller = get_current_span(PROPAGATOR.extract(_headers_of(request), Context()))
     theirs, ours = caller.get_span_context(), attempt.get_span_context()
     is_same = (theirs.trace_id, theirs.trace_flags) == (ours.trace_id, ours.trace_flags)

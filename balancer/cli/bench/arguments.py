@@ -37,8 +37,8 @@ class BenchArguments(NamedTuple):
 
 
 def parse_bench(argv: Sequence[str]) -> BenchArguments:
-    """Parse the arguments. Raise ConfigError if they are wrong, and Done if they only asked for
-    help."""
+    """Parse the arguments of ``bench``. Raise ConfigError if they are wrong, and NothingToRun if
+    they only asked for help."""
     flags = parse_command(argv, "bench", _add_options)
     for one, other in (("rate", "concurrency"), ("request", "payload")):
         if one in flags and other in flags:
@@ -145,7 +145,8 @@ def _from_file_or_size(text: str) -> bytes:
 
 
 def _read(path: str) -> bytes:
-    """Return the content of a file. A pipe or a device has a limit, because it may never end."""
+    """Return the content of a file. A pipe or a device may never end, so raise ValueError if it
+    gives more than PIPE_BYTES_MAX."""
     with open(path, "rb") as file:
         content = file.read(-1 if os.path.isfile(path) else PIPE_BYTES_MAX)
         if file.read(1):

@@ -90,7 +90,8 @@ def _measure(plan: BenchPlan, address: str, cluster: str | None, key: str | None
         progress.draw(now_s, load.stats)
 
     with contextlib.ExitStack() as at_end:
-        # Ctrl-C only stops the load, so that the results so far are printed.
+        # During the run, Ctrl-C only stops the load, so that the results so far are printed. The
+        # inner call installs that handler, and the callback restores the previous one.
         at_end.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, load.interrupt))
         if plan.kill_every_s is not None and cluster is not None:
             killer = WorkerKiller(cluster, plan.kill_every_s, plan.duration_s, started_at)

@@ -27,7 +27,8 @@ class LoadGenerator:
         self.stats = RunStats(plan.duration_s)
         self._request = PackedRequest(plan.payload, plan.timeout_s)
         self._started_at = started_at
-        # The owner of each call is the time at which it was due.
+        # The connection keeps a value of our choice with each call, as ``call.owner``. Here that is
+        # the time at which the request was due, from which its latency is measured.
         self._connection: Connection[float] | SeveralAddresses[float] = connect(
             address, started_at, key, may_be_plain=False
         )
@@ -37,7 +38,7 @@ class LoadGenerator:
         self.is_unreachable = False
         """True if no connection was established before the first request timed out."""
         self.refusal: str | None = None
-        """The error text if the cluster has refused the key from the start."""
+        """The error text if the cluster has refused our key before it answered any request."""
 
     def interrupt(self, *_signal: object) -> None:
         """End the benchmark soon, without waiting for answers. Safe to call in a signal handler."""
@@ -86,5 +87,6 @@ class LoadGenerator:
         now_s = monotonic() - self._started_at
         deadline_s = self._connection.next_deadline() - self._started_at
         until_s = min(self.schedule.next_due_s(), deadline_s, self._next_tick_s)
-        # Not poll or epoll: their timeouts are whole milliseconds.
+        # select takes a timeout in microseconds. poll and epoll round it to whole milliseconds,
+        # which would delay the requests that are due.
         select.select(self._connection.filenos(), (), (), max(0.0, until_s - now_s))

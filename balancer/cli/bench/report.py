@@ -15,8 +15,8 @@ TITLE_COLUMNS = 13
 HISTOGRAM_ROWS_MAX = 12
 HISTOGRAM_BAR_COLUMNS = 48
 TIMELINE_COLUMNS_MAX = 51
-"""Width of the timeline chart. It exceeds the time slots of a run, because the last answers arrive
-after its end."""
+"""The greatest width of the timeline chart. A run is divided into at most 50 intervals, and one
+more column is for the answers that arrive after its planned end."""
 
 _EIGHTHS = " ▏▎▍▌▋▊▉█"
 _HEIGHTS = " ▁▂▃▄▅▆▇█"
@@ -144,9 +144,10 @@ def heights(values: Sequence[float], largest: float) -> str:
 
 
 def _histogram(result: Result) -> list[str]:
-    """Return the lines of the latency histogram, with one or more buckets in each.
+    """Return the lines of the latency histogram. Each line shows one or more buckets.
 
-    The rare long latencies share one row. Otherwise they would take most of the rows.
+    The buckets with the slowest 0.1 % of the requests share the last line. Otherwise a few outliers
+    would take up most of the lines.
     """
     rows = _histogram_rows(result["histogram"])
     largest = max((count for _, count in rows), default=0)
@@ -168,7 +169,8 @@ def _histogram_rows(classes: Sequence[Mapping[str, Any]]) -> list[tuple[str, int
             rest += one["count"]
         seen += one["count"]
     step = -(-len(body) // HISTOGRAM_ROWS_MAX)
-    # Grouped from the end, because the last row's limit is where the remaining latencies begin.
+    # The buckets are grouped from the slow end. If they do not divide evenly, the incomplete group
+    # is then the first row, and the last row ends where the row of the outliers begins.
     groups = [body[max(0, end - step) : end] for end in range(len(body), 0, -step or -1)][::-1]
     rows = [
         (f"≤ {_limit(group[-1]['up_to_ms'])}", sum(one["count"] for one in group))

@@ -1,4 +1,5 @@
-"""Count the outcomes and latencies of a benchmark run, and build its result as JSON. No I/O."""
+"""Count the outcomes and latencies of a benchmark run, and build its result as JSON. This module
+performs no I/O."""
 
 import math
 from bisect import bisect_left
@@ -18,11 +19,11 @@ _COARSE_STEP_US = 10_000
 
 
 class Latencies:
-    """Counts latencies with a precision of one microsecond, in bounded memory.
+    """Counts latencies in bounded memory, by keeping one counter for each rounded value.
 
-    From 100 ms the precision is 0.1 ms, from 10 s it is 10 ms, so every value above 1 ms
-    has at least four exact digits. There are at most 300,000 counters within the longest deadline
-    of a cluster, however long the run is.
+    The precision is one microsecond below 100 ms, 0.1 ms below 10 s, and 10 ms above. So every
+    value above 1 ms has at least four exact digits. Latencies up to five minutes need fewer than
+    300,000 counters, however long the run is.
     """
 
     def __init__(self) -> None:
@@ -59,7 +60,8 @@ class Latencies:
         return found
 
     def _rank(self, share: float) -> int:
-        # Rounded first, so that a floating-point error does not raise the result by one.
+        # The product may lie just above a whole number because of a floating-point error. Round it
+        # first, so that ceil() does not return a rank that is too high by one.
         return max(1, math.ceil(round(share * self.count, 6)))
 
     def classes(self, limits_s: Sequence[float]) -> Counter[int]:
@@ -78,9 +80,11 @@ SLOTS_S = (0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0, 60.0, 120.0, 300.0, 6
 
 
 class Timeline:
-    """A benchmark's answers, failures, killed workers and longest latency, per time interval.
+    """A benchmark's answers, failures, killed workers and longest latency, for each interval of
+    time.
 
-    Times are seconds since the start. Answers after the planned end get further slots.
+    An interval is called a slot here. Times are seconds since the start. If answers arrive after
+    the planned end of the run, more slots are added for them.
     """
 
     def __init__(self, duration_s: float) -> None:
@@ -134,9 +138,10 @@ class RunStats:
     def __init__(self, duration_s: float) -> None:
         self.sent = 0
         self.answers: Counter[StatusAndReason] = Counter()
-        """Replies from a balancer, by status and reason."""
+        """The number of replies from the balancer, by status and reason."""
         self.unanswered: Counter[str] = Counter()
-        """Requests without a reply, by the reason that the client reports."""
+        """The number of requests that got no reply from the balancer, by the reason that the client
+        reports."""
         self.ok = Latencies()
         self.failed = Latencies()
         """Latencies of the requests that ended without status 200."""
@@ -209,7 +214,8 @@ def result(run: Run, plan: BenchPlan, schedule: Schedule, stats: RunStats) -> Re
 
     All keys are always present. Missing values are null, 0 or empty.
     """
-    # The time until the last answer counts. Waiting for requests that were never answered does not.
+    # The throughput is measured over the planned duration, or until the last answer if that came
+    # later. Time spent after that, waiting for requests that were never answered, is left out.
     measured_s = max(min(run.took_s, plan.duration_s), stats.last_answer_at_s)
     by_status = Counter[str]()
     by_reason = Counter[str]()

@@ -29,12 +29,14 @@ class BenchPlan:
 
 
 BURST_MAX = 64
-"""Most requests that are sent before the next check for answers."""
+"""The largest number of requests that the open loop sends in a row before it checks for answers."""
 LATE_S = 0.01
 LATE_SHARE_MAX = 0.01
-"""Largest share of late requests with which the rate still counts as kept."""
+"""The largest share of requests that may be sent late (by more than LATE_S) for the report to say
+that the schedule was kept."""
 OVERTIME_S = 0.25
-"""How long after the planned end of a run its overdue requests may still be sent."""
+"""How long after the planned end of a run a sender that has fallen behind may still send the
+requests that were due."""
 
 
 class ClosedLoop:
@@ -63,7 +65,7 @@ class OpenLoop:
         self.planned = math.ceil(rate_per_s * duration_s - 1e-6)
         self.sent = 0
         self.late = 0
-        """Requests that were sent more than LATE_S after they were due."""
+        """The number of requests that were sent more than LATE_S after they were due."""
         self.behind_max_s = 0.0
         self._rate_per_s = rate_per_s
         self._ends_at_s = duration_s + OVERTIME_S

@@ -34,7 +34,8 @@ class WorkerKiller(threading.Thread):
         self._last = ""
         self._must_stop = threading.Event()
         self._done: deque[tuple[float, str]] = deque()
-        """The time and the error, if any, of each kill that is not yet recorded."""
+        """The kills that this thread has tried, until ``record_kills`` moves them into the
+        statistics. Each has its time since the start, and why it failed, or "" if it succeeded."""
 
     def stop(self) -> None:
         """Stop the thread. After this returns, no worker is killed."""

@@ -18,16 +18,17 @@ from balancer.control.queries import NotRunning, connect
 from balancer.process.event_loop import Loop, ResettableTimer
 
 ESCAPE_S = 0.05
-"""A terminal sends the rest of a key's escape sequence within this time."""
+"""How long to wait for the rest of an escape sequence, such as that of an arrow key. If nothing
+follows the escape character in this time, the user has pressed the Escape key."""
 DRAW_EVERY_S = 0.05
 """Shortest time between two drawings, however many events arrive."""
 AGE_EVERY = 1.25
-"""Longest time between two drawings, in polling intervals."""
+"""The longest time between two drawings, as a multiple of the interval between status queries."""
 
 
 def run(name: str, interval_s: float) -> int:
     """Show the cluster until the user quits, and return the exit code."""
-    # On macOS, kqueue and poll do not work with every terminal device.
+    # Use select, because kqueue and poll do not work with every terminal device on macOS.
     loop = Loop(selectors.SelectSelector())
     terminal = Terminal(sys.stdin.fileno(), sys.stdout.fileno())
     try:
@@ -87,7 +88,8 @@ class App:
             connection = connect(self._model.name, timeout_s=0.0)
         except NotRunning as error:
             if isinstance(error.__cause__, TimeoutError):
-                # The cluster exists but accepts no connections: its silence counts from now on.
+                # The cluster exists but accepts no connections. Treat this like an unanswered
+                # status query, so that the screen shows for how long the cluster has been silent.
                 self._model.on_status_requested(monotonic())
             else:
                 self._model.on_disconnected(monotonic())
@@ -132,8 +134,9 @@ class App:
         self._exit_code = 128 + signal_number
 
     def _suspend(self) -> None:
-        """Restore the terminal and suspend this process, as Ctrl-Z does. The kernel suspends it
-        only if a shell can continue it."""
+        """Handle Ctrl-Z: restore the terminal, suspend this process, and show the screen again when
+        the process continues. The kernel ignores the signal if there is no shell that could
+        continue it."""
         self._terminal.leave()
         handler = signal.signal(signal.SIGTSTP, signal.SIG_DFL)
         os.kill(os.getpid(), signal.SIGTSTP)
@@ -157,14 +160,16 @@ class App:
         self._draw_timer.set(max(0.0, self._may_draw_at - monotonic()), self._draw)
 
     def _draw(self) -> None:
-        """Draw the screen, or wait until the terminal has accepted the earlier output."""
+        """Draw the screen. If the terminal has not accepted all earlier output yet, draw nothing
+        now, and draw when it has caught up."""
         terminal = self._terminal
         selector = self._loop.selector
         now = monotonic()
         if self._exit_code is None and not terminal.is_behind:
             self._may_draw_at = now + DRAW_EVERY_S
-            # The displayed ages grow even if nothing happens. While the cluster responds, its
-            # replies cause a drawing before this one.
+            # The screen shows ages, which grow even if no message arrives, so set a timer for the
+            # next drawing. While the cluster answers, each status causes a drawing before the timer
+            # is due.
             self._draw_timer.set(AGE_EVERY * self._model.interval_s, self._draw)
             width, height = terminal.size()
             self._console.size = ConsoleDimensions(width, height)

@@ -77,7 +77,7 @@ def processes(model: Model, width: int) -> list[Text]:
 
 
 def _ranges(pools: Sequence[Mapping[str, Any]]) -> Iterator[Text]:
-    """Yield the number of workers and the range of each pool that has one."""
+    """Yield a text such as "pool jobs 3 of 1..8" for each pool that has a range of workers."""
     for pool in pools:
         if bounds := range_text(pool):
             yield pair(f"pool {escaped(pool['name'])}", f"{pool['workers']} of {bounds}")
@@ -153,7 +153,8 @@ def _graph(
 
 BARS = "▁▂▃▄▅▆▇█"
 _GAP_MIN = 1.75
-"""Distance of two points, in polling intervals, above which a graph shows a gap."""
+"""If two points are more than this many polling intervals apart, a status is missing between them,
+and the graph shows a gap."""
 
 
 def values_of(
@@ -177,9 +178,10 @@ def values_of(
 
 
 def bars(values: Sequence[float | None], lines: int) -> list[str]:
-    """Return one bar for each value, in ``lines`` lines of text, the upper line first.
+    """Return a bar chart of the values as ``lines`` lines of text, the top line first.
 
-    The highest value fills all lines. 0 is one eighth of a line high, all other values are higher.
+    The highest value gets the full height. A value of 0 gets an eighth of a line, and any higher
+    value at least two eighths. None gets no bar.
     """
     highest = max((value for value in values if value is not None), default=0.0)
     heights = [_height(value, highest, lines * len(BARS)) for value in values]

@@ -31,15 +31,16 @@ class SectionHeights:
     figures: int = 0
     heading: int = 0
     rows: int = 0
+    """The number of workers that the table shows."""
     details: int = 0
     pools: int = 0
     events: int = 0
     graph_lines: int = 0
     """Height of each of the two graphs."""
     graph_gap: int = 0
-    """1 if there is an empty line above the graphs."""
+    """1 if an empty line is shown above the graphs, else 0."""
     gaps: int = 0
-    """1 if there is an empty line between the parts."""
+    """1 if empty lines separate the sections of the screen, else 0."""
 
 
 def divide_lines(
@@ -47,8 +48,9 @@ def divide_lines(
 ) -> SectionHeights:
     """Divide the terminal's lines among the sections of the screen, in order of importance.
 
-    First each part gets its minimum if there is room for all of it. Then the parts grow while lines
-    are left.
+    First each section gets its minimum height, or nothing if that does not fit. Then the lines that
+    are left go to the sections that can grow. ``workers`` is the number of workers, and the other
+    keyword arguments are the heights that those sections need.
     """
     plan = SectionHeights()
     left = height

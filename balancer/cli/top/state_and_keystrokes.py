@@ -16,9 +16,9 @@ NOTICE_S = 12.0
 _FAR = 1_000_000
 
 COMMANDS = {"u": "ready"}
-"""Commands for the selected worker that are sent at once."""
+"""The keys that send a command for the selected worker without asking, each with its command."""
 COMMANDS_TO_CONFIRM = {"d": "drain", "r": "restart", "x": "kill", "K": "kill"}
-"""Commands for the selected worker that the user must confirm."""
+"""The keys whose command for the selected worker the user must confirm, each with its command."""
 PAGE = 10
 STEPS = {"up": -1, "k": -1, "down": 1, "j": 1, "page up": -PAGE, "page down": PAGE}
 STEPS |= {"home": -_FAR, "end": _FAR}
@@ -62,13 +62,16 @@ class Model:
         self.selected_place = 0
         """The index of the selected worker."""
         self.unconfirmed: Command | None = None
-        """The command that is sent if the user confirms it."""
+        """The command for which the screen is asking "yes or no", or None. It is sent if the user
+        presses y."""
         self.is_help_shown = False
         self.has_quit = False
         self.ended_at: float | None = None
-        """When the last cluster ended. None while one runs, and before the first one."""
+        """When the connection to the cluster was lost, to show how long ago the cluster ended. None
+        while connected, and if no cluster has been seen yet."""
         self._requested_at: float | None = None
         self._running: Command | None = None
+        """The command that has been sent to the cluster and not answered yet."""
         self._notice: Notice | None = None
 
     # --- state ------------------------------------------------------------------------------------
@@ -83,7 +86,8 @@ class Model:
         return self._requested_at is not None
 
     def silent_s(self, now: float) -> float | None:
-        """Return for how many seconds the cluster has not answered, or None if only briefly."""
+        """Return for how many seconds the cluster has left a status query unanswered, or None
+        unless that is longer than SILENCE_S."""
         silence_s = 0.0 if self._requested_at is None else now - self._requested_at
         return silence_s if silence_s > SILENCE_S else None
 
@@ -95,7 +99,8 @@ class Model:
     # --- connection and messages ------------------------------------------------------------------
 
     def on_connected(self) -> None:
-        """Reset the state for a new connection. The cluster sends its past events again."""
+        """Reset the state for a new connection. The events are cleared, because the cluster sends
+        its recent events again on each connection."""
         self.events.clear()
         self.ended_at = self._requested_at = None
 
@@ -121,7 +126,9 @@ class Model:
             case {"op": "status", "workers": _}:
                 self._on_status(now, message)
             case {"op": "event", "is_repeat": True}:
-                pass  # the first request of the batch stands for the others
+                # The requests of one batch cause the same event, once for each request. Only the
+                # event of the first request is shown.
+                pass
             case {"op": "event"}:
                 self.events.append(message)
             case {"error": error}:

@@ -70,7 +70,7 @@ def fitted(lines: Sequence[Text], width: int, number: int) -> list[Text]:
 def escaped(text: object) -> str:
     """Return untrusted text as one line, with control characters escaped.
 
-    Of several lines, only the first one is returned, with the number of the others.
+    If the text has several lines, return the first line and a note such as "(and 3 lines)".
     """
     first, *rest = str(text).splitlines() or [""]
     return printable_line(first) + (

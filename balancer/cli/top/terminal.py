@@ -9,7 +9,8 @@ import termios
 import time
 
 _ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l\x1b[?2004h\x1b[H\x1b[2J"
-"""Codes for full-screen mode: alternate screen, no cursor, no wrapping, bracketed paste, clear."""
+"""The escape codes that begin full-screen mode. They switch to the alternate screen, hide the
+cursor, turn off line wrapping, make the terminal mark pasted text, and clear the screen."""
 _LEAVE = "\x1b[?2004l\x1b[?7h\x1b[?25h\x1b[0m\x1b[?1049l"
 LEAVE_TIMEOUT_S = 1.0
 
@@ -40,7 +41,7 @@ class Terminal:
     def enter(self) -> None:
         """Switch the terminal to full-screen mode, with key presses unbuffered and not echoed."""
         attributes = termios.tcgetattr(self.input_fd)
-        # ISIG stays set: Ctrl-C and Ctrl-Z send signals, as usual.
+        # The flag ISIG is left set, so that Ctrl-C and Ctrl-Z still send their signals.
         attributes[3] &= ~(termios.ICANON | termios.ECHO)
         attributes[6][termios.VMIN], attributes[6][termios.VTIME] = 1, 0
         self._is_entered = True
@@ -65,8 +66,8 @@ class Terminal:
             termios.tcsetattr(self.input_fd, termios.TCSANOW, self._original_attributes)
 
     def redraw_all(self) -> None:
-        """Make the next ``draw`` write every line. After a change of size the terminal's content is
-        undefined."""
+        """Make the next ``draw`` write every line, and not only the changed ones. Call this when
+        the terminal was resized, because its content is then undefined."""
         self._shown = []
 
     def draw(self, lines: list[str]) -> None:
@@ -81,7 +82,8 @@ class Terminal:
         ]
         self._shown = lines
         if changed:
-            # Synchronized output: terminals that support it show all changes at the same time.
+            # The codes around the lines ask for "synchronized output": a terminal that supports it
+            # shows all changes at the same time.
             self._write(f"\x1b[?2026h{''.join(changed)}\x1b[?2026l")
 
     def flush(self) -> None:
@@ -138,7 +140,8 @@ _SEQUENCE = re.compile(r"\[[0-?]*[ -/]*[@-~]|O[ -~]|[^\[O]", re.S)
 _UNFINISHED = re.compile(r"(?:\[[0-?]*[ -/]*|O)?", re.S)
 _PASTE_BEGINS, _PASTE_ENDS = "[200~", _ESCAPE + "[201~"
 PENDING_MAX = 64
-"""Longest escape sequence to wait for. Longer input is not a key."""
+"""The length at which an unfinished escape sequence is discarded, because no key sends such a long
+one."""
 
 
 class KeyDecoder:
@@ -197,6 +200,7 @@ class KeyDecoder:
     def _skip_pasted(self) -> str | None:
         before, end, after = self._pending.partition(_PASTE_ENDS)
         self._is_pasting = not end
-        # The end marker may arrive in chunks: keep what could be its beginning.
+        # The marker that ends a paste may be split between two reads. So keep the last few
+        # characters, which could be its beginning.
         self._pending = after if end else before[-len(_PASTE_ENDS) + 1 :]
         return "" if end else None

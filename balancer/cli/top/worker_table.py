@@ -53,9 +53,9 @@ def number(value: float, style: str = "") -> Text:
 
 
 def reason(worker: Worker) -> str:
-    """Return why the worker gets no requests, and how its last process died.
+    """Return why the worker gets no requests, followed by how its last process died.
 
-    The death is left out if the first part mentions it already.
+    The death is left out if the reason mentions it already.
     """
     why, death, ago_s = worker["why"], worker["last_death"], worker["last_death_age_s"]
     if not death or death in why:
@@ -81,7 +81,8 @@ def _running(worker: Worker) -> Text:
 
 
 def _failures(worker: Worker) -> Text:
-    """Return the cell with a worker's failed attempts. Declined requests do not count."""
+    """Return the cell with the number of a worker's failed attempts. Empty replies, with which a
+    worker leaves a request to others, are not counted."""
     return number(sum(worker[kind] for kind in FAILURES if kind != "empty"), WARNING)
 
 
@@ -106,7 +107,8 @@ def _memory(key: str) -> Callable[[Worker], Text]:
 
 
 def _has_memory(worker: Worker) -> bool:
-    """Return True if the worker's memory is known. An older cluster does not report it."""
+    """Return True if the status has the worker's memory. A cluster that runs an older version does
+    not report it."""
     return worker.get("own_memory_bytes") is not None
 
 
@@ -146,9 +148,9 @@ _LAYOUTS: tuple[Sequence[Column], ...] = (
 
 
 def columns(workers: Sequence[Worker], width: int) -> list[Column]:
-    """Return the columns that fit on a screen of this ``width``, starting with the name.
+    """Return the columns that fit on a screen of this ``width``, starting with the worker's name.
 
-    The reason, if shown, is the last column and gets the remaining width.
+    The column WHY, if it is shown, comes last and gets the remaining width.
     """
     longest = max((Text(escaped(worker["name"])).cell_len for worker in workers), default=0)
     name = Column("WORKER", max(6, longest), lambda one: Text(escaped(one["name"])))
@@ -168,8 +170,9 @@ def columns(workers: Sequence[Worker], width: int) -> list[Column]:
 
 
 def _running_column(workers: Sequence[Worker]) -> list[Column]:
-    """Return the column for "12 of 64" if a worker has concurrency. It is wide enough for a full
-    worker, so that the table stays in place."""
+    """Return a list with the column RUNNING, whose cells are like "12 of 64", or an empty list if
+    no worker has ``--concurrency``. The column is wide enough for "64 of 64", so that the table
+    does not shift when the load changes."""
     most = max((worker.get("concurrency") or 0 for worker in workers), default=0)
     width = max(len("RUNNING"), len(f"{most} of {most}"))
     return [Column("RUNNING", width, _running, True)] if most else []
@@ -183,7 +186,8 @@ _MARK = "▸".ljust(MARGIN)
 
 
 def heading(model: Model, width: int, rows: int) -> Text:
-    """Return the column titles, and the range of visible workers if not all fit."""
+    """Return the line with the column titles. If not all workers fit, it ends with the numbers of
+    the visible ones, such as "1-10 of 32"."""
     line = _row(columns(model.workers, width), None)
     if rows >= len(model.workers):
         return line
