@@ -9,8 +9,12 @@ from balancer.process.supported_systems import UnsupportedPython
 
 @contextmanager
 def assumption(difference: str) -> Iterator[Callable[[object], None]]:
-    """Raise ``UnsupportedPython(difference)`` if the block finds a name missing or a signature
-    changed, or if it passes a false value to the function that this yields."""
+    """Guard a block of code that tests an assumption about Python's private parts.
+
+    Raise ``UnsupportedPython(difference)`` if the block fails as it would with a missing name or a
+    changed signature. The block gets a ``check`` function, which raises the same error when it is
+    called with a false value.
+    """
 
     def check(holds: object) -> None:
         if not holds:

@@ -16,8 +16,9 @@ from balancer.process.output_records import RECORD_BYTES_MAX, STACK_VARIABLE
 from balancer.process.process_state import exit_cause, is_frozen
 
 READ_BYTES = 1 << 18
-"""Size of one read. Neither a pipe nor a socket pair holds more by default, so one read gets all
-that a dead process has left."""
+"""The size of one read. By default, neither a pipe nor a socket pair holds more than this, so a
+single read gets everything that a process has written before it died.
+"""
 _RUN_MODULE = str(Path(__file__).with_name("run_module.py"))
 
 
@@ -29,8 +30,10 @@ class NoProcess(Exception):
 class Process:
     """A child process in a session of its own, with a socket to it and a pipe for its output.
 
-    Start it in the main thread only, because its parent-death signal comes when the thread that
-    started it ends (prctl(2)). ``Loop.on_exit`` reports its end. Without a loop, call ``reap`` at
+    Start the child from the main thread only. The child asks the kernel to kill it when its parent
+    dies, and the kernel already does so when the thread that started the child ends (prctl(2)).
+
+    ``Loop.on_exit`` reports the end of the child. A caller without a ``Loop`` must call ``reap`` at
     intervals.
     """
 
@@ -46,21 +49,25 @@ class Process:
         on_stack: Callable[[str], None] | None = None,
     ) -> None:
         """Run the command with ``--launcher-fd`` and ``--launcher-pid`` added. Raise NoProcess if
-        the system refuses that.
+        the system cannot start it.
 
-        With ``outlives_sigterm`` the process starts with SIGTERM blocked, until it unblocks the
+        With ``outlives_sigterm`` the child starts with SIGTERM blocked, until it unblocks the
         signal itself. A service manager sends SIGTERM to all processes at once, but only the
         launcher knows which of them are still needed.
 
-        Without ``on_output``, ``environment`` and ``directory`` it has our standard streams, our
-        environment and our working directory. With ``on_stack`` it gets a pipe for its stack.
+        ``on_output`` gets each line that the child prints. If ``on_output``, ``environment`` or
+        ``directory`` is None, the child inherits our standard streams, our environment or our
+        working directory. With ``on_stack`` the child gets a second pipe, to which it can write its
+        stack trace, and ``on_stack`` gets each line of that trace.
         """
         self.pid: int | None = None
-        """None only while a ``ForkedProcess`` waits for its start."""
+        """The child's process id. It is None only for a ``ForkedProcess`` that has not started."""
         self.exit_code: int | None = None
         """The exit code as ``subprocess`` has it: negative for a signal, None while it runs."""
         self.inherited_bytes = 0
-        """For a memory limit: how much memory it has got from its template."""
+        """The memory that a forked worker has inherited from the template process that forked it.
+        This amount does not count towards the worker's memory limit.
+        """
         self._command, self._environment, self._directory = command, environment, directory
         self._blocked_signals = [signal.SIGTERM] if outlives_sigterm else []
         self._popen: subprocess.Popen[bytes] | None = None
@@ -73,8 +80,9 @@ class Process:
                 on_failure.callback(self._finish_pipes)
                 if on_output is not None:
                     reading_end, output = self._open_pipe(selector, on_output, their_ends)
-                    # If the launcher is killed, a handler that prints before it is killed, too,
-                    # must not fail with a broken pipe.
+                    # The child also gets the reading end of its own output pipe. If the launcher is
+                    # killed, the child may still print before it is killed, too. With no reader
+                    # left, that print would fail with a broken pipe.
                     descriptors += [output, reading_end]
                 stack = self._open_pipe(selector, on_stack, their_ends)[1] if on_stack else None
                 self._start(descriptors, stack)
@@ -99,7 +107,10 @@ class Process:
             pipe.finish()
 
     def _start(self, descriptors: Sequence[int], stack: int | None) -> None:
-        """Run the command. The descriptors are its socket, then the ends of any output pipe."""
+        """Run the command. ``descriptors`` holds the child's end of the socket and, if its output
+        is captured, the writing and the reading end of the output pipe. ``stack`` is the writing
+        end of the pipe for its stack trace.
+        """
         connection, *pipe = descriptors
         output = pipe[0] if pipe else None
         environment, passed = self._environment, [connection, *pipe[1:]]
@@ -126,8 +137,9 @@ class Process:
 
     @property
     def is_frozen(self) -> bool:
-        """True if the process is stopped by a signal or a debugger. Without /proc it is never
-        True."""
+        """True if a signal or a debugger has stopped the process. On a system without /proc this is
+        always False.
+        """
         return self.pid is not None and is_frozen(self.pid)
 
     def signal(self, number: int) -> None:
@@ -137,29 +149,34 @@ class Process:
                 os.kill(self.pid, number)
 
     def abort(self) -> None:
-        """Send SIGABRT, on which a worker prints its stack and ends. On Linux it leaves no core
-        file, which would be as large as its memory."""
+        """Send SIGABRT, which makes a worker print its stack and end. On Linux, first prevent the
+        core dump, which would be as large as the worker's memory.
+        """
         if sys.platform == "linux" and self.pid and self.exit_code is None:
-            # It fails if the process has ended, or if its hard limit is 0.
+            # Setting the limit fails if the process has ended, or if its hard limit is 0.
             with contextlib.suppress(OSError, ValueError):
                 _, hard = resource.prlimit(self.pid, resource.RLIMIT_CORE)
-                # 1 byte, not 0: a program that core dumps are piped to ignores a limit of 0, and
-                # is skipped only with a limit of 1 (core(5)).
+                # The limit is 1 byte, not 0. If the system pipes core dumps to a program, the
+                # kernel ignores a limit of 0, and skips the dump only with a limit of 1 (core(5)).
                 resource.prlimit(self.pid, resource.RLIMIT_CORE, (1, hard))
         self.signal(signal.SIGABRT)
 
     def kill_group(self) -> None:
-        """Kill the process and its process group. Its children are in it, unless they left."""
+        """Kill the process and its process group. The group includes the programs that the process
+        has started, unless they have moved to another group.
+        """
         if self.pid and self.exit_code is None:
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)
 
     def reap(self) -> bool:
-        """Reap the process and kill what is left of its group, if the process has ended. Return
-        True if it has."""
+        """Return False if the process still runs. Otherwise kill what is left of its process group,
+        collect its exit code, read the rest of its output, and return True.
+        """
         assert self.pid is not None
         if hasattr(os, "waitid"):
-            # Look first, reap later: while the zombie exists, no other group can get its number.
+            # WNOWAIT leaves the dead process as a zombie until its group is killed below. While the
+            # zombie exists, its pid cannot become the id of an unrelated group.
             if os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None:
                 return False
         elif self._popen is not None and self._popen.poll() is None:  # macOS before Python 3.13
@@ -175,10 +192,11 @@ class Process:
 
 
 class LineReader:
-    """Read a pipe or a socket on a selector's loop, and pass each line to ``on_line``.
+    """Read a pipe or a socket whenever the selector reports data, and pass each line to
+    ``on_line``.
 
-    An unfinished line is passed, too, once it is longer than ``line_bytes_max``. With
-    ``passes_rest`` it is also passed at the end.
+    A line without its newline is passed on, too, as soon as it is longer than ``line_bytes_max``.
+    With ``passes_rest``, so is an unfinished last line when the file is closed.
     """
 
     def __init__(
@@ -207,14 +225,15 @@ class LineReader:
         self._close()
 
     def _read(self) -> None:
-        """Read the pipe once, so that a process that never stops writing does not block the
-        loop."""
+        """Read the file once and pass on the complete lines. Reading until it is empty would block
+        the event loop if a process never stops writing.
+        """
         try:
             data = os.read(self._file.fileno(), READ_BYTES)
         except BlockingIOError:
             return
         except ConnectionResetError:
-            data = b""  # the same as closed
+            data = b""  # treat a reset like the end of the file
         *lines, self._partial = (self._partial + data).split(b"\n")
         if len(self._partial) > self._line_bytes_max:
             lines.append(self._partial)
@@ -256,8 +275,8 @@ def _blocking(numbers: Sequence[int]) -> Iterator[None]:
 
 def python(module: str, executable: str | None = None) -> list[str]:
     """Return the command that runs a module of this package as a program."""
-    # With -P the folder of run_module.py is not on the import path. Unlike PYTHONUNBUFFERED, -u is
-    # not inherited by what a handler starts.
+    # -P keeps the folder of run_module.py off the import path. -u makes the output unbuffered.
+    # PYTHONUNBUFFERED would do that, too, but the programs that a handler starts would inherit it.
     return [executable or sys.executable, "-Pu", _RUN_MODULE, module]
 
 

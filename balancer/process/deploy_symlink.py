@@ -1,6 +1,8 @@
 """Follow the symbolic link through which the cluster was started, such as ``current -> release-7``.
 
-The system keeps only the real working directory of a process, so a moved link has no effect on it.
+A deploy points that link at a new release. The system remembers only the real working directory of
+a process, not the link that led there. Without this module, new workers would therefore still start
+in the old release.
 """
 
 import contextlib
@@ -21,7 +23,8 @@ class Release(NamedTuple):
 class DeploySymlink:
     """The symbolic link, such as ``current``, that led to the working directory at the start.
 
-    Without such a link, it changes nothing.
+    If the cluster was not started through such a link, ``target`` returns None and ``entered`` does
+    nothing.
     """
 
     def __init__(self) -> None:
@@ -29,10 +32,13 @@ class DeploySymlink:
         self._first_directory = os.getcwd() if self._link else ""
 
     def target(self) -> Release | None:
-        """Return the deployed version that the symbolic link points to now, or None."""
+        """Return the deployed version that the symbolic link points to now. Return None if there is
+        no link, or if it leads to no directory.
+        """
         if self._link is None or not os.path.isdir(self._link):
             return None
-        # With real paths, a worker's later imports stay in its release when the link moves again.
+        # Resolve the link. A worker that imports a module later then still gets it from its own
+        # release, even if another deploy has moved the link meanwhile.
         directory, executable = os.path.realpath(self._link), Path(sys.executable)
         for start in (self._link, self._first_directory):
             if executable.is_relative_to(start):
@@ -43,12 +49,16 @@ class DeploySymlink:
 
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
-        """Change the working directory to the link's target for the block, if that is possible. The
-        launcher does not stay there, because a relative ipc address must keep its meaning."""
+        """Change the working directory to the link's target during the block, if that is possible.
+
+        The launcher returns to its old directory afterwards, because a relative ipc address must
+        keep referring to the same file.
+        """
         with contextlib.ExitStack() as stack:
             if self._link is not None:
                 with contextlib.suppress(OSError):
-                    before = os.open(".", os.O_RDONLY)  # it has no path if it was deleted
+                    # Remember the old directory by a descriptor: if it was deleted, it has no path.
+                    before = os.open(".", os.O_RDONLY)
                     stack.callback(os.close, before)
                     os.chdir(self._link)
                     stack.callback(os.fchdir, before)
@@ -56,8 +66,11 @@ class DeploySymlink:
 
 
 def _paths_of_the_start() -> Iterator[Path]:
-    """Yield paths that may show the symbolic link to the working directory. A shell sets PWD. A
-    service manager may not, but its command often has a path through the link."""
+    """Yield the paths that may be the symbolic link through which the cluster was started.
+
+    A shell keeps that link in PWD. A service manager may not set PWD, but the command that it runs
+    often contains a path that leads through the link.
+    """
     arguments = [argument.removeprefix("--config=") for argument in sys.argv]
     variables = [os.environ.get(name, "") for name in ("PWD", "CLUSTER_CONFIG", "PYTHONPATH")]
     for text in (*variables, sys.executable, *arguments):

@@ -3,10 +3,11 @@
 import resource
 
 DESCRIPTORS_MAX = 1 << 20
-"""Some containers allow a billion. A program that closes every possible descriptor at its start
-would then take minutes."""
+"""The highest limit of open files that we set. Some containers allow a billion, and a program that
+closes every possible descriptor at its start would then take minutes.
+"""
 DESCRIPTORS_PER_WORKER = 9
-"""In the balancer, which needs the most."""
+"""How many descriptors each worker takes in the balancer, the process that needs the most."""
 OTHER_DESCRIPTORS = 64
 
 WORKERS_MIN = 256
@@ -33,8 +34,7 @@ def raise_descriptor_limit() -> int:
 
 
 def shortage_warning(limit: int, workers: int) -> str:
-    """Return a warning if the limit of open files is too low for the workers, else an empty
-    text."""
+    """Return a warning if the limit of open files is too low for this many workers, or else ""."""
     needed = DESCRIPTORS_PER_WORKER * workers + OTHER_DESCRIPTORS
     if limit >= needed:
         return ""
@@ -45,8 +45,12 @@ def shortage_warning(limit: int, workers: int) -> str:
 
 
 def descriptors_for_clients(descriptors: int, workers: int) -> int:
-    """Return how many descriptors clients may use. Twice what the workers need is reserved, because
-    a reload links old and new workers at the same time. Without this reserve, a restarted worker
-    could not be linked until a client disconnects. Clients get at least half of all descriptors."""
+    """Return how many of the balancer's descriptors its clients may use.
+
+    The rest is reserved for workers. Otherwise clients could take all descriptors, and the balancer
+    could not connect to a restarted worker until a client disconnects. The reserve is twice what
+    the workers need, because during a reload old and new workers are connected at the same time.
+    Clients always get at least half of all descriptors.
+    """
     for_workers = 2 * DESCRIPTORS_PER_WORKER * max(workers, WORKERS_MIN)
     return max(descriptors - for_workers - OTHER_DESCRIPTORS, descriptors // 2)

@@ -18,8 +18,8 @@ PR_SET_CHILD_SUBREAPER = 36
 class Loop:
     """Run the callbacks of file descriptors, timers, signals and child processes.
 
-    Selector keys hold their callback as data. Use the loop in the main thread only, because signals
-    arrive there.
+    To watch a file, register it with ``selector`` and pass its callback as ``data``. Use the loop
+    in the main thread only, because Python handles signals there.
     """
 
     def __init__(self, selector: selectors.BaseSelector | None = None) -> None:
@@ -27,7 +27,8 @@ class Loop:
         self.children: dict[Process, Callable[[], None]] = {}
         """The watched processes that have not ended, each with its callback."""
         self._timers = TimerQueue()
-        self._has_orphans = os.getpid() == 1  # as in a container
+        # Process 1, as in a container, becomes the parent of every process that loses its own.
+        self._has_orphans = os.getpid() == 1
         self._signal_handlers: dict[int, Callable[[], None]] = {}
         self._signals, wake_up = socket.socketpair()
         self._signals.setblocking(False)
@@ -46,7 +47,8 @@ class Loop:
         """Reap the child process when it has ended, then run ``callback``."""
         if signal.SIGCHLD not in self._signal_handlers:
             self.on_signal(signal.SIGCHLD, self.reap)
-            self.after(0, self.reap)  # it may have ended already
+            # The child may have ended before the handler for SIGCHLD was installed.
+            self.after(0, self.reap)
         self.children[child] = callback
 
     def adopt_orphans(self) -> None:
@@ -57,8 +59,9 @@ class Loop:
         self._has_orphans = True
 
     def reap(self) -> None:
-        """Reap the watched children that have ended, and run their callbacks. One SIGCHLD may stand
-        for several of them."""
+        """Reap the watched children that have ended, and run their callbacks. All children are
+        checked, because several that end together may cause only one SIGCHLD.
+        """
         for child in list(self.children):
             if child.reap():
                 self.children.pop(child)()
@@ -66,10 +69,13 @@ class Loop:
             self._reap_orphans()
 
     def _reap_orphans(self) -> None:
-        """Reap the orphaned processes that this one has adopted. Stop at a watched child: it
-        has ended just now, and is reaped after the next SIGCHLD."""
+        """Reap the dead orphans that this process has adopted.
+
+        Stop if the next dead process is a watched child. That child has ended since ``reap``
+        checked it, and the ``reap`` that follows its SIGCHLD must collect its exit code.
+        """
         ours = {child.pid for child in self.children}
-        with contextlib.suppress(ChildProcessError):  # no child is left, at the end
+        with contextlib.suppress(ChildProcessError):  # raised when there is no child at all
             while (
                 dead := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
             ) is not None and dead.si_pid not in ours:
@@ -93,8 +99,9 @@ class Loop:
         self._wake_up.close()
 
     def _is_registered(self, key: selectors.SelectorKey) -> bool:
-        """Return True if a ready file is still registered with the selector. An earlier callback
-        may have closed it."""
+        """Return True if a file that was reported as ready is still registered with the selector.
+        An earlier callback in the same turn of the loop may have closed the file.
+        """
         registered = self.selector.get_map().get(key.fd)
         return registered is not None and registered.fileobj is key.fileobj
 

@@ -1,4 +1,7 @@
-"""A child process that a template forks, and that this process adopts. Linux only."""
+"""A child process that a template forks, and that this process adopts. Linux only.
+
+A template is a process that has loaded a handler once, so that workers can be forked from it.
+"""
 
 import os
 import selectors
@@ -10,12 +13,16 @@ from balancer.process.child_process import Process
 from balancer.process.event_loop import Loop
 
 _NOT_STARTED = 1
-"""The exit code of a process that never began."""
+"""The exit code that is recorded for a process whose start has failed."""
 
 
 class ForkedProcess(Process):
-    """A process that begins later: after ``fork``, or after ``start_interpreter`` if no template
-    can fork it. Until then its ``pid`` is None, and any signal cancels it."""
+    """A process that does not start when this object is created, because its template may still be
+    loading.
+
+    It starts with ``fork``, or with ``start_interpreter`` if no template can fork it. Until then
+    its ``pid`` is None, and sending it any signal cancels the start.
+    """
 
     def __init__(
         self,
@@ -28,7 +35,9 @@ class ForkedProcess(Process):
         directory: str | None,
         on_stack: Callable[[str], None],
     ) -> None:
-        """Create its socket and pipe. A start without a template calls ``on_interpreter``."""
+        """Create the socket and the pipes of the future process. ``on_interpreter`` is called if
+        the process is later started as a new interpreter instead of being forked.
+        """
         self.arguments, self.environment = arguments, environment
         self._loop = loop
         self._on_interpreter = on_interpreter
@@ -58,10 +67,13 @@ class ForkedProcess(Process):
             raise
 
     def fork(self, request: Callable[["ForkedProcess", list[int]], None]) -> None:
-        """Call ``request``, which sends the descriptors to a template, and wait for the pid."""
+        """Ask a template to fork the process. ``request`` must send the given descriptors to the
+        template. The new pid arrives later on a pipe, and ``reap`` reads it.
+        """
         try:
             self._pid_pipe, writer = os.pipe()
-            self._their_ends.insert(-1, writer)  # the pipe for its stack stays the last
+            # The pipe for the stack trace must remain the last descriptor.
+            self._their_ends.insert(-1, writer)
             os.set_blocking(self._pid_pipe, False)
             self._loop.selector.register(self._pid_pipe, selectors.EVENT_READ, self._loop.reap)
             request(self, self._their_ends)
@@ -70,7 +82,7 @@ class ForkedProcess(Process):
         self._close_their_ends()
 
     def start_interpreter(self) -> None:
-        """Start the process as any other, without a template."""
+        """Start the process as a new Python interpreter, without a template."""
         try:
             super()._start(self._their_ends[:-1], self._their_ends[-1])
             self._on_interpreter()
@@ -91,7 +103,9 @@ class ForkedProcess(Process):
     def reap(self) -> bool:
         self._read_pid()
         if self.pid is not None:
-            with suppress(ChildProcessError):  # it ended at once, and was reaped as an orphan
+            # The process may have ended before its pid was known here. The loop has then reaped it
+            # as an orphan, and its exit code is lost.
+            with suppress(ChildProcessError):
                 return super().reap()
             self.exit_code = _NOT_STARTED
         if self.exit_code is not None:
@@ -99,7 +113,9 @@ class ForkedProcess(Process):
         return self.exit_code is not None
 
     def _read_pid(self) -> None:
-        """Read the pid if it has come. The pipe ends without one if the fork has failed."""
+        """Read the pid of the forked process, if it has arrived. If the pipe is closed without a
+        pid, the fork has failed.
+        """
         if self._pid_pipe is None:
             return
         with suppress(BlockingIOError):
@@ -111,7 +127,9 @@ class ForkedProcess(Process):
                 self.exit_code = _NOT_STARTED
 
     def _cancel(self, exit_code: int) -> None:
-        """End a process without a pid. If it is forked meanwhile, it finds its socket closed."""
+        """Mark a process that has no pid yet as ended. If the template forks it all the same, the
+        new process finds that its socket is closed.
+        """
         if self.exit_code is None:
             self.exit_code = exit_code
             self._close_pid_pipe()

@@ -9,17 +9,19 @@ import ctypes
 import os
 
 KEPT_BYTES_MAX = 32 * 1024 * 1024
-"""How much may stay unused at the end of the heap before it is returned to the kernel."""
+"""How much free memory may stay at the end of the heap before it is returned to the kernel."""
 MAPPED_BYTES_MIN = 32 * 1024 * 1024
 """From this size on, a block is mapped separately and returned to the kernel when it is freed."""
 
-# See mallopt(3) for their meaning and malloc.h for their numbers.
+# Two parameters of mallopt(3), with their numbers from malloc.h.
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
 
 
 def keep_freed_memory() -> None:
-    """Keep freed memory in the heap. If the environment sets malloc variables, change nothing."""
+    """Make malloc keep freed memory in the heap for reuse. Change nothing if the user has tuned
+    malloc through environment variables.
+    """
     is_set = any(name.startswith("MALLOC_") or name == "GLIBC_TUNABLES" for name in os.environ)
     mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
     if mallopt is None or is_set:

@@ -7,9 +7,11 @@ class MemoryUse(NamedTuple):
     """The resident memory of a process, in two parts."""
 
     own_bytes: int
-    """Pages that no other process uses."""
+    """The size of the pages that no other process uses."""
     shared_bytes: int
-    """Pages that another process uses too: libraries, and what is unchanged since a fork."""
+    """The size of the pages that another process uses too, such as shared libraries and memory that
+    has not been written to since a fork.
+    """
 
 
 def memory_use(pid: int) -> MemoryUse | None:

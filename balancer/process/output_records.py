@@ -1,7 +1,8 @@
 """Log records in a worker's output: how the worker writes them, and how its parent reads them.
 
-A worker whose log is JSON writes each record as one line: MARK, then a JSON object. The line shares
-the pipe with all that the worker prints, so the order is kept, and the reader trusts none of it.
+If the log format is JSON, a worker writes each log record as one line: MARK, then a JSON object.
+These lines go through the same pipe as everything else that the worker prints, which keeps both in
+order. User code can print anything there, so the reader validates every line.
 """
 
 import json
@@ -13,14 +14,20 @@ from typing import Any, NamedTuple
 from balancer.text.printable_text import excerpt
 
 RECORDS_VARIABLE = "FAILOVER_CLUSTER_RECORDS"
-"""Asks a worker for records. It is no flag, so that an older worker on another machine starts."""
+"""The environment variable that tells a worker to write records. It is not a command line flag,
+because an older worker on another machine would refuse to start with an unknown flag.
+"""
 STACK_VARIABLE = "FAILOVER_CLUSTER_STACK_FD"
-"""Names the descriptor of a second pipe, to which a worker writes its stack."""
+"""The environment variable with the descriptor of the pipe to which a worker writes its stack."""
 MARK = "\x1e"
-"""The record separator of RFC 7464. It also ends a line that the handler has left unfinished."""
+"""The character that begins a record: the record separator of RFC 7464. If the handler has printed
+text without a newline, the mark also shows where that text ends.
+"""
 RECORD_BYTES_MAX = 64 * 1024
 TEXT_CHARACTERS_MAX = 10_000
-"""A character takes at most six bytes in JSON, so a record without fields always fits."""
+"""The longest text of a record. A character takes at most six bytes in JSON, so a record without
+``fields`` always fits into RECORD_BYTES_MAX.
+"""
 REQUEST_CHARACTERS_MAX = 200
 DEPTH_MAX = 8
 _MODULES_OF_VALUES = {"datetime", "decimal", "ipaddress", "pathlib", "uuid"}
@@ -36,11 +43,13 @@ class OutputRecord(NamedTuple):
     level: str = "info"
     request: str | None = None
     fields: dict[str, Any] | None = None
-    """The handler's own keys and values."""
+    """Further keys and values that the handler has logged with the text."""
 
 
 def encode_record(record: OutputRecord) -> bytes:
-    """Return the line for a record. Fields that do not fit into RECORD_BYTES_MAX are left out."""
+    """Return the line for a record. If it would exceed RECORD_BYTES_MAX, leave out all
+    ``fields``.
+    """
     record = record._replace(
         text=excerpt(record.text, TEXT_CHARACTERS_MAX),
         request=record.request and record.request[:REQUEST_CHARACTERS_MAX],
@@ -51,7 +60,11 @@ def encode_record(record: OutputRecord) -> bytes:
 
 
 def read_records(line: str) -> Iterator[OutputRecord]:
-    """Yield what a line of a worker's output holds. A printed JSON object keeps its fields."""
+    """Yield the records in one line of a worker's output.
+
+    Text that was printed before a marked record becomes a record of its own. A line without a valid
+    marked record is one record. If such a line is a JSON object, its keys become the ``fields``.
+    """
     printed, mark, marked = line.rpartition(MARK)
     match json_object_in(marked) if mark else None:
         case {"text": str(text), "level": str(level), "request": str() | None as id, **rest}:
@@ -67,7 +80,7 @@ def read_records(line: str) -> Iterator[OutputRecord]:
 
 
 def json_object_in(text: str) -> dict[str, Any] | None:
-    """Return the JSON object that is the whole text. Return None if it is none, or too long."""
+    """Parse the text as one JSON object. Return None if it is something else, or is too long."""
     if not text.startswith("{") or len(text) > RECORD_BYTES_MAX:
         return None
     try:
@@ -77,7 +90,9 @@ def json_object_in(text: str) -> dict[str, Any] | None:
 
 
 def bounded(value: Any, depth: int = DEPTH_MAX) -> Any:
-    """Return a value as valid JSON of limited depth. What JSON lacks becomes text."""
+    """Return a copy of the value that can be written as JSON and is nested at most ``depth`` levels
+    deep. Values of a type that JSON does not have become text.
+    """
     if isinstance(value, dict):
         return {str(key): bounded(one, depth - 1) for key, one in value.items()} if depth else "…"
     if isinstance(value, list | tuple):
@@ -89,8 +104,12 @@ def bounded(value: Any, depth: int = DEPTH_MAX) -> Any:
 
 
 def _as_text(value: object) -> str:
-    """Return a standard value as its ``str``, and any other object as the name of its class. The
-    ``str`` of Django's request shows the query string, and that of a queryset runs a query."""
+    """Return the ``str`` of a harmless value such as a date or a path, and only the class name of
+    any other object.
+
+    Calling ``str`` on an unknown object is not safe. For a Django request it would put the query
+    string into the log, and for a queryset it would run a database query.
+    """
     kind = type(value)
     is_value = kind.__module__.partition(".")[0] in _MODULES_OF_VALUES
     return str(value) if is_value or isinstance(value, str | float | Enum) else f"<{kind.__name__}>"

@@ -1,10 +1,14 @@
 """Make processes end with the launcher, however the launcher ends.
 
-There are three layers, because each has a gap. The kernel's parent-death signal also ends a process
-that is frozen or holds the GIL. But it exists only on Linux and does not reach the processes that
-this one has started. The kernel's hang-up signal ends the whole process group. It is also limited
-to Linux, and to processes that get no data from the launcher over their socket. A thread that waits
-for the socket to close works everywhere, but it needs the GIL.
+Three mechanisms are combined, because none of them covers every case:
+
+- The kernel's parent-death signal (``die_with_parent``) also ends a process that is frozen or holds
+  the GIL. But it exists only on Linux, and does not reach the programs that the process has
+  started.
+- A signal that the kernel sends when the socket to the launcher closes (``kill_group_on_hangup``)
+  ends the whole process group. It also needs Linux, and a socket on which the launcher sends no
+  data.
+- A thread that waits for the socket to close (``watch``) works everywhere, but needs the GIL.
 """
 
 import contextlib
@@ -18,7 +22,7 @@ from os import read
 from select import POLLIN, poll
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:  # the workers of an Executor start faster without it
+if TYPE_CHECKING:  # the workers of an Executor start faster if they do not import socket
     import socket
 
 CLONE_FILES = 0x400
@@ -55,12 +59,14 @@ def attach_to_launcher() -> "socket.socket":
 
 
 def watch(fd: int) -> None:
-    """Kill this process, and any process group it leads, when the other end of ``fd`` closes.
+    """Start a thread that kills this process, and any process group it leads, when the other end of
+    ``fd`` closes.
 
     ``fd`` is a stream socket on which the launcher sends nothing. Data that arrives is dropped.
     """
-    # Not ``threading``: gevent cannot patch a process in which that module knows a second thread.
-    # The functions are imported by name, because a template may have been patched already.
+    # Use ``_thread``, because gevent cannot patch a process in which ``threading`` knows of a
+    # second thread. ``start_new_thread``, ``poll`` and ``read`` are imported by name to keep the
+    # original functions: a worker may be forked from a process that gevent has already patched.
     start_new_thread(_wait_for_end, (fd,))
 
 
@@ -68,12 +74,12 @@ def _wait_for_end(fd: int) -> None:
     poller = poll()
     poller.register(fd, POLLIN)
     try:
-        # Do not use a blocking read: while it waits, the kernel holds back the signal of
-        # ``kill_group_on_hangup``.
+        # Wait in poll, not in a blocking read. While a read waits on the socket, the kernel does
+        # not send the signal that ``kill_group_on_hangup`` has asked for.
         while poller.poll() and read(fd, 4096):
             pass
     except OSError:
-        pass  # reset, not closed: the launcher died with unread data from this process
+        pass  # The connection was reset: the launcher has died before it read all that we sent.
     _die()
 
 
@@ -86,10 +92,11 @@ def _die() -> None:
 def start_launcher_thread(target: Callable[[], None], name: str) -> threading.Thread:
     """Start a thread that, on Linux, has its own copy of the table of file descriptors.
 
-    Start every extra thread of the launcher with this, before the first process. When the launcher
-    is killed, its sockets to the workers then close with its main thread, and the kernel kills each
-    worker's whole process group. If they closed later, the parent-death signal would come first,
-    which kills only the worker itself.
+    Start every extra thread of the launcher with this function, and before the first child process.
+    When the launcher is killed, its sockets to the workers then close together with its main
+    thread, and the kernel kills each worker's whole process group. With a shared table, the sockets
+    would stay open until the last thread has ended. The parent-death signal would then come first,
+    and that signal kills only the worker itself.
     """
     has_copy = threading.Event()
 
@@ -115,8 +122,9 @@ def kill_group_on_hangup(fd: int) -> None:
     This has an effect only in a process that leads its group. The launcher must never write to
     ``fd``, because that sends the signal, too.
     """
-    # The parent-death signal always arrives before a thread could kill the group. Without this,
-    # processes that the handler started would live on.
+    # A thread that waits for ``fd`` cannot do this job, because the parent-death signal kills the
+    # process before the thread could kill the group. Programs that the handler has started would
+    # live on.
     if os.getpgrp() == os.getpid():
         kill_on_hangup(fd, -os.getpgrp())
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 
 def exit_cause(exit_code: int) -> str:
-    """Describe an exit code in words, such as "killed by SIGKILL". A negative one is a signal."""
+    """Describe an exit code in words, such as "killed by SIGKILL". A negative code is a signal."""
     if exit_code >= 0:
         return f"exited with code {exit_code}"
     with suppress(ValueError):

@@ -10,8 +10,10 @@ FIRST_DELAY_S = 0.1
 DELAY_MAX_S = 5.0
 JITTER = 0.2
 FAILED_STARTS_MAX = 5
-"""After this many failed starts in a row, code that has never been ready counts as broken. Of other
-code, the log then has one failed start in LOG_INTERVAL_S."""
+"""After this many failed starts in a row, code that has never been ready counts as broken. Code
+that has been ready before is still restarted, but from then on only one failed start is logged
+every LOG_INTERVAL_S.
+"""
 LOG_INTERVAL_S = 60.0
 
 
@@ -19,8 +21,9 @@ LOG_INTERVAL_S = 60.0
 class RestartPolicy:
     """The backoff between restarts of one process, and which of its failed starts are logged.
 
-    The death of a process that held a request counts against the request, any other death against
-    the slot.
+    A process that dies while it runs a request is restarted at once, because the request may be to
+    blame. So is a process that was ready for READY_LONG_ENOUGH_S. Every other death doubles the
+    delay, up to ``delay_max_s``.
     """
 
     delay_max_s: float = DELAY_MAX_S
@@ -28,7 +31,9 @@ class RestartPolicy:
     failed_starts: int = 0
     """Number of starts in a row that have failed."""
     must_log: bool = True
-    """False if the latest death is a failed start that the log leaves out."""
+    """Whether the latest death should be logged. False for most of a long series of failed
+    starts.
+    """
     _logged_at: float = -math.inf
 
     def delay_s(
@@ -36,8 +41,9 @@ class RestartPolicy:
     ) -> float:
         """Record a death, and return the backoff before the next start.
 
-        ``ready_for_s`` is None if the process never became ready. Delays vary at random, so that
-        slots which failed together do not restart together.
+        ``ready_for_s`` is how long the process was ready, or None if it never became ready.
+        ``held_request`` says that it died while it ran a request. Delays vary at random, so that
+        workers which failed together do not restart together.
         """
         self.failed_starts = self.failed_starts + 1 if ready_for_s is None else 0
         is_due = now >= self._logged_at + LOG_INTERVAL_S
@@ -57,7 +63,9 @@ class RestartPolicy:
 
     @property
     def log_note(self) -> str:
-        """The end of a log line after which failed starts are left out; else an empty text."""
+        """A suffix for a log line, which says that from now on most failed starts are not logged.
+        It is empty until FAILED_STARTS_MAX starts in a row have failed.
+        """
         if not self.is_failing:
             return ""
         return f" ({self.failed_starts} failed starts in a row; the log has one a minute)"

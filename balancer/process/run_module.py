@@ -1,8 +1,8 @@
 """Run a module as a program: ``python -P run_module.py MODULE [ARGUMENTS]``.
 
-``balancer`` is the package that this file belongs to, even if the project has a module of that name
-or another release is installed. ``python -m`` would need a PYTHONPATH for that, and what a handler
-starts would inherit it.
+This script makes sure that ``balancer`` means the package that contains this file, even if the
+user's project has a module of that name or another release is installed. ``python -m`` would need
+PYTHONPATH for the same effect, and the programs that a handler starts would inherit that variable.
 """
 
 import importlib
@@ -16,7 +16,8 @@ def main() -> None:
     root = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
     sys.path.insert(0, root)
     importlib.import_module("balancer")
-    # Installed packages may have modules that are called like some of the standard library.
+    # Move ``root`` behind the standard library again. It may be the site-packages folder, and an
+    # installed package there could hide a standard module of the same name.
     del sys.path[0]
     if root not in sys.path:
         sys.path.append(root)

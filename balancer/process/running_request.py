@@ -1,6 +1,7 @@
-"""Let a client learn which request its own process works on, if that process is a worker.
+"""Let a client that is used inside a worker find out which request that worker is running.
 
-The client sends that id with each call. So the balancer knows which calls come from its handlers.
+The client sends the id of that request with each call, so that the balancer can recognize the calls
+that come from its own handlers.
 """
 
 from collections.abc import Callable

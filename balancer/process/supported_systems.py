@@ -7,9 +7,10 @@ PYTHONS_TESTED = "3.11 to 3.15"
 
 
 def refuse_windows(*, is_command: bool = False) -> None:
-    """Refuse to run on Windows: raise ImportError, or SystemExit with one line for a command.
+    """Raise ImportError on Windows. For a command, raise SystemExit instead, which prints one line
+    and no traceback.
 
-    Call it before the import of a Unix module fails with a less helpful error.
+    Call this before importing a module that only Unix has, whose error would be less helpful.
     """
     if sys.platform == "win32":
         is_client_command = sys.argv[:1] == ["-m"] and "balancer.client" in sys.orig_argv
@@ -19,7 +20,8 @@ def refuse_windows(*, is_command: bool = False) -> None:
 class UnsupportedPython(RuntimeError):
     """A private part of this Python does not work as the product assumes.
 
-    "How it works" lists these parts. The argument says what is different in this Python.
+    The exception's argument says what is different in this Python. balancer/README.md lists the
+    private parts that the product uses.
     """
 
     def __str__(self) -> str:

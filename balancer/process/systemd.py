@@ -5,9 +5,13 @@ import socket
 from contextlib import suppress
 
 JOURNAL_VARIABLE = "FAILOVER_CLUSTER_JOURNAL"
-"""Tells a worker that its launcher passes the priorities of its lines on to the journal."""
+"""The environment variable that tells a worker that the log goes to systemd's journal, so that it
+may begin its lines with a prefix from PRIORITIES.
+"""
 PRIORITIES = {"error": "<3>", "warning": "<4>"}
-"""The prefixes of sd-daemon(3), by level. Other lines have the unit's default, which is info."""
+"""For each log level, the line prefix that sets the priority in the journal (sd-daemon(3)). Lines
+without a prefix get the unit's default priority, which is info.
+"""
 _FIRST_PASSED_DESCRIPTOR = 3
 
 
@@ -23,8 +27,11 @@ def notify(state: str, address: str | None = None) -> None:
 
 
 def take_sockets() -> list[socket.socket]:
-    """Return the sockets that a socket unit has passed (sd_listen_fds(3)). Child processes get
-    neither them nor their variables. Raise OSError if a descriptor is no socket."""
+    """Return the sockets that a systemd socket unit has passed to this process (sd_listen_fds(3)).
+
+    Child processes will inherit neither the sockets nor the ``LISTEN_*`` variables. Raise OSError
+    if a passed descriptor is not a socket.
+    """
     if os.environ.get("LISTEN_PID") != str(os.getpid()):
         return []
     _, count, _ = (os.environ.pop(f"LISTEN_{name}", "") for name in ("PID", "FDS", "FDNAMES"))
@@ -44,13 +51,15 @@ def is_journal(descriptor: int = 2) -> bool:
 
 
 def with_priority(lines: str, level: str) -> str:
-    """Return whole lines with the prefix of their level, which the journal removes."""
+    """Put the priority prefix of ``level`` before each line. The journal reads and removes it."""
     prefix = PRIORITIES.get(level, "")
     return "".join(f"{prefix}{line}\n" for line in lines.removesuffix("\n").split("\n"))
 
 
 def split_priority(line: str) -> tuple[str, str]:
-    """Return a line without the prefix of ``with_priority``, and its level."""
+    """Remove the prefix that ``with_priority`` adds. Return the rest of the line and its log
+    level.
+    """
     for level, prefix in PRIORITIES.items():
         if line.startswith(prefix):
             return line.removeprefix(prefix), level

@@ -14,14 +14,16 @@ class Timer:
     def __init__(self, when: float, callback: Callable[[], None] | None) -> None:
         self.when = when
         self.callback = callback
-        """None once the timer has run or was cancelled."""
+        """The function to call; None once the timer has run or was cancelled."""
 
     def cancel(self) -> None:
         self.callback = None
 
 
 class TimerQueue:
-    """Timers in the order in which they are due. Those of one instant keep their order."""
+    """Timers in the order in which they are due. Timers that are due at the same instant run in the
+    order in which they were added.
+    """
 
     def __init__(self) -> None:
         self.next_at = math.inf
@@ -44,7 +46,9 @@ class TimerQueue:
             callback()
 
     def skip_cancelled(self) -> None:
-        """Remove cancelled timers from the front, so that nobody wakes up for them."""
+        """Remove cancelled timers from the front, so that the event loop does not wake up for
+        them.
+        """
         while self._heap and self._heap[0][2].callback is None:
             self._pop()
 

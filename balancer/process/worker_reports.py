@@ -1,4 +1,4 @@
-"""Read what a worker process reports to the launcher: JSON lines, none of them trusted."""
+"""Read the reports that a worker sends to the launcher: JSON lines, each of which is validated."""
 
 import json
 import selectors
@@ -8,7 +8,9 @@ from collections.abc import Callable
 from balancer.process.child_process import LineReader
 
 REPORT_BYTES_MAX = 1 << 18
-"""Many times the longest traceback that a worker reports."""
+"""The longest report that is accepted. It is many times the longest traceback that a worker
+sends.
+"""
 
 Report = dict[str, str]
 
@@ -18,8 +20,10 @@ def read_reports(
     selector: selectors.BaseSelector,
     on_report: Callable[[Report | None], None],
 ) -> LineReader:
-    """Pass each report on a worker's socket to ``on_report``, and None for an invalid one. User
-    code may write invalid data if it uses a file descriptor that is not its own."""
+    """Pass each report that arrives on a worker's socket to ``on_report``, and pass None for an
+    invalid line. Such a line can come from user code that writes to a file descriptor it does not
+    own.
+    """
     return LineReader(connection, selector, lambda line: on_report(_parse(line)), REPORT_BYTES_MAX)
 
 

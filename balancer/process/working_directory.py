@@ -1,10 +1,10 @@
-"""Follow the path of the working directory, when a deploy replaces the directory there.
+"""Follow the path of the working directory when a deploy replaces the directory at that path.
 
 The system ties a process to a directory, not to its path. The process stays in a directory that was
 renamed or deleted, and so do the children that it starts.
 
-While the path is missing, running workers keep serving, and a dead one keeps trying to start. With
-``--reload``, a new directory counts as a save.
+While nothing exists at the path, running workers keep serving, and the start of a dead worker is
+retried. With ``--reload``, a new directory at the path causes a reload, as a saved file does.
 """
 
 import contextlib
@@ -16,12 +16,13 @@ class WorkingDirectory:
 
     def __init__(self) -> None:
         self.path = os.curdir
-        with contextlib.suppress(OSError):  # it was deleted already
+        with contextlib.suppress(OSError):  # the directory may have been deleted already
             self.path = os.getcwd()
 
     def follow(self) -> bool:
-        """Enter the directory that has the path now. Return True if that is another one. While
-        there is none, stay in the old one."""
+        """Change to the directory that is now at ``path``, and return True if that is a different
+        directory. If there is no directory at ``path``, stay in the old one and return False.
+        """
         with contextlib.suppress(OSError):
             if not os.path.samefile(self.path, os.curdir):
                 os.chdir(self.path)
@@ -30,7 +31,9 @@ class WorkingDirectory:
 
     @property
     def current_path(self) -> str:
-        """The path of the directory that this process is in, or the first path if it is deleted."""
+        """The current path of this process's working directory, or ``path`` if that directory was
+        deleted.
+        """
         try:
             return os.getcwd()
         except OSError:
