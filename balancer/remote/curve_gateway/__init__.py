@@ -2,7 +2,8 @@
 
     client ──tcp── tunnel ──ipc── ROUTER with CURVE (libzmq) ── tunnel ──ipc── balancer
 
-libzmq does all cryptography, but does not own the TCP connections. It could not limit what a peer
-sends before its handshake, accept two keys on one port, or disconnect one client. Each client has a
-ROUTER and a connection to the balancer of its own, so the balancer treats it as a local client.
+libzmq does all the cryptography (CURVE), but our own code owns the TCP connections. libzmq could
+not limit what a peer sends before its handshake, accept two keys on one port, or disconnect a
+single client. Each client has its own ROUTER socket and its own connection to the balancer, so the
+balancer treats it like a local client.
 """

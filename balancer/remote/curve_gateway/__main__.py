@@ -21,13 +21,16 @@ from balancer.remote.curve_gateway.tunnel import GatewayContext
 
 CONNECTIONS_MAX = 10_000
 DESCRIPTORS_PER_CONNECTION = 8
-"""A tunnel has 6, or 7 on macOS. libzmq closes those of an ended one a little later."""
+"""The descriptors that are reserved for each client. Its tunnel uses 6, or 7 on macOS. The rest is
+a margin, because libzmq closes the descriptors of an ended tunnel with a short delay.
+"""
 MESSAGE_BYTES_MAX_LEAST = 64 * 1024 * 1024
 
 
 class GatewayProgram:
-    """The gateway process for encrypted clients: opens the port when the launcher sends the
-    configuration, and serves until it says stop."""
+    """The gateway process for encrypted clients. It opens its port when the launcher sends the
+    configuration, and serves until the launcher tells it to stop.
+    """
 
     def __init__(self, launcher: socket.socket) -> None:
         self._loop = Loop()
@@ -60,7 +63,9 @@ class GatewayProgram:
         authenticator = Authenticator(zmq_context, keys.secrets)
         prove_protection(zmq_context, authenticator, keys.secrets()[0])
         self._loop.selector.register(authenticator, EVENT_READ, authenticator.answer)
-        # Up to this size, a request above max_body gets the balancer's 413.
+        # The gateway's own size limit is well above max_body. A request between the two limits
+        # reaches the balancer, which answers it with status 413. The client of a request above the
+        # gateway's limit is disconnected.
         bytes_max = max(MESSAGE_BYTES_MAX_LEAST, 4 * settings["max_body_bytes"])
         context = GatewayContext(zmq_context, self._loop.selector, settings["balancer"], bytes_max)
         listener = Listener(settings["bind"])
@@ -75,9 +80,12 @@ class GatewayProgram:
 
 
 def _avoid_preemption() -> None:
-    """Switch this process to batch scheduling (sched(7), SCHED_BATCH), so that a thread that wakes
-    up waits for a processor. Otherwise libzmq's thread interrupts the main one for each message,
-    and encrypts each alone."""
+    """Switch this process to batch scheduling (sched(7), SCHED_BATCH), in which a thread that wakes
+    up does not preempt the running one.
+
+    Otherwise libzmq's I/O thread would interrupt the main thread for every message, and would
+    encrypt the messages one by one instead of several at a time.
+    """
     if sys.platform == "linux":
         with suppress(OSError):  # a sandbox may forbid it
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
@@ -86,11 +94,13 @@ def _avoid_preemption() -> None:
 def main() -> None:
     launcher = attach_to_launcher()
     for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, signal.SIG_IGN)  # the launcher stops this process last
+        # Ignore the signal: the launcher stops this process after the last replies have passed.
+        signal.signal(number, signal.SIG_IGN)
     _avoid_preemption()
     program = GatewayProgram(launcher)
     program.run()
-    os._exit(0)  # libzmq would wait for the sockets of open handshakes
+    # A normal exit would block, because libzmq waits for the sockets of unfinished handshakes.
+    os._exit(0)
 
 
 if __name__ == "__main__":

@@ -1,9 +1,11 @@
 """Accept encrypted clients, limit their handshakes, and disconnect them when their key is removed
 or the balancer is frozen.
 
-A client with a removed key can still send requests. It is disconnected when none is open, and after
-REMOVED_KEY_GRACE_S at the latest. At most HANDSHAKES_MAX handshakes are open, or half of the
-connections if that is less. The balancer's limits for each client hold behind the gateway.
+A connected client whose key is removed from the key file can still send requests for a while. It is
+disconnected as soon as it has no unanswered request, and after REMOVED_KEY_GRACE_S at the latest.
+
+At most HANDSHAKES_MAX handshakes are in progress at a time, or half of the allowed connections if
+that is less. The balancer's per-client limits also apply to the clients of this gateway.
 """
 
 import socket
@@ -33,7 +35,9 @@ from balancer.wire.zmtp.zmtp_frames import encode_command
 HANDSHAKES_MAX = 256
 CHECK_INTERVAL_S = 0.25
 FROZEN_AFTER_S = 3.0
-"""The heartbeat timeout of ``Client``."""
+"""The balancer counts as frozen after it has been silent this long. ``Client`` has the same timeout
+for its heartbeats.
+"""
 REMOVED_KEY_GRACE_S = 30.0
 """Time that a client with a removed key gets for its open requests."""
 
@@ -44,8 +48,9 @@ _PING = encode_command(b"PING", bytes(2))
 
 
 class Gateway:
-    """Accepts encrypted clients, limits their handshakes, and relays each to the balancer over a
-    connection of its own. ``after`` schedules a delayed call."""
+    """Accepts encrypted clients, limits their handshakes, and relays each client to the balancer
+    over a separate connection. ``after(delay_s, callback)`` schedules a delayed call.
+    """
 
     def __init__(
         self,
@@ -57,7 +62,7 @@ class Gateway:
         log: Callable[[str], None],
     ) -> None:
         self.tunnels: dict[Tunnel, str] = {}
-        """The host of each accepted client."""
+        """The tunnel of each accepted client, with the client's IP address for the log."""
         self._handshakes = HandshakeLimit[ClientHandshake](
             min(HANDSHAKES_MAX, connections_max // 2)
         )
@@ -81,7 +86,7 @@ class Gateway:
     def _on_connected(self, connection: socket.socket) -> None:
         try:
             host = connection.getpeername()[0]
-        except OSError:  # it has disconnected already
+        except OSError:  # the client has disconnected already
             connection.close()
             return
         if self._handshakes.is_full:
@@ -113,14 +118,16 @@ class Gateway:
         self._report(self.tunnels.pop(tunnel), "disconnected", cause)
 
     def _report(self, host: str, action: str, cause: str) -> None:
-        """Log why a client was refused or disconnected, each cause at most once a minute. No cause
-        contains text from a client."""
+        """Log why a client was refused or disconnected, at most once a minute for each cause. The
+        causes are our own texts, so a client cannot write into the log.
+        """
         if cause and self._throttle.allows(cause, monotonic()):
             self._log(f"a client at {host} was {action}: {cause}")
 
     def _check(self) -> None:
-        """Run the periodic checks: end slow handshakes, and disconnect clients whose key was
-        removed, or all if the balancer is frozen."""
+        """Run the periodic checks: end slow handshakes, disconnect the clients whose key was
+        removed, and disconnect all clients if the balancer is frozen.
+        """
         now, secrets = monotonic(), self._keys.secrets()
         for handshake in self._handshakes.older_than(TIMEOUT_S, now):
             handshake.refuse(TOO_SLOW)
@@ -141,9 +148,10 @@ class Gateway:
 class ClientHandshake:
     """Runs the encryption handshake with one client, trying each secret of the key file.
 
-    It ends with one call of ``on_accepted`` or ``on_refused``, whose caller then owns the client.
-    The first also gets the router, and the bytes that complete the handshake for the client. The
-    second gets the cause, which is empty if the client has left.
+    The handshake ends with one call of either ``on_accepted`` or ``on_refused``. That callback
+    takes over the client's connection. ``on_accepted`` also gets the router that has the right
+    secret, and the last bytes of the handshake, which it must send to the client. ``on_refused``
+    also gets the cause, which is empty if there is nothing to log, as when the client has left.
     """
 
     def __init__(
@@ -216,9 +224,12 @@ class ClientHandshake:
 
 
 class BalancerPulse:
-    """Detects a frozen balancer by sending it PINGs. Clients cannot, because the gateway answers
-    their heartbeats. It counts unanswered PINGs, not seconds, so that a pause of this process
-    counts as one."""
+    """Detects a frozen balancer by sending it PINGs.
+
+    Clients cannot detect that themselves, because the gateway answers their heartbeats. This class
+    counts unanswered PINGs instead of seconds. So if the gateway itself is paused for long, that
+    counts as only one missed PING.
+    """
 
     def __init__(self, context: GatewayContext) -> None:
         self._context = context
@@ -232,7 +243,9 @@ class BalancerPulse:
     def connect(self) -> None:
         """Open the connection for heartbeats to the balancer, unless it is open already."""
         if self._stream is None:
-            with suppress(OSError):  # it is down, which each tunnel notices itself
+            # If the balancer is down, there is nothing to do here: each tunnel sees its own
+            # connection close.
+            with suppress(OSError):
                 stream = ByteStream.connect(self._context.balancer_path, self._context.selector)
                 self._stream, stream.on_data = stream, self._on_data
                 stream.send(OPENING)

@@ -1,7 +1,8 @@
 """Pass the messages of one accepted client to the balancer, and the replies back.
 
-A direction is not read while its destination has unsent data. So the replies to a client that does
-not read stay in the balancer, which has limits for them.
+In each direction, the source is not read while the destination still has unsent data. So if a
+client does not read its replies, they pile up in the balancer, which has limits for them, and not
+in this process.
 """
 
 import os
@@ -19,17 +20,23 @@ from balancer.wire.client_frames import RETURNED_FRAMES_MAX
 from balancer.wire.zmtp.zmtp_client import ReplyDecoder, encode_message, encode_opening
 
 ENCRYPTING_BYTES_MAX = 1024 * 1024
-"""No further replies are read while libzmq has this much to encrypt."""
+"""No further replies are read from the balancer while libzmq has more than this to encrypt."""
 LINGER_S = 2.0
 """Time that a client gets for its last replies after the balancer has disconnected."""
 COLLECT_S = 0.001
-"""Time for which the replies to a busy client collect. They then share system calls."""
+"""How long the tunnel of a busy client waits before it reads from the balancer again. Replies
+accumulate meanwhile, and are then passed on with fewer system calls.
+"""
 BUSY_REQUESTS_MIN = 32
-"""With fewer open requests, the workers could run out of work in that time."""
+"""A client counts as busy from this many unanswered requests on. If the replies of a client with
+fewer were delayed by COLLECT_S, the workers could run out of work.
+"""
 _TTL_BYTES = 2
-"""A PING is this much longer than its PONG (RFC 37)."""
+"""The size of the TTL field, by which a heartbeat PING is longer than its PONG (ZeroMQ RFC 37)."""
 _FRAMES_MAX = RETURNED_FRAMES_MAX + 4
-"""The balancer refuses a message with fewer frames already, so further ones can be dropped."""
+"""The most frames of one message that are passed on. The balancer refuses any message with this
+many frames, so dropping further frames does not change its answer.
+"""
 
 
 class GatewayContext(NamedTuple):
@@ -47,14 +54,16 @@ class CurveRouter:
     through ``encrypted``, and the plain messages through ``socket``."""
 
     def __init__(self, context: GatewayContext, secret: bytes) -> None:
-        """Bind a ZeroMQ socket that encrypts with this secret, and connect to it. Raise OSError or
-        ZMQError if no descriptors are left."""
+        """Bind a ZeroMQ socket that encrypts with this secret, and connect ``encrypted`` to it.
+        Raise OSError or ZMQError if no descriptors are left.
+        """
         self.secret = secret
         path = os.path.join(os.path.dirname(context.balancer_path), os.urandom(6).hex())
         with ExitStack() as undo:
             self.socket = router = undo.enter_context(context.zmq_context.socket(zmq.ROUTER))
             router.linger = 0
-            router.sndhwm = router.rcvhwm = 0  # they count messages; the tunnel limits bytes
+            # Switch off libzmq's queue limits, which count messages. The tunnel limits bytes.
+            router.sndhwm = router.rcvhwm = 0
             router.maxmsgsize = context.message_bytes_max
             protect_server(router, secret)
             router.bind(f"ipc://{path}")
@@ -81,10 +90,12 @@ class Tunnel:
         after: Callable[[float, Callable[[], None]], object],
         on_closed: Callable[["Tunnel", str], None],
     ) -> None:
-        """Connect to the balancer. Raise OSError if it does not listen."""
+        """Connect to the balancer. Raise OSError if the balancer is not listening."""
         self.secret = router.secret
         self._open_requests = 0
-        """An upper bound, because a cancelled request gets no reply."""
+        """How many of the client's requests have no reply yet. The number may be too high, because
+        a cancelled request never gets a reply.
+        """
         self._context = context
         self._client = client
         self._router = router
@@ -98,7 +109,9 @@ class Tunnel:
         client.on_data, router.encrypted.on_data = self._decrypt, self._send_to_client
         client.on_sent = router.encrypted.on_sent = self._limit_flow
         context.selector.register(router.socket.fileno(), EVENT_READ, self._send_to_balancer)
-        after(0.0, self._send_to_balancer)  # the descriptor signals only after an empty read
+        # The descriptor of a ZeroMQ socket signals new messages only after the socket has been read
+        # until it was empty, so read it once now.
+        after(0.0, self._send_to_balancer)
 
     @property
     def is_idle(self) -> bool:
@@ -121,7 +134,8 @@ class Tunnel:
     # --- requests ---------------------------------------------------------------------------------
 
     def _decrypt(self, data: bytes) -> None:
-        # libzmq limits each frame, but keeps any number of them until their message is complete.
+        # libzmq limits the size of each frame, but buffers any number of frames until their message
+        # is complete. So count the bytes since the last complete message, and limit them here.
         self._incomplete_bytes += len(data)
         if not data:
             self.close()
@@ -143,10 +157,14 @@ class Tunnel:
         self._limit_flow()
 
     def _adopt(self, routing_id: bytes) -> bool:
-        """Pass the client's ZeroMQ identity on to the balancer; libzmq reveals it only with the
-        first message. Return False if the client's connection has ended."""
+        """Pass the client's ZeroMQ identity on to the balancer. Return False if the tunnel is
+        closed.
+
+        libzmq reveals the identity only with the client's first message. If the client has chosen
+        its own identity, the tunnel connects to the balancer again under that identity.
+        """
         self._routing_id = routing_id
-        if routing_id[0]:  # the ids that libzmq generates begin with 0
+        if routing_id[0]:  # the client has chosen this id; those that libzmq generates begin with 0
             self._balancer.close()
             try:
                 self._connect(routing_id)
@@ -177,7 +195,9 @@ class Tunnel:
             self._is_collecting = True
             self._after(COLLECT_S, self._stop_collecting)
         self._limit_flow()
-        self._send_to_balancer()  # a send may have consumed the signal of the descriptor
+        # Sending on a ZeroMQ socket can clear the signal by which its descriptor announces incoming
+        # messages, so look for new requests now.
+        self._send_to_balancer()
 
     def _stop_collecting(self) -> None:
         self._is_collecting = False
@@ -185,13 +205,17 @@ class Tunnel:
 
     def _send_to_client(self, data: bytes) -> None:
         if data:
-            if not self._encrypting_bytes:  # a PONG, so libzmq no longer holds the PING
+            # No reply is being encrypted, so this data is libzmq's PONG to a heartbeat. The PING
+            # was counted as part of an incomplete message, and is subtracted again.
+            if not self._encrypting_bytes:
                 self._incomplete_bytes = max(0, self._incomplete_bytes - len(data) - _TTL_BYTES)
             self._encrypting_bytes = max(0, self._encrypting_bytes - len(data))
             self._client.send(data)
             self._limit_flow()
         elif self._router.socket.closed:
-            self._client.finish()  # closing could reset the connection before the last replies
+            # Shut down gracefully. A close could reset the connection before the client has
+            # received the last replies.
+            self._client.finish()
         else:
             self.close(self._describe_limit())
 

@@ -1,12 +1,14 @@
-"""The supervisor of a remote worker (``--key``): owns its TCP port and restarts its process.
+"""The supervisor of a remote worker (``--key``): it owns the TCP port and restarts the worker.
 
     balancer ──tcp── supervisor ──ipc── ROUTER with CURVE (libzmq) in the worker process
 
-The supervisor only copies encrypted bytes. libzmq could not accept two keys on one port, name the
-mechanism of a refused peer, or limit peers before their handshake. Python code in the worker
-process could not do so while the handler holds the GIL.
+The supervisor only copies encrypted bytes. It owns the port because libzmq could not accept two
+keys on one port, tell which security mechanism a refused peer has used, or limit peers before their
+handshake. It is a separate process because Python code in the worker could not do these things
+while the handler holds the GIL.
 
-If the worker's temporary directory is removed, open connections go on. At the next new connection,
-the worker answers its request and is restarted. A worker that was cut off during a request accepts
-a new connection when it has finished.
+If the temporary directory with the worker's sockets is removed, open connections keep working. When
+the next connection arrives, the worker finishes its current request and is restarted. If a worker
+loses its connection during a request, it accepts a new connection once it has finished that
+request.
 """

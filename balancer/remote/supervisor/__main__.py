@@ -1,6 +1,7 @@
 """Run the supervisor. ``python -m workers --key FILE`` replaces itself with this program.
 
-The arguments are the worker's options as JSON, and the command that starts it.
+The first argument holds the worker's options as JSON. The other arguments are the command that
+starts the worker.
 """
 
 import json
@@ -26,7 +27,9 @@ from balancer.worker.lifetime.exit_codes import EXIT_BAD_ARGUMENTS, EXIT_BOOT_ER
 
 
 def main() -> int:
-    """Run the worker, and end as it does. Return the exit code."""
+    """Run the worker or workers, and return the exit code. If the result is a death by a signal,
+    end this process by the same signal.
+    """
     options = SimpleNamespace(**json.loads(sys.argv[1]))
     if hasattr(options, "has_siblings"):
         code = _supervise(options, ParentLink())
@@ -62,8 +65,9 @@ def _supervise(options: SimpleNamespace, json_log: WorkerLog | None) -> int:
         supervisor.on_first_ready = partial(json_log.send, "ready")
     supervisor.attach()
     supervisor.start()
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])  # a launcher has blocked it
-    # On Dask, the agent kills the worker.
+    # A parent process may have started this one with SIGTERM blocked.
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+    # On Dask, the agent inside the Dask worker kills our worker, so we accept no kill orders.
     on_kill_order = supervisor.on_kill_order if kind is Supervisor else None
     connections = PeerConnections(
         loop,

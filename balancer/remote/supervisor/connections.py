@@ -1,6 +1,8 @@
 """Accept connections at a remote worker's port, check their key, and relay their bytes.
 
-Each connection has a thread, because blocking calls copy bytes with the fewest system calls.
+Each connection has its own threads, because blocking calls copy bytes with the fewest system calls.
+A *peer* is whoever connects, normally a balancer. A *kill order* is a connection whose only purpose
+is to tell the supervisor to kill a worker that is busy with an abandoned request.
 """
 
 import select
@@ -29,24 +31,35 @@ from balancer.wire.zmtp.kill_order import allows_unwinding, token_in
 
 HANDSHAKES_MAX = 64
 CONNECTIONS_MAX = 120
-"""Each has two descriptors, and macOS allows a process 256 by default."""
+"""The most connections at a time. Each takes two descriptors, and by default macOS allows a process
+only 256.
+"""
 NO_THREADS = "no thread can be started: raise `ulimit -u`"
 READ_BYTES = 256 * 1024
 PEERS_CHECK_S = 1.0
 LINGER_S = 2.0
 """Time that the peer gets for the last reply after the worker has disconnected."""
 UNACKNOWLEDGED_MAX_MS = 30_000
-"""Keepalive does not detect a vanished host while sent data is unacknowledged (tcp(7))."""
+"""How long sent data may stay unacknowledged before the kernel closes the connection. This limit is
+needed because TCP keepalive does not detect a vanished host while such data exists (tcp(7)).
+"""
 
 OnKillOrder = Callable[[bytes, bool], None]
-"""Gets the token of a kill order, and whether the handler may unwind."""
+"""A callback for a kill order. It gets the token that identifies the balancer's connection, and
+whether the handler may unwind, that is, run its ``finally`` blocks before it is killed.
+"""
 
 
 class PeerConnections:
-    """Accepts peers at the worker's port, and relays those that have the key. ``paths`` returns
-    the worker's Unix socket for each current secret. ``on_kill_order`` gets each kill order, in
-    another thread. Without it, balancers send none. ``greeting`` returns the next connection's
-    greeting. ``watch_end`` returns a function that gives a relayed connection its last bytes."""
+    """Accepts peers at the worker's port, and relays the bytes of those that have the key.
+
+    - ``paths`` returns the path of the worker's Unix socket for each current secret.
+    - ``on_kill_order`` is called for each kill order, in the thread of that connection. If it is
+      None, kill orders are not recognized.
+    - ``greeting`` returns the first bytes to send on a new connection.
+    - ``watch_end`` is called for each new connection. It returns a function, whose result is sent
+      to the peer after the worker has closed that connection.
+    """
 
     def __init__(
         self,
@@ -100,7 +113,7 @@ class PeerConnections:
     def _on_connected(self, peer: socket.socket) -> None:
         try:
             host = peer.getpeername()[0]
-        except OSError:  # it has disconnected already
+        except OSError:  # the peer has disconnected already
             peer.close()
             return
         with self._changed:
@@ -121,7 +134,8 @@ class PeerConnections:
         heard = Peer(host, monotonic(), monotonic())
         last_bytes = self._watch_end()
         try:
-            # A peer that just leaves is not logged: health checks and the balancer's diagnosis do.
+            # A peer that disconnects during the handshake (OSError) is not logged. Health checks do
+            # that routinely, and so does a balancer that looks for the cause of a failure.
             handshake = PeerHandshake(peer, self._on_kill_order, self._greeting())
             with suppress(OSError), handshake.complete(paths) as worker:
                 with self._changed:
@@ -144,8 +158,9 @@ class PeerConnections:
             self._changed.notify()
 
     def _report(self, host: str, cause: str) -> None:
-        """Log a refused peer, each cause at most once a minute. No cause contains text from a
-        peer."""
+        """Log that a peer was refused, at most once a minute for each cause. The causes are our own
+        texts, so a peer cannot write into the log.
+        """
         with self._changed:
             if not self._throttle.allows(cause, monotonic()):
                 return
@@ -153,8 +168,11 @@ class PeerConnections:
 
 
 class PeerHandshake:
-    """Runs the encryption handshake of one incoming connection. The worker has a socket for each
-    secret; they are tried in turn. The few bytes fit into the buffers of non-blocking sockets."""
+    """Runs the encryption handshake of one incoming connection.
+
+    The worker has one socket for each secret, and these sockets are tried in turn. A handshake has
+    so few bytes that ``sendall`` on a non-blocking socket always finds room for them.
+    """
 
     def __init__(
         self,
@@ -211,8 +229,11 @@ class PeerHandshake:
         return True
 
     def _check_still_listens(self, path: str) -> None:
-        """Check that the worker still listens, and raise OSError if not. That tells a worker that
-        ends from one that refuses the peer."""
+        """Raise OSError if the worker no longer listens at ``path``.
+
+        The worker has just closed a connection during the handshake. It does so when it refuses the
+        peer's key, but also when it exits, and an exit must not be reported as a wrong key.
+        """
         with socket.socket(socket.AF_UNIX) as worker:
             worker.setblocking(False)
             worker.connect(path)
@@ -245,7 +266,7 @@ class PeerHandshake:
 
     def _send_output(self) -> None:
         if data := self._curve.take_output():
-            with suppress(OSError):  # the next read reports the end
+            with suppress(OSError):  # if the peer is gone, the next read reports that
                 self._peer.sendall(data)
 
 
@@ -259,8 +280,9 @@ def _read(connection: socket.socket) -> bytes:
 def relay(
     peer: socket.socket, worker: socket.socket, heard: Peer, last_bytes: Callable[[], bytes]
 ) -> None:
-    """Copy bytes between the peer and the worker in both directions, until either side
-    disconnects. After the worker's bytes, the peer gets ``last_bytes``."""
+    """Copy bytes between the peer and the worker in both directions, until either side disconnects.
+    When the worker has sent its last byte, also send the peer the result of ``last_bytes()``.
+    """
     peer.setblocking(True)
     worker.setblocking(True)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
@@ -275,7 +297,7 @@ def relay(
 
 
 def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
-    """End the connection, and wake the threads that wait for it."""
+    """Shut the connection down, which also wakes the threads that are blocked on it."""
     with suppress(OSError):
         connection.shutdown(how)
 
@@ -295,7 +317,8 @@ def _copy(
     with suppress(OSError):
         target.sendall(last_bytes())
     shut_down(target, socket.SHUT_WR)
-    # Closing with unread data would reset the connection before the last reply has arrived.
+    # Read and drop what the source still sends. Closing a socket with unread data resets the
+    # connection, and the last reply could then be lost on its way.
     with suppress(OSError):
         while source.recv_into(buffer):
             pass

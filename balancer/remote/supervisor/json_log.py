@@ -1,7 +1,8 @@
 """Write the log of ``failover-cluster worker --log-format json``, as a cluster's launcher does.
 
-Only another process sees all that a worker prints, such as the stack of a crash. So with this
-option a worker without a key has a parent, too, but one that restarts nothing.
+Only another process can capture everything that a worker prints, such as the stack of a crash. So
+with this option even a worker without a key, which has no supervisor, runs under a parent process.
+That parent converts the output, but does not restart the worker.
 """
 
 import signal

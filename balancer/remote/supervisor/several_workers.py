@@ -1,8 +1,8 @@
 """Run ``failover-cluster worker -w N``: N supervisors, each with its own port and worker.
 
-Each supervisor is a process, because it copies all bytes of its worker. Their parent passes signals
-on, tells systemd the state of all, and is the only one to write the log. If several processes wrote
-to one pipe, their long lines would be mixed.
+Each supervisor is a separate process, because it copies all the traffic of its worker. Their common
+parent passes signals on to them, reports their combined state to systemd, and is the only process
+that writes the log. If several processes wrote to one pipe, their long lines would be mixed.
 """
 
 import json
@@ -28,10 +28,14 @@ from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
 
 
 class ParentLink:
-    """The log of one of several supervisors: JSON lines on the socket to their parent."""
+    """The log of a supervisor that is one of several. It sends JSON lines to their common
+    parent.
+    """
 
     def __init__(self) -> None:
-        """Also have this process die with the parent."""
+        """Open the socket to the parent, and arrange for this process to die when the parent
+        does.
+        """
         self._socket = parent_death.attach_to_launcher()
         self._lock = threading.Lock()
         parent_death.watch(self._socket.fileno())
@@ -48,7 +52,9 @@ class ParentLink:
 
 
 class SeveralWorkers:
-    """Keep one supervisor running for each port. If the first start of one fails, all stop."""
+    """Keeps one supervisor running for each port. If a supervisor ends before its worker was ever
+    ready, all supervisors are stopped.
+    """
 
     def __init__(self, options: SimpleNamespace, command: Sequence[str]) -> None:
         self._options = options
@@ -61,14 +67,17 @@ class SeveralWorkers:
         self._ready_at: dict[int, float] = {}
         self._policies = {number: RestartPolicy() for number in self._never_ready}
         self._exit_code: int | None = None
-        """Set when the stop begins."""
+        """The exit code of this process. It is None until the shutdown begins."""
 
     def run(self) -> int:
-        """Run until a signal or a failed start, and until all have ended. Return the exit code."""
+        """Run the supervisors until a signal or a failed first start stops them. Return the exit
+        code when all of them have ended.
+        """
         self._loop.on_signal(signal.SIGTERM, self._stop)
         self._loop.on_signal(signal.SIGINT, self._interrupt)
         self._loop.on_signal(signal.SIGABRT, partial(self._signal_all, signal.SIGABRT))
-        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores it
+        # under nohup, keep ignoring SIGHUP
+        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
             self._loop.on_signal(signal.SIGHUP, self._stop)
         self._console.release()
         for number in sorted(self._never_ready):
@@ -83,10 +92,11 @@ class SeveralWorkers:
             return
         name, address = f"{self._name}-{number}", self._options.bind
         host, _, port = address.rpartition(":")
-        if port != "*" and int(port):  # otherwise each worker takes a free port
+        if port != "*" and int(port):  # with the port * or 0, each worker takes a free port
             address = f"{host}:{int(port) + number - 1}"
         options = vars(self._options) | {"name": name, "bind": address, "has_siblings": True}
-        # The worker's spans are named by --name or else by --bind. The last of two flags counts.
+        # A worker names its tracing spans after --name, or else after --bind, so each worker gets
+        # its own value. The flag is appended, which overrides the same flag earlier in the command.
         flags = [f"--name={name}" if self._options.name else f"--bind={address}"]
         worker = [self._command[0], "-u", *self._command[1:], *flags]
         environment = os.environ | {"WORKER_NUMBER": str(number), "NOTIFY_SOCKET": ""}
@@ -150,7 +160,9 @@ class SeveralWorkers:
             self._signal_all(signal.SIGTERM)
 
     def _interrupt(self) -> None:
-        """Handle Ctrl-C: stop the workers, or have them killed at the second one."""
+        """Handle Ctrl-C: the first one stops the workers gracefully, and a second one kills
+        them.
+        """
         if self._exit_code is not None:
             self._signal_all(signal.SIGINT)
         self._stop()

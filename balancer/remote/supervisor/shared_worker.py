@@ -1,8 +1,9 @@
-"""Notice that two clusters use this worker. Each would think it idle while it works for the other.
+"""Detect that two clusters use the same worker.
 
-A balancer sends heartbeats on its connection. So two connections that are both heard for a while
-belong to two balancers that both run. The connection of one that has ended is silent, even if its
-host has vanished without closing it.
+That is a mistake, because each cluster would take the worker for idle while it works for the other.
+Two open connections alone do not prove it: the host of an earlier balancer may have vanished
+without closing its connection. But only a running balancer sends heartbeats. So if data arrives on
+both connections for a while, two balancers are running.
 """
 
 from collections.abc import Collection
@@ -14,7 +15,9 @@ TOGETHER_S = 2.0
 
 @dataclass(eq=False, slots=True)
 class Peer:
-    """A connection with the key, and when its bytes have arrived."""
+    """A connection that has passed the key check, with the times of its start and its latest
+    data.
+    """
 
     host: str
     connected_at: float
@@ -22,7 +25,9 @@ class Peer:
 
 
 def warning_about(peers: Collection[Peer]) -> str:
-    """Return the line for the log if two of the peers use the worker together, else ""."""
+    """Return a warning for the log if two of the peers use the worker at the same time, or else
+    "".
+    """
     for one, other in combinations(peers, 2):
         together_since = max(one.connected_at, other.connected_at)
         if min(one.heard_at, other.heard_at) >= together_since + TOGETHER_S:

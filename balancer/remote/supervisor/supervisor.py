@@ -1,18 +1,22 @@
 """Supervise a remote worker's process: kill it if it hangs or freezes, and restart it.
 
-The balancer orders the kill when it would kill a local worker. If the pool has no other worker,
-requests wait for the restart, for up to ``startup_timeout``.
+The balancer sends a *kill order* whenever it would have a local worker killed. If the pool has no
+other worker, requests wait for the restart, for up to ``startup_timeout``.
 
-A balancer that has ended or is cut off gives no order, and neither do releases without kill orders.
-So the supervisor also has limits of its own:
+No order comes from a balancer that has ended, is cut off, or is of a release without kill orders.
+So the supervisor also kills a worker that is still busy at one of these times:
 
-- 1 s after the deadline of the request, or after the time of a web application. After the first
-  part of an application's response, the limit is at least 30 s.
-- ``try_timeout`` plus ``hang_kill_after`` plus 1 s, if that is earlier. This applies without
-  ``overtime``, or if the call has its own ``try_timeout``.
-- The limit of a task. The attempt ends as ``died``, or with ``probe = true`` as ``timeout``.
+- 1 s after the deadline of the request, or after the time limit of a web application. Once an
+  application has sent the first part of its response, the limit is at least 30 s.
+- After ``try_timeout`` plus ``hang_kill_after`` plus 1 s, if that is earlier. This applies if
+  ``overtime`` (which lets a slow attempt run on) is off, or if the call has its own
+  ``try_timeout``.
+- At the time limit of a task. The attempt then ends as ``died``, or as ``timeout`` in a pool with
+  ``probe = true``.
 
-A handler unwinds if the order says so, or if the balancer has sent the limit as the request's last.
+Before it is killed, the handler may *unwind*, that is, run its ``finally`` blocks. It does so if
+the kill order allows it, or if the balancer has said that the request cannot run again after the
+time limit.
 """
 
 import json
@@ -49,26 +53,35 @@ from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_
 
 CHECK_INTERVAL_S = 0.1
 FROZEN_CHECKS_MAX = 50
-"""A worker that is found stopped this many times in a row is killed. Checks are counted, not
-seconds, so that a pause of the whole machine counts as one."""
+"""A worker that is found frozen (stopped by a signal or a debugger) in this many checks in a row is
+killed. Checks are counted instead of seconds, so that a long pause of the whole machine counts as
+only one check.
+"""
 FAILED_START_EXIT_TIMEOUT_S = 5.0
 TEST_EXIT_TIMEOUT_S = 1.0
 KILL_ORDERS_MAX = 256
-"""The latest orders are kept, because one may arrive before its request does."""
+"""How many of the latest kill orders are kept. An order travels on a connection of its own, so it
+may arrive before the worker has begun the request that it is about.
+"""
 _TEMPORARY_PATH_BYTES_MAX = 60
-"""A longer directory leaves no room for the name of a Unix socket."""
+"""The longest usable path of the temporary directory. The path of a Unix socket is limited, and a
+longer directory would leave no room for the socket's name.
+"""
 
 
 class KillOrder(NamedTuple):
-    """A balancer's order to kill the worker if it runs a request of the link with this token."""
+    """A balancer's order to kill the worker if it is running a request that has arrived on the
+    connection whose identity is ``token``.
+    """
 
     token: bytes
     may_unwind: bool
 
 
 class KeyedWorker:
-    """One process of a remote worker, with a private directory for its sockets and deadline
-    file."""
+    """One process of a remote worker. It has a private directory for its sockets and for the file
+    in which it tells the supervisor the deadline of its current request.
+    """
 
     def __init__(
         self,
@@ -80,27 +93,34 @@ class KeyedWorker:
     ) -> None:
         """Start the worker in the directory ``project``. Without ``on_output`` it prints on the
         supervisor's terminal. Raise NoProcess or OSError on failure."""
-        tempfile.tempdir = None  # choose again: the directory of the last start may be gone
+        # Make tempfile look for a directory again: the one it has cached may have been removed.
+        tempfile.tempdir = None
         is_short = len(os.fsencode(tempfile.gettempdir())) <= _TEMPORARY_PATH_BYTES_MAX
         self.directory = tempfile.mkdtemp(prefix="worker-", dir=None if is_short else "/tmp")
         self.request = SharedRequest(self.directory)
         self.ready_at: float | None = None
         self.error = ""
-        """Why it has not started, as it has reported that."""
+        """The error that the worker has reported if it could not start; otherwise empty."""
         self.is_unreachable = False
         self.kill_order: KillOrder | None = None
-        """The order that has come while it ran a request of that link."""
+        """The kill order that arrived while the worker was running a request that it applies to."""
         self.order: Order | None = None
-        """The latest order that it has passed on."""
+        """The balancer's latest order for the supervisor, such as a restart. Orders arrive on the
+        encrypted connection, so the worker decrypts them and passes them on.
+        """
         self.last_bytes = b""
-        """What its connections get when it has closed them."""
+        """A notice for the balancer that says why the worker has ended. It is sent on each
+        connection after the worker has closed it.
+        """
         self.frozen_checks = 0
         self.held_request = False
         """True if the process has ended in the middle of a request."""
         self._loop = loop
         self._pass_on = on_report
         self._write_output = on_output or log
-        # On Dask the agent has chosen the handover, so that it can clean up if it kills us.
+        # On Dask, the agent that started this supervisor has already chosen the handover, by which
+        # the worker's leftover programs and files are found. So the agent can clean up even if it
+        # has to kill the supervisor.
         handover = take_handover() or new_handover(os.environ)
         self.containment = Containment(loop, handover, self._write_output)
         try:
@@ -118,13 +138,16 @@ class KeyedWorker:
         self._reports = read_reports(self.process.connection, loop.selector, self._on_report)
 
     def on_failed_start(self, error: str) -> None:
-        """Keep the reported error, and kill the process if it does not end, as with a thread."""
+        """Keep the error that the worker has reported, and kill the worker unless it exits soon. A
+        thread that the handler's import has started could keep it alive.
+        """
         self.error = error
         self._loop.after(FAILED_START_EXIT_TIMEOUT_S, self.containment.kill)
 
     def close(self) -> None:
-        """Read the last reports of a process that has ended, log its stack if it was asked for
-        that, and remove its directory."""
+        """Clean up after the process has ended: log its stack if it has written one, read its last
+        reports, and remove its directory.
+        """
         for line in self.containment.stack:
             self._write_output(line)
         self._reports.finish()
@@ -143,8 +166,11 @@ class KeyedWorker:
 
 
 class Supervisor:
-    """Keep one worker process running, with backoff. ``exit_code`` is set after a stop, or if the
-    first process never became ready."""
+    """Keeps one worker process running, and restarts it with a backoff.
+
+    ``exit_code`` is None while the supervisor should go on. It is set once the worker has been
+    stopped, or if the first process ends without ever having been ready.
+    """
 
     def __init__(
         self,
@@ -165,13 +191,15 @@ class Supervisor:
         self._address = address
         self._worker: KeyedWorker | None = None
         self._test: KeyedWorker | None = None
-        """The process that tests the import."""
+        """The latest extra process that was started to test whether the code on disk imports."""
         self._project = WorkingDirectory()
         self._was_ready = self._is_stopping = False
         self._kill_orders = deque[KillOrder](maxlen=KILL_ORDERS_MAX)
         self._policy = RestartPolicy()
         self._startup_timeout_s = 0.0
-        """That of the pool, once a balancer has sent it."""
+        """The ``startup_timeout`` of the worker's pool. It is 0, which means no limit, until a
+        balancer has sent it in an order.
+        """
         if options.memory_limit and NO_MEMORY_LIMIT:
             self._log(NO_MEMORY_LIMIT, "warning")
 
@@ -180,7 +208,8 @@ class Supervisor:
         self.loop.on_signal(signal.SIGTERM, self._stop)
         self.loop.on_signal(signal.SIGINT, self._interrupt)
         self.loop.on_signal(signal.SIGABRT, self._abort)
-        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:  # nohup ignores it
+        # under nohup, keep ignoring SIGHUP
+        if signal.getsignal(signal.SIGHUP) is not signal.SIG_IGN:
             self.loop.on_signal(signal.SIGHUP, self._stop)
         self._log(f"worker {self._name} listens on {self._address}")
 
@@ -216,21 +245,25 @@ class Supervisor:
         return supervisor_greeting(cannot_start=self._policy.failed_starts > 0 and not is_ready)
 
     def watch_end(self) -> Callable[[], bytes]:
-        """Return a function that tells a connection how the present worker has ended."""
+        """Return a function that returns the ``last_bytes`` of the worker that is running now, even
+        after another process has replaced that worker.
+        """
         worker = self._worker
         return lambda: b"" if worker is None else worker.last_bytes
 
     def paths(self, secrets: Sequence[bytes]) -> list[str]:
-        """Return the worker's Unix socket path for each secret of the key file, once it is
-        ready."""
+        """Return the path of the worker's Unix socket for each secret of the key file. Return an
+        empty list while the worker is not ready, or is being stopped.
+        """
         if self._worker is None or self._worker.ready_at is None or self._is_stopping:
             return []
         self._restart_if_unreachable(self._worker)
         return [socket_path(self._worker.directory, secret) for secret in secrets]
 
     def _restart_if_unreachable(self, worker: KeyedWorker) -> None:
-        """Restart a worker whose sockets were removed, after its request. Open connections do not
-        need them, so this waits until a new one does."""
+        """Restart the worker after its current request if its socket files were removed. Open
+        connections do not need the files, so this is checked only when a new connection arrives.
+        """
         if not worker.is_unreachable and not has_sockets(worker.directory):
             worker.is_unreachable = True
             what = f"has lost its sockets in {worker.directory}"
@@ -241,8 +274,9 @@ class Supervisor:
         """Have the worker killed if it runs a request of the link with this token. Thread-safe."""
         order = KillOrder(token, may_unwind)
         self._kill_orders.append(order)
-        # A worker with lanes may accept the balancer's next link before the next check, and no
-        # longer shows this token then.
+        # Compare the token now, not only at the next periodic check. A worker that runs several
+        # requests at once may accept the balancer's next connection before that check, and would
+        # then show the token of the new connection.
         with suppress(ValueError):  # the worker has just ended, and its shared memory is closed
             if (worker := self._worker) and worker.request.sender == token:
                 worker.kill_order = order
@@ -263,7 +297,7 @@ class Supervisor:
             self._log(f"worker {self._name} stops")
 
     def _interrupt(self) -> None:
-        """Handle Ctrl-C: stop the worker, or kill it at the second one."""
+        """Handle Ctrl-C: the first one stops the worker gracefully, and a second one kills it."""
         if self._is_stopping and self._worker is not None:
             self._worker.containment.kill()
         self._stop()
@@ -306,7 +340,9 @@ class Supervisor:
             self._test_import(worker, order.test, order.test_timeout_s)
 
     def _test_import(self, worker: KeyedWorker, name: str, timeout_s: float) -> None:
-        """Import the handler in another process. The worker tells the balancer the result."""
+        """Test whether the handler's code on disk can be imported, in a separate process. Leave the
+        result in the memory shared with the running worker, which passes it on to the balancer.
+        """
         options, errors, ends_at = self._options, list[str](), monotonic() + timeout_s
 
         def on_report(report: Report) -> None:
@@ -349,7 +385,7 @@ class Supervisor:
 
     def _end_if_given_up(self, worker: KeyedWorker) -> None:
         sender = worker.request.sender
-        orders = self._kill_orders.copy()  # other threads add to it
+        orders = self._kill_orders.copy()  # other threads append to the original
         order = worker.kill_order or next((one for one in orders if one.token == sender), None)
         if order is not None:
             why = "is busy with a request that the cluster has given up"
@@ -361,8 +397,9 @@ class Supervisor:
         if order is None:
             self._abort(may_unwind=worker.request.may_unwind)
         else:
-            # Since the order came, the worker may have begun a request of another link. That one
-            # may run again, so its ``finally`` must not delete its input.
+            # Since the order came, the worker may have begun a request from another connection.
+            # That request may run again elsewhere, so the handler must not unwind: a ``finally``
+            # block could delete the input that the next attempt needs.
             self._abort(may_unwind=order.may_unwind and order.token == sender)
 
     def _on_exit(self, worker: KeyedWorker) -> None:
@@ -401,10 +438,12 @@ class Supervisor:
 
 
 class LaunchedSupervisor(Supervisor):
-    """The process that accepts the connections for one worker on Dask. It restarts nothing.
+    """The supervisor of a worker on Dask. It accepts the worker's connections, but never restarts
+    the worker.
 
-    It forwards signals from the Dask agent to the worker, and the worker's reports to the agent.
-    When the worker exits, it exits with the same status. A negative ``exit_code`` is a signal.
+    Its parent is our agent inside the Dask worker. It forwards signals from the agent to the
+    worker, and the worker's reports to the agent. When the worker exits, the supervisor exits with
+    the same status. A negative ``exit_code`` stands for a signal.
     """
 
     def attach(self) -> None:
@@ -418,7 +457,9 @@ class LaunchedSupervisor(Supervisor):
         self.loop.on_signal(UNWIND_SIGNAL, partial(self._abort, may_unwind=True))
 
     def greeting(self) -> bytes:
-        """Offer no orders, because the agent kills and restarts the worker."""
+        """Return the plain ZeroMQ greeting, which tells the balancer that this supervisor takes no
+        orders. On Dask, the agent kills and restarts the worker.
+        """
         return GREETING
 
     def _pass_on(self, number: int) -> None:
@@ -437,7 +478,7 @@ class LaunchedSupervisor(Supervisor):
         send_report(self._options.launcher_fd, report)
 
     def _end_if_given_up(self, worker: KeyedWorker) -> None:
-        """Do nothing, because the agent gives the order."""
+        """Do nothing: on Dask, the agent signals this process when a hung worker must end."""
 
     def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
         if worker is not None and worker.held_request:
@@ -446,7 +487,7 @@ class LaunchedSupervisor(Supervisor):
 
 
 def log(text: str, level: str = "info") -> None:
-    """Write a line of a log in text, which shows its level only in systemd's journal."""
+    """Write a line of the text log to stderr. The level is shown only in systemd's journal."""
     with suppress(OSError):  # the terminal or the pipe may be closed
         sys.stderr.write(systemd.with_priority(text, level if systemd.is_journal() else "info"))
         sys.stderr.flush()
