@@ -1,4 +1,8 @@
-"""The agent inside each Dask worker: runs the cluster's worker processes on that machine."""
+"""The agent inside each Dask worker, which runs the cluster's worker processes on that machine.
+
+It follows the commands of the *engine*, the cluster's process that talks to Dask. A *nanny* is the
+Dask process that starts and supervises a Dask worker.
+"""
 
 import asyncio
 import contextlib
@@ -27,14 +31,21 @@ PROTOCOL = 1
 POLL_S = 0.05
 HEARTBEAT_S = 1.0
 SILENCE_MAX_S = 30.0
-"""Both ends send a message every second. Each gives the other up after this time."""
+"""The engine and the agent each send a message at least every HEARTBEAT_S. Either side disconnects
+if it hears nothing for this long.
+"""
 END_GRACE_S = UNWIND_S + 1.0
-"""The supervisor of a worker ends it, and logs its stack. After this time, both are killed."""
+"""How long a hung worker and its supervisor get after ``abort`` or ``unwind``. In this time the
+supervisor ends the worker and logs its stack. Afterwards both are killed.
+"""
 
 
 async def install(operation: str, dask_worker: Any) -> None:
-    """Register the agent, which starts worker processes, in a Dask worker. It serves one connection
-    that asks for ``operation``. Dask may log these arguments, so none is the secret."""
+    """Register the agent in a Dask worker, as the handler of the Dask operation ``operation``.
+
+    The handler serves the first connection that asks for this operation, and is then removed. Dask
+    may log the arguments of this function, so the workers' secret is not among them.
+    """
 
     async def serve(comm: Any) -> None:
         del dask_worker.handlers[operation]
@@ -57,7 +68,9 @@ async def install(operation: str, dask_worker: Any) -> None:
 
 
 def _install_in_nanny(dask_worker: Any) -> None:
-    """Add the plugin to a nanny, which Dask passes as ``dask_worker``. All clusters share it."""
+    """Add ``NannyRetirement`` to a nanny. This runs in the nanny, which Dask passes as
+    ``dask_worker``. The plugin has a fixed name, so all clusters on this nanny share it.
+    """
     dask_worker.plugins["failover-cluster"] = NannyRetirement()
 
 
@@ -67,7 +80,7 @@ async def _retire_agents(dask_worker: Any) -> None:
 
 
 async def _run_in(address: str, function: Callable[[Any], object], caller: Any) -> None:
-    """Run the function in the Dask worker or the nanny at this address, unless that has ended."""
+    """Run the function in the Dask worker or nanny at this address. Do nothing if it has ended."""
     from distributed.protocol.pickle import dumps  # what Dask's own ``Client.run`` sends
 
     with contextlib.suppress(OSError):
@@ -75,8 +88,11 @@ async def _run_in(address: str, function: Callable[[Any], object], caller: Any) 
 
 
 class NannyRetirement:
-    """A plugin of the nanny. A nanny that is stopped kills its Dask worker after a few seconds,
-    which is too early for long calls. But it first waits for ``teardown``."""
+    """A nanny plugin that lets our workers finish their calls when the nanny is stopped.
+
+    A stopped nanny kills its Dask worker after a few seconds, which is too early for long calls.
+    But the nanny first waits for the ``teardown`` of its plugins.
+    """
 
     async def teardown(self, nanny: Any) -> None:
         if nanny.is_alive() and nanny.worker_address:
@@ -84,7 +100,9 @@ class NannyRetirement:
 
 
 class Retirement:
-    """A plugin of the Dask worker. Dask waits for its ``teardown`` before it closes that worker."""
+    """A Dask worker plugin that lets our workers finish their calls when the Dask worker closes.
+    Dask waits for ``teardown`` before it closes the Dask worker.
+    """
 
     def __init__(self, agent: "Agent") -> None:
         self._agent = agent
@@ -107,7 +125,9 @@ class Agent:
         self._drain_timeout_s = 0.0
 
     async def retire(self) -> None:
-        """Have the cluster stop its workers here, and wait until they have finished their calls."""
+        """Ask the cluster to stop its workers on this machine, and wait until they have ended, but
+        no longer than the cluster's drain timeout.
+        """
         self._reports.append({"event": "retiring", "id": 0})  # no worker has this id
         ends_at = time.monotonic() + self._drain_timeout_s
         while self._processes and time.monotonic() < ends_at:
@@ -145,7 +165,8 @@ class Agent:
                 self._start(command)
             case "stop" if process is not None:
                 process.stop()
-            case "finish" if process is not None:  # only earlier versions send this
+            # only the engine of an earlier release sends this
+            case "finish" if process is not None:
                 process.finish()
             case "abort" | "kill" if process is not None and command.get("may_unwind"):
                 process.unwind(command["reason"])
@@ -187,14 +208,18 @@ class Agent:
                 await asyncio.sleep(POLL_S)
 
     def _poll(self) -> None:
-        """Read the output and reports of the processes, and reap them. SIGCHLD belongs to Dask."""
+        """Read the output and the reports of the worker processes, and reap those that have ended.
+        The agent has to poll, because it runs in Dask's process and must leave SIGCHLD to Dask.
+        """
         for key, _ in self._selector.select(0):
             key.data()
         self._processes = {id: one for id, one in self._processes.items() if one.poll()}
 
 
 class AgentProcess:
-    """One worker process of an agent. ``report`` gets its reports, its output and its exit."""
+    """One worker process of an agent. The callback ``report`` gets an event for each report of the
+    worker, for each line that it prints, and for its exit.
+    """
 
     def __init__(
         self,
@@ -207,7 +232,9 @@ class AgentProcess:
         """Start the process in the folder with its code. Raise NoProcess if the system refuses."""
         arguments = [*command["arguments"], *listening, f"--stop-signal={int(STOP_SIGNAL)}"]
         arguments += [f"--import-path={folder / one}" for one in command["import_path"]]
-        # A killed worker cannot remove its sockets. Their paths would be too long in Dask's folder.
+        # A killed worker cannot remove its socket files, so the agent gives it a temporary
+        # directory and removes that afterwards. It is not in Dask's folder, because the paths there
+        # would be too long for Unix sockets.
         self._temporary = tempfile.TemporaryDirectory(prefix="fc-", ignore_cleanup_errors=True)
         environment = {**os.environ, "TMPDIR": self._temporary.name, **command["variables"]}
         self._leftovers = Leftovers(new_handover(environment))
@@ -225,7 +252,9 @@ class AgentProcess:
         self._reason = ""
 
     def stop(self) -> None:
-        """Let the worker close its handler and end."""
+        """Ask the worker to finish its requests and end. Kill it if it still runs after the grace
+        time.
+        """
         self.finish()
         self._kill_at = min(self._kill_at, time.monotonic() + self._stop_grace_s)
 

@@ -1,4 +1,9 @@
-"""The process that runs workers on Dask: obey the launcher, and report the workers' addresses."""
+"""The *engine*: the process that runs the cluster's workers on Dask.
+
+It follows the launcher's commands, and works in *rounds*. Each round starts the missing workers on
+the *hosts* (the Dask workers), and reports all workers' addresses to the launcher. A *slot* is a
+worker's place in its pool. A *spare* slot gets a worker only when requests need one.
+"""
 
 # mypy: enable-error-code="exhaustive-match"
 
@@ -29,7 +34,9 @@ from balancer.text.slow_requests import BLOCKED_LOOP
 
 ROUND_S = 0.2
 FIRST_WAIT_MAX_S = 3.0
-"""The first workers wait this long for hosts that are connecting, to spread evenly."""
+"""At the start, no worker is placed while a host is still connecting, but for at most this long.
+Otherwise all workers would start on the host that connects first.
+"""
 
 
 class RestartFailed(Exception):
@@ -40,8 +47,9 @@ class Restart:
     """One requested restart of a worker, or of all, which is tracked until it is complete."""
 
     def __init__(self, name: str | None, waiter: float | None, hosts_timeout_s: float) -> None:
-        """Track the restart of ``name``, or of all with None. ``waiter`` identifies the command
-        that waits for the result, if there is one."""
+        """Track the restart of the worker ``name``, or of all workers if it is None. ``waiter``
+        identifies the user's command that waits for the result, if there is one.
+        """
         self.name = name
         self.waiter = waiter
         self._began_at = time.monotonic()
@@ -54,7 +62,8 @@ class Restart:
         hosts: Collection[Host],
     ) -> bool:
         """Return True if the old workers have ended, and the balancer uses a replacement in each
-        slot that is not spare. Raise RestartFailed if a new one cannot start."""
+        slot that is not spare. Raise RestartFailed if a replacement cannot start.
+        """
         if not hosts and time.monotonic() > self._began_at + self._hosts_timeout_s:
             raise RestartFailed("there is no Dask worker: start one, then restart again")
         are_in_use = True
@@ -88,7 +97,9 @@ class Engine:
         self._pools: dict[str, PoolPlacement] = {}
         self._restarts: list[Restart] = []
         self._is_round_due = asyncio.Event()
-        """Set to begin the next round early, because requests may wait for it."""
+        """Set this event to begin the next round at once, when requests may be waiting for a worker
+        that the round would start or report.
+        """
         self._watch = SchedulerWatch(
             settings["config"]["on"],
             Path(str(settings["key"])).read_text(),
@@ -133,8 +144,7 @@ class Engine:
                     await self._is_round_due.wait()
 
     def _report_if_over(self, restart: Restart) -> bool:
-        """Tell the launcher the result of a restart of workers, if it is over. Return True if
-        so."""
+        """If the restart has completed or failed, tell the launcher the result and return True."""
         pools = self._pools.values()
         try:
             if not restart.is_complete(pools, self._workers.values(), self._watch.hosts):
@@ -181,11 +191,15 @@ class Engine:
                         _change(worker, command)
 
     def _slots_named(self, name: str) -> list[tuple[PoolPlacement, int]]:
-        """Return the pool and the number of the slot with this name. The list has one or none."""
+        """Return a list with the pool and the number of the slot ``name``; empty if it is
+        unknown.
+        """
         return [(pool, pool.slots[name]) for pool in self._pools.values() if name in pool.slots]
 
     async def _load(self, settings: EngineSettings) -> str:
-        """Zip the project's code and have all pools use it. Return the error, or an empty text."""
+        """Zip the project's code, and make all pools use it and the configuration in ``settings``.
+        Return an error text if the code cannot be packed, or else "".
+        """
         config = from_json(settings["config"])
         trouble = ""
         self._startup_timeout_s = config.longest_startup_s()
@@ -247,11 +261,12 @@ async def _run(connection: socket.socket) -> None:
     launcher = LauncherLink(*await open_unix_connection(sock=connection, limit=LINE_BYTES_MAX))
     await Engine(launcher, settings).run()
     await launcher.close()
-    os._exit(0)  # Dask would wait for a scheduler that may be gone
+    os._exit(0)  # A normal exit would make Dask wait for a scheduler that may be gone.
 
 
 if __name__ == "__main__":
-    # The engine reports lost connections itself, and sends nothing that needs equal versions.
+    # Silence Dask's own log and its warning about different versions. The engine reports lost
+    # connections itself, and sends nothing that needs the same versions on all machines.
     logging.disable(logging.ERROR)
     warnings.filterwarnings("ignore", "Mismatched versions")
     asyncio.run(_run(attach_to_launcher()))

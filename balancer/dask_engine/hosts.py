@@ -1,4 +1,8 @@
-"""Ask the Dask scheduler for its workers (the hosts), and connect to an agent in each."""
+"""Ask the Dask scheduler for its workers, and connect to an agent in each of them.
+
+A Dask worker is called a *host* here, to tell it from the cluster's own workers. The *agent* is our
+code inside a host, which starts and stops the cluster's workers on that machine.
+"""
 
 import asyncio
 import contextlib
@@ -19,12 +23,16 @@ from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
 from balancer.text.number_format import plural
 
 SILENT_AFTER_S = 5.0
-"""The workers of a host that is silent this long start elsewhere, unless they still serve."""
+"""A host that has sent nothing for this long counts as unresponsive. Its workers are then replaced
+on other hosts, except those that the balancer can still use.
+"""
 TIMEOUT_S = 5.0
 POLL_S = 0.5
 RETRY_S = 5.0
 _KEEP_AWAKE = "failover_cluster_is_running"
-"""The name of a task in Dask's dashboard, and of the resource that it waits for."""
+"""The name of the dummy task that keeps the scheduler from its idle timeout, and of the resource
+that this task waits for. Users see the name in Dask's dashboard.
+"""
 
 
 class Host:
@@ -35,7 +43,7 @@ class Host:
         self.address = address
         self.threads = max(1, threads)
         self.is_retiring = False
-        """True if the Dask worker closes as soon as our workers on it have ended."""
+        """True if the Dask worker is shutting down, and only waits for our workers on it to end."""
         self._heard_at: float | None = None
         self._commands: asyncio.Queue[Message] = asyncio.Queue()
         self._versions: set[str] = set()
@@ -53,7 +61,9 @@ class Host:
         self._commands.put_nowait({"op": op, **fields})
 
     def ship(self, version: ProjectVersion, used: Set[str]) -> None:
-        """Send the project's code to a Dask worker that lacks it, and have old versions deleted."""
+        """Send this version of the project's code to the host, unless the host has it already. The
+        host then also deletes the versions whose ids are not in ``used``.
+        """
         if version.id not in self._versions:
             unused = list(self._versions - used)
             self._versions = (self._versions & used) | {version.id}
@@ -81,7 +91,8 @@ class Host:
             comm.abort()
 
     async def _check_package(self, client: Any) -> None:
-        # Dask hides the error if it cannot import a function, so use one of the standard library.
+        # Running a function of our own would not show a missing package, because Dask hides the
+        # error if it cannot import the function. So run one from the standard library.
         name = f"{agent.__name__}:PROTOCOL"
         found = await client.run(pkgutil.resolve_name, name, workers=[self.address])
         if found[self.address] != agent.PROTOCOL:
@@ -98,9 +109,10 @@ class Host:
 
 
 class SchedulerWatch:
-    """Ask the Dask scheduler for its workers at intervals, and keep a ``Host`` for each.
+    """Asks the Dask scheduler for its workers at intervals, and keeps a ``Host`` for each.
 
-    A problem at the start ends the cluster; a later one is logged.
+    If the scheduler or all hosts are unusable at the start, the cluster ends. Later problems are
+    only logged.
     """
 
     def __init__(
@@ -122,19 +134,22 @@ class SchedulerWatch:
         self._had_scheduler = self._had_host = had_workers
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._logged: dict[str, str] = {}
-        """The latest line about the scheduler and about each Dask worker, by address."""
+        """The latest log line about the scheduler and about each Dask worker, by address. It is
+        kept so that the same line is not logged again at every poll.
+        """
         self._is_closed = False
 
     async def run(self) -> None:
         """Poll the scheduler for ever, and connect again after an error.
 
-        The workers go on while it is frozen or out of reach from here. If it ends, Dask closes its
-        workers, and ours end with them.
+        Our workers keep running while the scheduler is frozen or cannot be reached from here. If
+        the scheduler ends, Dask closes its own workers, and ours end with them.
         """
         while True:
             try:
                 await self._follow()
-            except Exception as error:  # Dask raises many types for a lost or foreign peer
+            except Exception as error:
+                # Dask raises many different types when the peer is gone or is not a scheduler.
                 text = f"no Dask scheduler answers at {self._address} ({_describe(error)})"
                 if not self._had_scheduler:
                     fix = "start one with 'dask scheduler', or correct --on"
@@ -174,12 +189,13 @@ class SchedulerWatch:
                 task = client.submit(int, key=key, resources={_KEEP_AWAKE: 1})
                 while not task.done():
                     await asyncio.sleep(POLL_S)
-                # Dask cancels the task at a restart, and fails it after its no-workers-timeout.
+                # The task never runs. But Dask cancels it when the Dask cluster restarts, and fails
+                # it after Dask's no-workers-timeout. In both cases, submit a new task.
                 if task.status == "error":
                     with contextlib.suppress(NoValidWorkerError, NoWorkerError):
                         await task
                 await asyncio.sleep(POLL_S)
-        except Exception as error:  # it may come from the scheduler
+        except Exception as error:  # an error from the scheduler can have any type
             self._launcher.log(
                 f"the scheduler takes no task from here ({_describe(error)}), so an idle timeout "
                 "would end it: install its version of Dask on this machine",
@@ -200,7 +216,7 @@ class SchedulerWatch:
         host.send("key", text=self._key_text)
         try:
             await host.serve(client, self._on_report)
-        except Exception as error:  # it may come from the Dask worker
+        except Exception as error:  # an error from the Dask worker can have any type
             self.hosts.remove(host)
             self._report_loss(host, error)
             self._on_lost(host)

@@ -17,8 +17,9 @@ class LauncherLink:
         self._commands: asyncio.Queue[DaskCommand] = asyncio.Queue()
 
     def listen(self) -> None:
-        """Begin to read the launcher's commands and answer its pings. The launcher then regards
-        this process as started."""
+        """Begin to read the launcher's commands and to answer its pings. The launcher regards this
+        process as started once the first ping is answered.
+        """
         self._reading = asyncio.create_task(self._read())
 
     async def receive(self) -> DaskCommand:
@@ -26,7 +27,9 @@ class LauncherLink:
         return await self._commands.get()
 
     async def _read(self) -> None:
-        """Queue the launcher's commands, and answer its pings at once: a command may take long."""
+        """Queue the launcher's commands, and answer its pings at once. Pings bypass the queue,
+        because carrying out a command may take long.
+        """
         with suppress(OSError):
             while message := decode_message(await self._reader.readline()):
                 if message["op"] == "pulse":
@@ -39,18 +42,24 @@ class LauncherLink:
         self._writer.write(encode_message({"op": op, **fields}))
 
     def log(self, text: str, level: str = "info", source: str = "dask", **fields: Any) -> None:
-        """Send a log line, or drop it if the launcher is far behind."""
+        """Send the launcher a log line. Drop the line if too many earlier bytes are still
+        unsent.
+        """
         if self._writer.transport.get_write_buffer_size() < LOG_BACKLOG_BYTES_MAX:
             fields = fields or {"event": "cluster"}
             self.send("log", source=source, text=text, level=level, fields=fields)
 
     def log_output(self, worker: str, line: str) -> None:
-        """Send a line that a worker has printed, or drop it if the launcher is far behind."""
+        """Send the launcher a line that a worker has printed. Drop the line if too many earlier
+        bytes are still unsent.
+        """
         if self._writer.transport.get_write_buffer_size() < LOG_BACKLOG_BYTES_MAX:
             self.send("output", worker=worker, line=line)
 
     def publish(self, text: str, source: str, **fields: Any) -> None:
-        """Send an event that is not logged, or drop it if the launcher is far behind."""
+        """Send the launcher an event for its subscribers, which does not appear in the log. Drop
+        the event if too many earlier bytes are still unsent.
+        """
         if self._writer.transport.get_write_buffer_size() < LOG_BACKLOG_BYTES_MAX:
             self.send("event", source=source, text=text, fields=fields)
 

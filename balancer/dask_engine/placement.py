@@ -1,4 +1,10 @@
-"""Decide for one pool which workers start on which hosts, and when workers stop."""
+"""Decide for one pool which workers start on which hosts, and when workers stop.
+
+A *host* is a Dask worker, on which our worker processes run. A *slot* is a worker's numbered place
+in its pool. A pool with a *range* (``-w 0..8``) has *spare* slots, which get a worker only on
+demand. A *round* is one pass of the engine, which ends with sending the workers' addresses to the
+balancer. A version of the code is *proven* once a worker has become ready with it.
+"""
 
 import math
 import time
@@ -18,7 +24,7 @@ from balancer.launcher.workers.arguments_and_environment import common_arguments
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 
 RETRY_S = 5.0
-"""A host on which a worker could not start gets no other for this long."""
+"""After a worker has failed to start on a host, no other worker is started there for this long."""
 UNREACHED_MAX_S = 15.0
 
 
@@ -35,20 +41,27 @@ class PlacedWorker:
     version: ProjectVersion
     id: int = field(default_factory=lambda: next(_ids))
     address: str = ""
-    """Empty until it is ready."""
+    """The address at which the worker listens; empty until the worker is ready."""
     started_at: float = field(default_factory=time.monotonic)
     seen_at: float = field(default_factory=time.monotonic)
-    """When it was started, got ready, or was last in use by the balancer."""
+    """The latest of three times: when the worker was started, when it became ready, and when the
+    balancer was last using it. The time limits for a slow start and for an unreachable worker count
+    from here.
+    """
     ready_at: float = 0.0
     is_blameless: bool = False
-    """True if it ends because of a request or a command. Its replacement needs no backoff."""
+    """True if the worker ends because of a request or a command, not because its code cannot run.
+    Its replacement then starts without a backoff.
+    """
     is_in_use: bool = False
     needs_successor: bool = False
     listed_in_round: int = 0
-    """The latest round in which the balancer got its address."""
+    """The latest round in which this worker's address was listed for the balancer. A replaced
+    worker is stopped only once the balancer has answered a later round.
+    """
     is_stopping: bool = False
     error: str = ""
-    """Why it could not start."""
+    """The error that the worker has reported if it could not start; otherwise empty."""
     has_unknown_handler: bool = False
 
     @property
@@ -72,7 +85,7 @@ class PlacedWorker:
         pool = next(pool for pool in config.pools if pool.name == self.pool)
         options = ["--name", self.name, *common_arguments(config, pool)]
         if (limit_bytes := config.for_pool(pool).memory_limit_bytes) is not None:
-            options += ["--memory-limit", str(limit_bytes)]  # for its supervisor on that host
+            options += ["--memory-limit", str(limit_bytes)]  # the worker's supervisor enforces it
         variables = pool.variables_of(self.number) | {"WORKER_NUMBER": str(self.number)}
         self.send(
             "start",
@@ -91,11 +104,12 @@ class PlacedWorker:
 
 
 class PoolPlacement:
-    """Keep all workers of one pool running, spread evenly over the Dask hosts.
+    """Keeps all workers of one pool running, spread evenly over the Dask hosts.
 
     A replaced worker stops only after its replacement is ready and the balancer has released it.
-    One on a retiring host leaves its slot at once, so that no request begins as its time runs out.
-    The launcher says which slots of a pool with a range are spare, and so have no worker.
+    The exception is a worker on a host that is shutting down (retiring). It leaves its slot at
+    once, so that it gets no new request shortly before the host closes. In a pool with a range, the
+    launcher says which slots are spare and so must have no worker.
     """
 
     def __init__(
@@ -113,28 +127,40 @@ class PoolPlacement:
         self.size = 0
         self.has_range = False
         self.give_up_after_s = math.inf
-        """With a range, a slot whose workers fail to start for this long may become spare."""
+        """In a pool with a range: once the workers of a slot have failed to start for this long,
+        the launcher is asked to make the slot spare.
+        """
         self.spare: set[int] = set()
         self.current: dict[int, PlacedWorker] = {}
         """The ready worker of each slot number."""
         self.failures: dict[int, tuple[float, str]] = {}
-        """By slot number: the start and the error of the latest worker that had no host left."""
+        """By slot number: the start time and the error of the latest worker that failed when every
+        host had failed. A restart uses this to notice that the new code starts nowhere.
+        """
         self._starting: dict[int, PlacedWorker] = {}
         self._hosts = hosts
         self._workers = workers
         self._launcher = launcher
         self._version = version
         self._proven = version if had_workers else None
-        """The latest version with which a worker got ready."""
+        """The latest version of the code with which a worker has become ready. The pool goes back
+        to it if a newer version starts on no host.
+        """
         self._failed_at: dict[Host, float] = {}
         self._policies: dict[int, RestartPolicy] = defaultdict(RestartPolicy)
         self._restart_at: dict[int, float] = {}
-        """By slot number: the end of the backoff after its worker's death."""
+        """By slot number: the time at which the next worker may start, after a death and its
+        backoff.
+        """
         self._logged_errors: set[str] = set()
         self._on_demand: set[int] = set()
-        """The slots that were spare, until their worker is in use or has failed."""
+        """The numbers of the slots that have just stopped being spare. A number stays here until
+        the balancer uses the slot's new worker, or that worker has failed.
+        """
         self._failing_since: dict[int, float] = {}
-        """By slot number: the first failed start since a worker was ready there."""
+        """By slot number: the time of the first failed start since the slot last had a ready
+        worker.
+        """
 
     @property
     def slots(self) -> dict[str, int]:
@@ -143,11 +169,15 @@ class PoolPlacement:
 
     @property
     def needs_proof(self) -> bool:
-        """True if all slots are spare, and no worker has got ready with the current code."""
+        """True if a worker must be started only to test the current code: no worker has become
+        ready with that code yet, and none would start otherwise, because all slots are spare.
+        """
         return len(self.spare) == self.size and self._proven is not self._version
 
     def set_spare(self, names: Container[str]) -> None:
-        """Have no worker in the slots with these names, and one in each other."""
+        """Make exactly the slots with these names spare. Their workers will stop, and every other
+        slot will get a worker.
+        """
         spare = {number for name, number in self.slots.items() if name in names}
         self._on_demand = (self._on_demand | self.spare) & (set(self.slots.values()) - spare)
         self.spare = spare
@@ -158,8 +188,9 @@ class PoolPlacement:
                 self._vacate(worker)
 
     def free_slots(self) -> list[str]:
-        """Return the names of the spare slots whose processes have ended. As for any slot, a
-        process on a silent host counts only while the balancer uses it."""
+        """Return the names of the spare slots in which no process runs any more. A process on an
+        unresponsive host counts as running only while the balancer still uses it.
+        """
         taken = {
             worker.number
             for worker in self._workers.values()
@@ -168,7 +199,9 @@ class PoolPlacement:
         return [slot_name(self.name, number) for number in sorted(self.spare - taken)]
 
     def use(self, version: ProjectVersion) -> None:
-        """Make this version of the code the current one. Workers with another are then replaced."""
+        """Make this version of the code the current one. Workers that run another version are then
+        replaced.
+        """
         self._version = version
         self._failed_at.clear()
         self._logged_errors.clear()
@@ -182,7 +215,9 @@ class PoolPlacement:
         self._failed_at.clear()
 
     def addresses(self, round_number: int) -> list[str]:
-        """Return the address of each worker of the pool; empty for one that is not ready."""
+        """Return the worker's address for each slot of the pool, or "" for a slot without a ready
+        worker. Record that these workers were listed in this round.
+        """
         for worker in self.current.values():
             worker.listed_in_round = round_number
         workers = map(self.current.get, range(1, self.size + 1))
@@ -204,7 +239,9 @@ class PoolPlacement:
             self._start(worker.number)
 
     def _ask_for_changes(self) -> None:
-        """Ask the launcher for a worker that proves new code, and to give up failing slots."""
+        """Ask the launcher to start a worker in a spare slot if new code must be tested, and to
+        make those slots spare whose workers have failed to start for too long.
+        """
         if self.needs_proof and (free := self.free_slots()):
             self._launcher.send("start", slot=free[0])
         for number, since in self._failing_since.items():
@@ -237,7 +274,10 @@ class PoolPlacement:
         return has_slot
 
     def _next_to_replace(self) -> PlacedWorker | None:
-        """Return an outdated worker, or else one whose move evens out the hosts' load."""
+        """Return the next worker to replace, or None. A worker that has old code or is marked for
+        replacement comes first. Otherwise choose a worker whose move to another host would even out
+        the load.
+        """
         for worker in self.current.values():
             if worker.needs_successor or worker.version is not self._version:
                 return worker
@@ -256,7 +296,11 @@ class PoolPlacement:
         return Counter(worker.host for number, worker in slots.items() if number != without)
 
     def _best_host(self, load: Counter[Host]) -> Host | None:
-        """Return the host that would have the fewest workers of this pool for each thread."""
+        """Return the host for the next worker, or None if no host is usable.
+
+        Hosts without a failed start come first. Among them, take the host that would then have the
+        fewest workers of this pool per thread.
+        """
         now = time.monotonic()
         of_all_pools = Counter(one.host for one in self._workers.values())
         paused = {host for host, at in self._failed_at.items() if now - at < RETRY_S}
@@ -372,8 +416,9 @@ class PoolPlacement:
             self.use(self._proven)
 
     def _record_failure(self, worker: PlacedWorker, error: str) -> bool:
-        """Start no worker on this worker's host for a while. Return True if all hosts have
-        failed."""
+        """Record a failure on this worker's host, so that no worker starts there for RETRY_S.
+        Return True if every host has now had a failure.
+        """
         self._failed_at[worker.host] = time.monotonic()
         have_all_failed = all(host in self._failed_at for host in self._hosts)
         if have_all_failed:

@@ -24,13 +24,14 @@ class ProjectVersion:
     config: Config
     archive: bytes
     import_path: list[str]
-    """Folders of the archive."""
+    """The folders inside the archive that workers put on their import path."""
     id: str = field(default_factory=lambda: os.urandom(4).hex())
 
 
 def pack(config: Config, directory: str) -> ProjectVersion:
-    """Zip the Python files in the directory, for the hosts. Raise ValueError if they are too large,
-    or OSError."""
+    """Zip the Python files in the directory, to send them to the Dask machines. Raise ValueError if
+    the project is too large, and OSError if a file cannot be read.
+    """
     root = Path(directory).resolve()
     packed = io.BytesIO()
     size_bytes = 0
