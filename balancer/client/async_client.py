@@ -46,7 +46,9 @@ class AsyncClient(BaseClient):
         if otel:
             self._trace_calls()
         self._connection = LoopConnection(address, key)
-        weakref.finalize(self, self._connection.close_when_possible)  # as in ``Client``
+        # The finalizer keeps the connection out of the garbage collector's reach. The collector
+        # would terminate a ZeroMQ context that still has open sockets, and that blocks forever.
+        weakref.finalize(self, self._connection.close_when_possible)
         self._is_closed = False
 
     @CallableByName
@@ -191,13 +193,16 @@ class _Map:
     def __init__(
         self, client: AsyncClient, plan: MapPlan, payloads: Iterable[Any] | AsyncIterable[Any]
     ) -> None:
-        self._client = client  # a client that is garbage-collected closes its connection
+        # The map keeps its client alive, because a client that is garbage-collected closes its
+        # connection.
+        self._client = client
         self._plan = plan
         self._payloads = aiter(payloads) if isinstance(payloads, AsyncIterable) else iter(payloads)
         self._fetch: asyncio.Task[list[Any]] | None = None
         """The task that awaits the next payload of an asynchronous iterator."""
         self._wake_up = asyncio.Event()
         self._in_flight: dict[AsyncCall, int] = {}
+        """The index of the payload of each call in flight."""
         self._ended: deque[AsyncCall] = deque()
 
     async def results(self) -> AsyncGenerator[Any, None]:
@@ -206,7 +211,8 @@ class _Map:
         try:
             while not plan.is_done:
                 self._wake_up.clear()
-                # An interrupt may have a call reported twice.
+                # If a signal handler raises an exception while a call is being reported as ended,
+                # the call is reported again. It is then not in flight, and is skipped.
                 if self._ended and (call := self._ended.popleft()) in self._in_flight:
                     plan.ended(self._in_flight.pop(call), call, monotonic())
                 is_payload_missing = plan.wants_payload(monotonic()) and not self._add_payload()
@@ -252,6 +258,7 @@ class _Map:
 
 
 async def _at_most_one(payloads: AsyncIterator[Any]) -> list[Any]:
+    """Return a list with the iterator's next payload, or an empty list if it is exhausted."""
     async for payload in payloads:
         return [payload]
     return []

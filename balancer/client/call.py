@@ -1,4 +1,9 @@
-"""One call of a client: its options, its frames, and how often it may be sent again."""
+"""One call of a client: its options, its frames, and how often it may be sent again.
+
+A *hello* is a message that asks a balancer for its limits and for the *run id*, which changes when
+the cluster is started again. The answer is the *welcome*. A *dealer* is the client's socket for one
+connection to a balancer.
+"""
 
 import os
 from collections.abc import Mapping
@@ -21,24 +26,31 @@ ID_BYTES = 16
 PRIORITIES = (0, 1, 2)
 DEFAULT_PRIORITY = 1
 WELCOME_BYTES = 64 * 1024
-"""A larger payload is sent only after the balancer has told its max_body. Compared with the time
-for sending such a payload, the wait for the answer to a hello is short."""
+"""A payload above this size is sent only after the welcome has told the balancer's ``max_body``.
+Sending such a payload takes long anyway, so the wait for the welcome adds little."""
 
 LOSSES_MAX = 3
+"""A call fails when this many connections have been lost while it was in flight."""
 LARGE_BYTES = 16 * 1024 * 1024
 LARGE_LOSSES_MAX = 2
-"""A balancer closes the connection of a message above its hard limit. A call that large therefore
-ends one loss earlier; otherwise it would use up the allowed losses of all other calls in flight."""
+"""The lower limit on lost connections for a payload above LARGE_BYTES.
+
+A balancer closes the connection on which a message above its hard limit arrives, and that counts as
+a loss for every call in flight. The large call must give up first, or it would make all the others
+fail with it.
+"""
 
 DRAINING = b"draining"
+"""The reason with which the balancer of a stopping cluster refuses a request."""
 REFUSAL_BYTES = 1024
-"""The reason of a refusal is within the first bytes of a reply; only these are searched."""
+"""How many bytes at the start of a reply are searched for the reason of a refusal."""
 
 BEGIN_STREAM = {"hello": True, "stream": True}
-"""Header fields that begin a stream whose id is that of the call. Older clusters refuse them."""
+"""The header fields that make a call the first request of a stream. The stream takes the id of the
+call. Older clusters refuse these fields."""
 
 HELLO_ID = bytes(8)
-"""The id of a hello; no call has it."""
+"""The message id of every hello. No call has this id, so a welcome is never taken for a reply."""
 
 Owner = TypeVar("Owner")
 
@@ -67,14 +79,16 @@ _OPTIONS = ("timeout", "once", "id", *CallOptions.__annotations__)
 
 @dataclass(slots=True, eq=False)
 class StreamBinding:
-    """What the requests of one stream share. A balancer knows a stream only on the connection that
-    began it."""
+    """Ties the requests of one stream to one socket, because a balancer knows a stream only on the
+    connection that began it."""
 
     dealer: object = None
-    """The socket of that connection. None while the first request may still go to another one."""
+    """The socket on which the stream began. It is None while the stream's first request may still
+    be sent on another socket."""
 
 
-@dataclass(slots=True)  # not frozen, which would triple the time to create one
+# The class is not frozen, because that would triple the time to create a request.
+@dataclass(slots=True)
 class PackedRequest:
     """A request with its payload already packed, so that it can be sent more than once."""
 
@@ -89,23 +103,29 @@ class PackedRequest:
     """The id by which the balancer recognizes a repeated request. A request with ``once`` but
     without an id ends when its connection is lost."""
     outer: str | None = None
-    """In a worker: the id of the request whose handler makes this call."""
+    """If this process is a worker and its handler makes the call: the id of the request that the
+    handler is working on. Otherwise None."""
     extra: Mapping[str, Any] | None = None
     """Further header fields, such as those of a stream."""
     stream: StreamBinding | None = None
     """The stream that the request begins, continues or closes."""
     exclusive: bool = False
-    """True if the request must not run beside itself. It ends when its connection is lost, because
-    a worker may still run it."""
+    """True if the request must never run on two workers at once. If its connection is lost, it
+    fails and is not sent again, because a worker may still be running it."""
     item_of: bytes | None = None
-    """The name of its ``map``, or empty for a submitted call. The timeout of such an *item*
-    begins when its work begins. Only the balancer knows that instant, so the client counts only
-    the time in which no balancer has the item."""
+    """The random name of the ``map`` that the request belongs to; empty for a submitted call with
+    the default timeout; None for any other request.
+
+    Unless this is None, the request is an *item*: its timeout begins only when a worker begins its
+    work. Only the balancer knows that instant, so the client counts only the time during which no
+    balancer has the item.
+    """
     wants_types: ClassVar[bool] = True
+    """True if the reply's body is decoded to its Python types, such as dates and arrays."""
     waits_for_next_cluster: ClassVar[bool] = True
     """If a stopping cluster refuses the request, the client reconnects and sends it again."""
     cancel_field: ClassVar[str] = "cancel"
-    """The header field of the message that ends the request early."""
+    """The name of the header field that asks the balancer to end this request early."""
 
     @classmethod
     def pack(
@@ -160,8 +180,11 @@ class PackedRequest:
 
     @property
     def only_dealer(self) -> object:
-        """Return the only socket that the request may be sent on, or None if any will do. Such a
-        request is sent only once: a second request for the next chunk would skip a chunk."""
+        """Return the only socket that the request may be sent on, or None if any socket will do.
+
+        A request that continues a stream is tied to the stream's socket. It is never sent twice,
+        because a second request for the next chunk would skip a chunk.
+        """
         return None if self.stream is None else self.stream.dealer
 
     @property
@@ -183,24 +206,29 @@ class Call(Generic[Owner]):
     request: PackedRequest
     deadline: float
     owner: Owner
+    """Whoever waits for the call: a thread's mailbox, an asyncio future or a callback."""
     answer: bytes | Reply | None = None
     dealer: object = None
     """The socket that the call was sent on. None if it was not sent, if that connection was lost,
     or if its balancer refused the call."""
     may_have_run: bool = False
-    """True if the call was given to a socket, unless the balancer refused it unrun."""
+    """True if a worker may have run the call: it was given to a socket, and the balancer has not
+    answered that it refused the call without running it."""
     cluster_run_id: str = ""
-    """The id of the cluster run that the call was sent to; empty if the balancer told none."""
+    """The run id of the cluster that the call was sent to; empty if the call did not wait for a
+    welcome, or the welcome had no run id."""
     losses: int = 0
     """The number of connections that ended while the call was in flight on them."""
     refusal: bytes | None = None
-    """The latest refusal by the balancer of a stopping cluster."""
+    """The latest reply with which a stopping cluster has refused this call. It becomes the call's
+    answer if no other cluster takes the call in time."""
     refused_by: Mapping[str, bytes | None] | None = None
-    """With several addresses: the refusal of each one that was asked; None of a stopping one."""
+    """For a client with several addresses: each address that has refused this call, with its reply.
+    The reply is None if that cluster is stopping."""
     extension_s: float = 0.0
     """How much time the cluster's ``deadline`` has added to the timeout of the request."""
     left_s: float = 0.0
-    """The time that was left when the call was sent."""
+    """The seconds that were left until the deadline when the call was last sent."""
 
     @property
     def timeout_s(self) -> float:
@@ -222,7 +250,8 @@ class Call(Generic[Owner]):
         return self.deadline + GRACE_S
 
     def take_back(self, now: float) -> None:
-        """Record that no balancer has the call any more."""
+        """Mark the call as unsent, because no balancer has it any more. An item gets back the time
+        that it had left when it was sent."""
         if self.request.item_of is not None and self.is_sent:
             self.deadline = now + self.left_s
         self.dealer = None
@@ -272,8 +301,8 @@ class Call(Generic[Owner]):
         return [self.id, b"", *client_request.encode_request(None, hello=True, **fields)]
 
     def reply(self) -> Reply:
-        """Decode the answer of an ended call. The calling thread does this, so that the thread
-        that reads the socket is not delayed."""
+        """Decode the answer of an ended call, and return it as a ``Reply``. The caller's own thread
+        does this, so that the thread that reads the socket is not delayed."""
         if isinstance(self.answer, Reply):
             return self.answer
         assert self.answer is not None
@@ -287,8 +316,8 @@ class Call(Generic[Owner]):
             # before, so it may have run.
             return lost_reply(self.may_have_run, LOST)
         if self.losses and reply.status != 200:
-            # The balancer that sent this error does not know of an earlier one that may have run
-            # it.
+            # The call was sent again after a lost connection. The balancer that sent this error
+            # does not know that the call may have run before that loss.
             return replace(reply, may_have_run=True)
         return reply
 
@@ -312,6 +341,7 @@ def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: An
 
 @lru_cache(maxsize=64)
 def _repeated_header(options: tuple[Any, ...], begins_stream: bool) -> bytes:
+    """Return the packed header for these options. It is cached, because calls repeat them."""
     return _header(options, None, **BEGIN_STREAM if begins_stream else {})
 
 
@@ -337,4 +367,6 @@ def _check_id(id: bytes | str) -> None:
     if len(id) > client_request.ID_LENGTH_MAX:
         raise ValueError(f"id must be at most {client_request.ID_LENGTH_MAX} long, not {len(id)}")
     if isinstance(id, str):
-        id.encode()  # msgpack would raise this later, while it sends other calls, too
+        # Raise the error for a text that is not valid UTF-8 now. Otherwise msgpack would raise it
+        # later, in the code that also sends other calls.
+        id.encode()

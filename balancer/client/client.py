@@ -31,11 +31,12 @@ class BaseClient:
     """What ``Client`` and ``AsyncClient`` share: the default timeout, and errors for wrong use."""
 
     _usual_name = "client"
+    """The variable name that error messages use for this object in example code."""
     _timeout_s: float
     _is_closed = True
     """True before ``__init__`` has finished and after ``close()``."""
     _new_span: "type[CallSpan] | None" = None
-    """Set with ``otel``."""
+    """The class of OpenTelemetry spans if the client was created with ``otel``; otherwise None."""
 
     def _trace_calls(self) -> None:
         if problem := missing_api():
@@ -74,7 +75,9 @@ class BaseClient:
         if not self._is_closed:
             warn(f"unclosed {self!r}", ResourceWarning, source=self)
 
-    if not TYPE_CHECKING:  # type checkers still report these mistakes
+    # These methods only explain a wrong use of a client. They are hidden from type checkers, which
+    # would otherwise accept that use.
+    if not TYPE_CHECKING:
 
         def __getattr__(self, name: str) -> NoReturn:
             hint = f"to call a task of that name, write {self._usual_name}.call.{name}(…)"
@@ -194,7 +197,7 @@ class Client(BaseClient):
         from balancer.client.submitted_calls import SubmittedCalls
 
         if self._submitted is None:
-            # Only one of several threads can set it.
+            # Several threads may get here at once. ``setdefault`` keeps the first one's object.
             vars(self).setdefault("_submitted", SubmittedCalls(self._connection))
         assert self._submitted is not None
         return self._submitted.submit(request, self)
@@ -298,7 +301,9 @@ class Client(BaseClient):
                     plan.ended(in_flight.pop(call), call, monotonic())
                 yield from plan.results()
         finally:
-            connection.cancel(waiter)  # without a deadline, the items that wait would all run
+            # The map may have ended early. Its items have no deadline while they wait in the
+            # cluster, so all of them would still run unless they are withdrawn.
+            connection.cancel(waiter)
 
     def close(self) -> None:
         """Close the connection. Calls that other threads still wait for raise ``Unavailable``."""

@@ -108,8 +108,8 @@ def _run(client: Client, style: Style, requests: Sequence[str]) -> int:
 
 
 def _mention_json(style: Style, texts: Sequence[str]) -> None:
-    """Name ``--json`` if a request is sent as text, but reads as another value. Only the handler
-    knows which of the two it needs."""
+    """Print a hint about ``--json`` if a request is sent as text but looks like a JSON value, such
+    as ``42``. It is only a hint, because only the handler knows which of the two it needs."""
     for text in () if style.is_json else texts:
         with suppress(ValueError, RecursionError):
             if not isinstance(json.loads(text), str):
@@ -176,7 +176,8 @@ def _send_text(client: Client, style: Style, text: str) -> tuple[bool, str]:
 
 @contextlib.contextmanager
 def _message_if_slow(client: Client) -> Iterator[None]:
-    """After SLOW_S seconds, say if no cluster answers. At a terminal, also say if it is slow."""
+    """Print a message if the block takes longer than SLOW_S: that no cluster is connected, or else,
+    at a terminal only, that the answer is still awaited."""
 
     def tell() -> None:
         if not client._connection.is_ready:
@@ -287,14 +288,15 @@ class _EitherKey(argparse.Action):
 
 
 def _is_key_file(path: str) -> bool:
-    """Return True if the path is a key file. An unreadable or damaged one counts, too, so that the
-    client reports it and does not connect without encryption."""
+    """Return True if the path is a key file. An unreadable or damaged key file counts, too, so that
+    the client reports the problem and does not connect without encryption."""
     if not os.path.isfile(path):
         return False
     from balancer.net.keys.key_file import FILE_BYTES_MAX, FORMAT
 
     with suppress(OSError), open(path, "rb") as file:
-        return FORMAT.encode() in file.read(FILE_BYTES_MAX).replace(b"\0", b"")  # also UTF-16
+        # Removing the zero bytes also finds the marker in a file that was saved as UTF-16.
+        return FORMAT.encode() in file.read(FILE_BYTES_MAX).replace(b"\0", b"")
     return True
 
 
@@ -343,7 +345,9 @@ def _plain_key(key: Any) -> str | int | float | None:
 
 def reply_json(reply: Reply) -> str:
     """Return the whole reply as one line of JSON, without its empty fields."""
-    # The body keeps its place, but is neither copied nor compared: it may be deep, or an array.
+    # ``asdict`` copies each field, and the filter compares it. Both can fail for a deeply nested
+    # body or an array. So True stands in for the body here, which keeps its position among the
+    # fields, and the real body is put back below.
     shallow = reply if reply.body is None else replace(reply, body=True)
     fields = {name: value for name, value in asdict(shallow).items() if value not in ("", None, ())}
     if reply.status == 200:

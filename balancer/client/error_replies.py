@@ -25,7 +25,8 @@ _REFUSALS = {
 
 
 def cancelled_reply(may_have_run: bool) -> Reply:
-    """Return the reply to a call that its own client has cancelled. Callers do not see it."""
+    """Return the reply that ends a call which its own client has cancelled. The program never sees
+    this reply, because it has stopped waiting for the call."""
     text = "Error 499: Cancelled. The client has cancelled the call."
     return Reply(499, error=text, reason="cancelled", may_have_run=may_have_run)
 

@@ -1,4 +1,4 @@
-"""A future whose callbacks cannot end the thread that sets it."""
+"""A future whose done-callbacks cannot end the thread that sets its result."""
 
 import threading
 from collections.abc import Callable
@@ -9,8 +9,11 @@ T = TypeVar("T")
 
 
 class GuardedFuture(Future[T]):
-    """A future that logs every exception of its callbacks. Python's own lets SystemExit through,
-    which would end the thread that sets the other futures, too."""
+    """A future that logs every exception of its done-callbacks.
+
+    Python's own future lets SystemExit through. That would end the thread that sets the result, and
+    all other futures that this thread serves would never be completed.
+    """
 
     def add_done_callback(self, fn: Callable[[Future[T]], object]) -> None:
         def call_back(future: Future[T]) -> None:
@@ -20,7 +23,8 @@ class GuardedFuture(Future[T]):
                 # In the main thread, SystemExit and Ctrl-C end the program.
                 if isinstance(error, Exception) or _is_main_thread():
                     raise
-                raise RuntimeError(f"a callback raised {error!r}") from error  # this is logged
+                # ``Future`` catches and logs an ordinary exception such as this one.
+                raise RuntimeError(f"a callback raised {error!r}") from error
 
         super().add_done_callback(call_back)
 

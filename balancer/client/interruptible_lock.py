@@ -20,10 +20,12 @@ class InterruptibleLock:
     """
 
     def __init__(self) -> None:
-        self._lock: Any = threading.RLock()  # only its owner can release it
+        # An RLock, because it refuses a release by a thread that does not own it.
+        self._lock: Any = threading.RLock()
 
     def is_interrupted(self) -> bool:
-        """Return True if this thread has the lock, as when a signal handler interrupted it."""
+        """Return True if the current thread holds the lock already. That happens when a signal
+        handler runs in the middle of work under the lock."""
         return bool(self._lock._is_owned())
 
     def run(self, work: Callable[..., Result], *arguments: Any) -> Result:
@@ -55,7 +57,9 @@ class InterruptibleLock:
                 work(*arguments)
             return has_entered
         finally:
-            if has_entered is not False:  # None: interrupted before the result was stored
+            # None means that a signal handler raised before the result of ``acquire`` was stored.
+            # The lock may then be held, so try to release it.
+            if has_entered is not False:
                 try:
                     self._lock.release()
                 except RuntimeError as error:

@@ -11,7 +11,8 @@ from balancer.wire.reply import Reply
 
 WINDOW_AT_START = 16
 BUFFERED_WINDOWS = 8
-"""How many answers are kept while an earlier one is missing, as a multiple of the window."""
+"""How far a map may run ahead of the results that its caller has taken, as a multiple of the
+window. This bounds the answers that are kept while an earlier answer is missing."""
 _NO_MORE = object()
 
 
@@ -24,8 +25,12 @@ class _MapRequest(PackedRequest):
 
 
 class MapPlan:
-    """The flow control of one ``map``. It does no I/O: the caller passes the time, sends the
-    requests, and reports the replies. An item is known by the index of its payload."""
+    """The flow control of one ``map``.
+
+    It does no I/O: the caller passes the time, sends the requests, and reports the replies. An
+    *item* is the request for one payload, and is known by the index of that payload. The *window*
+    limits how many items are in flight.
+    """
 
     def __init__(self, window: int, return_exceptions: bool, ordered: bool, **options: Any) -> None:
         """Take the arguments of ``Client.map``. Raise TypeError or ValueError if one is invalid."""
@@ -40,11 +45,13 @@ class MapPlan:
         self.window: Window[int] = Window(min(WINDOW_AT_START, window), window, refusals)
         self._buffered_max = BUFFERED_WINDOWS * window
         self._payloads: dict[int, Any] = {}
-        """Unless the map is ordered: the payloads, which are handed out with their results."""
+        """The payloads by index, which an unordered map yields with their results. An ordered map
+        leaves this empty."""
         self._requests: dict[int, PackedRequest] = {}
         self._answers: dict[int, Reply | Exception] = {}
         self._added = self._taken = 0
         self._is_complete = False
+        """True once the map takes no more payloads: they have run out, or an item has failed."""
 
     @property
     def is_done(self) -> bool:
@@ -63,8 +70,8 @@ class MapPlan:
         return not (can_send or self._has_answer() or self.is_done)
 
     def add_next(self, payloads: Iterator[Any]) -> None:
-        """Queue the next payload, or note that there is none. If it cannot be packed, raise the
-        exception, or with ``return_exceptions`` make that its result."""
+        """Queue the next payload, or note that there is none. If the payload cannot be packed,
+        raise the error; with ``return_exceptions``, make the error the payload's result instead."""
         if (payload := next(payloads, _NO_MORE)) is _NO_MORE:
             self._is_complete = True
             return
@@ -91,7 +98,8 @@ class MapPlan:
         return number, self._requests[number]
 
     def ended(self, number: int, call: Call[Any], now: float) -> None:
-        """Record the end of an item's call. After a refusal, the item may wait again."""
+        """Record the end of an item's call. If the cluster had no room for the item, it may be
+        queued to be sent again."""
         reply = call.reply()
         if self.window.is_final(number, call, reply, now):
             del self._requests[number]

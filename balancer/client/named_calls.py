@@ -12,7 +12,8 @@ R_co = TypeVar("R_co", covariant=True)
 
 
 def _as_payload(name: str, arguments: tuple[Any, ...]) -> list[Any]:
-    """Return several arguments of the method ``name`` as one payload, or raise TypeError."""
+    """Return the positional arguments of a call of the method ``name`` as one list, which is the
+    payload. Raise TypeError if they show a wrong use of the method."""
     is_map = name.partition(".")[0] == "map"
     what = "an iterable of payloads" if is_map else "a payload"
     if arguments and callable(arguments[0]):
@@ -24,7 +25,8 @@ def _as_payload(name: str, arguments: tuple[Any, ...]) -> list[Any]:
             f"{name}() takes {what}: pass a list or a dict for each call, as from zip()"
         )
     if not arguments:
-        # A parameter may well be called key, id or timeout, and would be taken for the option.
+        # The caller has passed only keywords. They cannot be sent to the cluster's function,
+        # because a parameter called key, id or timeout would be taken for the call's option.
         raise TypeError(
             f"{name}() takes keywords only as options of the call: pass the function's arguments "
             "by position or a dict of them, or None as an empty payload"
@@ -71,7 +73,9 @@ class BoundCall(Generic[P, R]):
 
     def __getattr__(self, name: str) -> Method[P, R]:
         """Return the method with the route ``name``, which selects the function of that name."""
-        if name.startswith("_"):  # what Python's own functions ask of a method
+        # Names such as ``__name__`` and ``__self__`` are the method's own attributes, and not
+        # functions of the cluster.
+        if name.startswith("_"):
             found: Method[P, R] = getattr(self.__wrapped__, name)
             return found
         if self._check is not None:

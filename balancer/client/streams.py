@@ -1,8 +1,8 @@
 """Streams: results that arrive in chunks.
 
 Each chunk is the answer to a request of its own. The client asks for the next chunk before it
-passes on the last one, so the worker works while the caller does. At most two chunks are in the
-client at a time: one that the caller has, and one that it has not asked for yet.
+yields the current one, so the worker and the caller work at the same time. At most two chunks are
+in the client: the one that the caller has, and the next.
 """
 
 import contextlib
@@ -27,7 +27,8 @@ ONE, CHUNK, END = 200, 206, 204
 _NIL = encode_payload(None)
 
 StreamStep = Literal["next", "keep", "close"]
-"""Ask for the next chunk, keep the stream from ending as idle, or end it."""
+"""What a later request of a stream asks for: the next chunk, that the stream is not ended for being
+idle, or the end of the stream."""
 
 
 class StreamSteps:
@@ -40,8 +41,8 @@ class StreamSteps:
     def __init__(
         self, first: PackedRequest, id: bytes, stream: StreamBinding | None = None
     ) -> None:
-        """Follow the stream ``id``, which ``first`` begins. With ``stream``, its requests stay on
-        one socket."""
+        """Prepare the later requests of the stream ``id``, whose first request is ``first``. If
+        ``stream`` is given, all of them are sent on the socket that began the stream."""
         self._id = id
         self._stream = stream
         # The first request is not kept, because it may be large.
@@ -51,8 +52,8 @@ class StreamSteps:
         self._may_be_silent: bool | None = None
         self._chunks = 0
         self.is_over = False
-        """True if the stream has ended well. After an error it may still be open, because the chunk
-        may have been lost on its way."""
+        """True if the stream has ended without an error. After an error this stays False, because
+        only the reply may have been lost, and the stream may still be open in the balancer."""
 
     def request(self, step: StreamStep) -> PackedRequest:
         """Return the request for this step."""
@@ -65,7 +66,8 @@ class StreamSteps:
         )
 
     def allow_silence(self, timeout_s: float) -> None:
-        """Give each further chunk this long, if the event loop of its worker runs."""
+        """Let each further chunk take up to ``timeout_s``, and mark the requests as ``silent``: a
+        worker with ``--concurrency`` may then take that long, provided that its event loop runs."""
         self._may_be_silent, self._timeout_s = True, timeout_s
 
     def record(self, reply: Reply) -> None:
@@ -84,7 +86,7 @@ class StreamSteps:
 
 
 class ClientStreamSteps(StreamSteps):
-    """The steps of a stream that a Python client reads. Its errors are raised."""
+    """The requests of a stream that a Python client reads. An error reply raises its exception."""
 
     def __init__(self, request: PackedRequest) -> None:
         """Build the messages for a stream that ``request`` opens."""
@@ -132,9 +134,10 @@ def chunks_of(
                 return
             call = connection.submit(steps.next, waiter)
             yield reply.body
-            del reply  # it may be large
+            del reply  # Free the chunk, which may be large, before waiting for the next.
     finally:
-        # The client may be closed, this may be a fork, or the collector may interrupt another call.
+        # These calls raise RuntimeError if the client is closed, if this process is a fork, or if
+        # the garbage collector runs this block in the middle of another call of the client.
         with contextlib.suppress(RuntimeError):
             connection.forget(waiter)
             if not steps.is_over:

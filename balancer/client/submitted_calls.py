@@ -1,7 +1,7 @@
 """``Client.submit``: each call has a future, and a thread sets these futures.
 
-The thread runs while there are such calls, and ends a second after the last one. Other calls of the
-client then need no thread switch.
+The thread runs only while submitted calls are open, and ends a second after the last one. While it
+does not run, a blocking call reads the socket itself and needs no thread switch.
 """
 
 import threading
@@ -48,7 +48,8 @@ class CallFuture(GuardedFuture[Any]):
             else:
                 self.set_exception(error_for(reply))
         except InvalidStateError:
-            self.set_running_or_notify_cancel()  # this wakes those that wait for the future
+            # The future was cancelled. This call wakes the threads in ``concurrent.futures.wait``.
+            self.set_running_or_notify_cancel()
 
 
 class SubmittedCalls:
@@ -57,15 +58,17 @@ class SubmittedCalls:
     def __init__(self, connection: SharedConnection) -> None:
         self._connection = connection
         self._waiter = Waiter()
-        """The thread's waiter. Each call has one of its own, with the same inbox."""
+        """The mailbox of the thread that completes the futures. Each call has a ``Waiter`` of its
+        own, which identifies the call but shares the inbox of this one."""
         self._open: dict[Waiter, tuple[CallFuture, PackedRequest, object]] = {}
-        """The futures that are not set yet. Each keeps its client alive, because a client that is
-        garbage-collected closes its connection."""
+        """For each call whose future is not set yet: the future, the request and the client. The
+        client is kept because its connection would be closed if it were garbage-collected."""
         self._lock = InterruptibleLock()
-        """Protects the following attributes."""
+        """Protects the window and ``_has_thread``."""
         self._window: SubmitWindow[Waiter] = SubmitWindow()
         self._has_thread = False
         self._followed_at = 0.0
+        """When the thread last woke up to complete futures and send waiting calls."""
         self._is_idle = False
         """True while the thread waits for another call to be submitted."""
 
@@ -90,7 +93,8 @@ class SubmittedCalls:
         futures = [future for future, *_ in list(self._open.values())]
         while unset := [future for future in futures if not future.done()]:
             wait(unset)
-            futures = [future for future, *_ in list(self._open.values())]  # others may have come
+            # Other threads or callbacks may have submitted further calls meanwhile.
+            futures = [future for future, *_ in list(self._open.values())]
 
     def _cancel(self, waiter: Waiter) -> None:
         """Stop the call of a future that was cancelled."""
@@ -99,7 +103,8 @@ class SubmittedCalls:
         if self._lock.run(self._remove_unsent, waiter):
             self._set(waiter, UNSENT)
         else:
-            self._connection.cancel(waiter)  # this ends the call, and the thread learns it
+            # This ends the call. The thread then finds it in its inbox, and forgets it.
+            self._connection.cancel(waiter)
 
     def _set(self, waiter: Waiter, reply: Reply) -> None:
         """Give a call's future its result or exception, unless it already has one."""
@@ -133,18 +138,24 @@ class SubmittedCalls:
                 self._window.record_sent(waiter, now)
 
     def _remove_unsent(self, waiter: Waiter) -> bool:
-        """Remove a call that waits in the client. Return False if it does not."""
+        """Remove a call that is still waiting to be sent. Return False if the call is not
+        waiting."""
         is_unsent = waiter in self._window.ranks and waiter not in self._window.in_flight
         if is_unsent:
             self._window.remove(waiter)
         return is_unsent
 
     def _follow(self, call: Call[Waiter] | None, reply: Reply) -> list[tuple[Waiter, Reply]]:
-        """Record the end of a call, if there is one, and send those that may go now. Return the
-        replies that are final. After the client was closed, these include all waiting calls."""
+        """Record the end of ``call``, unless it is None, and send the waiting calls that have room.
+
+        Return each waiter whose future can be set now, with its reply. If the client is closed,
+        that includes all calls that were still waiting to be sent.
+        """
         final = []
         if call is not None:
-            waiter, call.owner = call.owner, self._waiter  # an interrupt may deliver a call twice
+            # A call may be delivered twice if a signal handler raises during its delivery.
+            # Replacing its owner makes the second delivery harmless.
+            waiter, call.owner = call.owner, self._waiter
             is_wanted = waiter in self._open and not self._open[waiter][0].cancelled()
             if not is_wanted or self._window.is_final(waiter, call, reply, monotonic()):
                 self._window.remove(waiter)
@@ -181,7 +192,8 @@ class SubmittedCalls:
         return call
 
     def _settle(self, call: Call[Waiter] | None) -> bool:
-        """Set the futures that are due after ``_next_ended``. Return True if a call had ended."""
+        """Record the end of ``call``, unless it is None, and set the futures that have their final
+        reply. Return True if a call had ended."""
         self._followed_at = monotonic()
         reply = UNSENT if call is None else call.reply()
         for waiter, final in self._lock.run(self._follow, call, reply):

@@ -1,15 +1,18 @@
-"""How many requests of a ``map``, or of a client's submitted calls, are in flight.
+"""The *window*: how many requests of a ``map``, or of a client's submitted calls, are in flight.
 
-The others wait in the client, because thousands would fill the cluster's queue. If the cluster
-refuses an item for lack of room, and has not run it, the item is sent again. The window is then
-halved, and counts only the requests that are sent from then on: a long job that runs must not keep
-the others waiting. A refusal is final when there have been only refusals for a whole timeout, and
-no other request is in flight.
+The other requests wait in the client, because thousands would fill the cluster's queue. An *item*
+is a request whose timeout begins only with its work: every request of a ``map``, and a submitted
+call with the default timeout.
 
-A long queue makes no cluster faster, so the window grows only while answers are quick: by one with
-each answer within a quarter of the timeout, and after a slower answer or a refusal by one for each
-full window of answers within half of it. So few items are late in a cluster of an earlier version,
-which counts their timeout from their arrival.
+If the cluster refuses an item for lack of room, and has not run it, the item is sent again. The
+window is then halved, and counts only the requests that are sent from then on, so that a long job
+that is already running does not keep the others waiting. A refusal is final when there have been
+only refusals for a whole timeout, and no other request is in flight.
+
+A long queue makes no cluster faster, so the window grows only while answers are quick. At first it
+grows by one with each answer that took at most a quarter of the timeout. After a slower answer or a
+refusal, it grows by one for each full window of answers that took at most half of the timeout. This
+also keeps items from timing out in an older cluster, which counts their timeout from their arrival.
 """
 
 import math
@@ -24,7 +27,8 @@ from balancer.wire.reply import Reply
 IN_FLIGHT_MAX = 64
 PAUSE_MIN_S, PAUSE_MAX_S = 0.02, 5.0
 LACK_OF_ROOM = frozenset({(429, "client_limit"), (503, "queue_full"), (504, "deadline")})
-"""Only a cluster of an earlier version lets the deadline of an item pass before its work."""
+"""The status and reason of each reply that means that the cluster had no room for an item. The 504
+is among them because an older cluster lets an item's deadline pass while it is queued."""
 
 Key = TypeVar("Key")
 
@@ -38,12 +42,15 @@ class Window(Generic[Key]):
         size_max: int = IN_FLIGHT_MAX,
         refusals: Set[tuple[int, str]] = LACK_OF_ROOM,
     ) -> None:
-        """Begin with ``size`` requests in flight. An item is sent again after ``refusals``."""
+        """Create a window of ``size`` requests, which may grow to ``size_max``. An item is sent
+        again if the status and reason of its reply are in ``refusals``."""
         self.size, self._size_max, self._refusals = size, size_max, refusals
         self.ranks: dict[Key, tuple[int, int, Key, PackedRequest]] = {}
-        """Each request with its priority and number, whether it waits or is in flight."""
+        """The *rank* of each request that waits or is in flight: its priority, its sequence number,
+        its key and the request. The lowest rank is sent first."""
         self._waiting: list[tuple[int, int, Key, PackedRequest]] = []
-        """The ranks of the requests that wait, as a heap. Removed ones are skipped."""
+        """The ranks of the requests that wait, as a heap. A request that was removed from the
+        window stays here, and is skipped when it reaches the top."""
         self.in_flight: dict[Key, float] = {}
         """When each request in flight was sent."""
         self._before_halving: set[Key] = set()
@@ -87,7 +94,8 @@ class Window(Generic[Key]):
         self.in_flight[key] = now
 
     def is_final(self, key: Key, call: Call[Any], reply: Reply, now: float) -> bool:
-        """Record a reply, and return True if it ends its request. Otherwise that waits again."""
+        """Record the reply to a request. Return True if the request has ended, and False if it was
+        refused and is queued to be sent again."""
         sent_at = self.in_flight.pop(key, now)
         if reply.status == 200:
             self._grow((now - sent_at) / call.timeout_s)
@@ -120,18 +128,26 @@ class Window(Generic[Key]):
 
 
 class SubmitWindow(Window[Key]):
-    """The window of a client's submitted calls. A call without a timeout is an item."""
+    """The window of a client's submitted calls. A call that has the default timeout is made an
+    item, so that its timeout begins only with its work."""
 
     def add(self, key: Key, request: PackedRequest) -> None:
         if type(request.timeout_s) is DefaultTimeout:
-            request.item_of = b""  # it keeps its place among the calls of its client
-        if not self.ranks:  # the refusals of earlier calls say nothing about these
+            # With an empty name the call is an item, but shares no turn in the cluster's queue with
+            # other items. It keeps its place among the calls of its client.
+            request.item_of = b""
+        # No call is open, so start afresh: earlier refusals say nothing about the cluster now.
+        if not self.ranks:
             self.size, self._refused_since = IN_FLIGHT_MAX, math.inf
         super().add(key, request)
 
     def drop_unreachable(self, call: Call[Any], reply: Reply) -> list[Key]:
-        """If an item has found no balancer within its timeout, remove the items that wait, and
-        return them. Otherwise each window of them would wait for another timeout."""
+        """Remove all waiting items and return their keys, if ``call`` is an item that reached no
+        balancer within its timeout. Otherwise return an empty list.
+
+        The caller fails these items at once. If they were sent instead, each windowful of them
+        would wait for another whole timeout.
+        """
         if reply.reason != "unreachable" or call.request.item_of is None:
             return []
         items = [key for _, _, key, request in self._waiting if request.item_of is not None]

@@ -60,7 +60,8 @@ class Address(Generic[Owner]):
             self._lookup = Lookup(self._host, self._known)
 
     def follow_lookup(self, now: float) -> bool:
-        """Open and close connections as a finished look-up says. Return False if none has ended."""
+        """Apply the result of a finished look-up of the host name: connect to new IP addresses, and
+        close unused connections to old ones. Return False if no look-up has finished."""
         if self._lookup is None or self._lookup.is_alive():
             return False
         self._known = self._lookup.hosts

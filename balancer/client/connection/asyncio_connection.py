@@ -17,11 +17,12 @@ from balancer.client.window import SubmitWindow
 from balancer.wire.reply import Reply
 
 AsyncCall = Call[Any]
-"""A call on an event loop. Its owner is a future or a callback, which learns when it has ended."""
+"""A call on an event loop. Its owner is a future that is set, or a callback that is run, when the
+call ends."""
 CallTask = asyncio.Task[Any]
 GATHER_S = 0.005
-"""How long the calls in one turn of the loop may wait for their common write. Without a limit, the
-workers would be idle while the tasks of that turn compute."""
+"""The longest time for which calls of one iteration of the event loop are gathered, to be written
+together. Without a limit, the workers would be idle while that iteration's tasks compute."""
 
 
 class _ClosesWhenCollected:
@@ -35,7 +36,8 @@ class _ClosesWhenCollected:
 
 
 class _Turn(asyncio.Event):
-    """What the task of a submitted call waits for: room in the window, or a final ``reply``."""
+    """The event that the task of a submitted call waits for. It is set when the call may be sent,
+    or when the call has ended unsent; ``reply`` then has its answer."""
 
     reply: Reply | None = None
 
@@ -47,7 +49,10 @@ class LoopConnection:
         self, address: str | Sequence[str], key: KeyPath = None, *, may_be_plain: bool = False
     ) -> None:
         """Start to connect. Raise TypeError or ValueError if an address is invalid.
-        ``may_be_plain`` allows a socket without libzmq; the loop must then never block for long."""
+
+        ``may_be_plain`` allows a socket without libzmq. Such a socket is served only by the event
+        loop, so the loop must then never be blocked for long.
+        """
         self._connection: Connection[Any] | SeveralAddresses[Any] = connect(
             address, monotonic(), key, may_be_plain=may_be_plain
         )
@@ -60,7 +65,8 @@ class LoopConnection:
         self._is_advancing = self._will_advance = False
         self._written_at = -math.inf
         self._gathered: list[AsyncCall] = []
-        """The calls that wait for their common write."""
+        """The calls that are queued, and will be written together at the end of this iteration of
+        the event loop."""
         self._window: SubmitWindow[_Turn] = SubmitWindow()
         self._tasks: set[CallTask] = set()
         """The tasks of submitted calls that have not ended."""
@@ -109,7 +115,9 @@ class LoopConnection:
             self._advance()
 
     def _start_timeouts(self, now: float) -> None:
-        """Let the timeouts of gathered calls begin now. The loop may have been blocked since."""
+        """Restart the timeouts of the gathered calls, which are about to be written. A task may
+        have blocked the loop since they were submitted, and that time must not count against them.
+        """
         while self._gathered:
             call = self._gathered.pop()
             call.deadline = now + call.timeout_s
@@ -162,7 +170,8 @@ class LoopConnection:
             self._give_turns()
 
     def _give_turns(self) -> None:
-        """Wake the tasks whose requests may be sent now. Closing the connection ends a pause."""
+        """Wake the tasks whose requests may be sent now. If the connection is closed, ignore a
+        pause that a full cluster has asked for, so that the tasks can end at once."""
         now = math.inf if self._connection.is_closed else monotonic()
         while (turn := self._window.next_to_send(now)) is not None:
             self._window.record_sent(turn, now)
@@ -185,7 +194,7 @@ class LoopConnection:
             return
         self._connection.close()
         if self._connection.is_foreign or (self._loop is not None and self._loop.is_closed()):
-            return  # no task can wait any more
+            return  # In a fork, or after the loop was closed, there is no task to wake.
         self._tell_owners()
         self._give_turns()
         self._update_watched()
@@ -210,6 +219,7 @@ class LoopConnection:
     # --- on the loop ----------------------------------------------------------------------------
 
     def _advance(self) -> None:
+        """Let the connection do its pending I/O, report the ended calls, and plan the next step."""
         self._is_advancing = True
         self._will_advance = False
         self._start_timeouts(now := monotonic())
@@ -243,7 +253,8 @@ class LoopConnection:
         if self._loop is None or self._watched_generation == self._connection.generation:
             return
         for descriptor in self._watched:
-            # With a closed descriptor, asyncio forgets both of its callbacks but raises an error.
+            # If the descriptor is closed already, ``remove_writer`` raises OSError, after asyncio
+            # has forgotten both the writer and the reader.
             with contextlib.suppress(OSError):
                 self._loop.remove_writer(descriptor)
             self._loop.remove_reader(descriptor)

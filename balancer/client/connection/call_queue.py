@@ -19,16 +19,17 @@ from balancer.client.error_replies import LOST, lost_reply, too_large_reply
 from balancer.wire.reply import Reply, Welcome
 
 HELLO_INTERVAL_S = 1.0
-"""Calls without a timeout repeat the hello at most this often, because a reload may change the
-cluster's deadline. They do not wait for the answer."""
+"""The shortest time between two hellos. Calls with the default timeout repeat the hello, because a
+reload may change the cluster's ``deadline``. They do not wait for the answer."""
 
 
 class CallQueue(Generic[Owner]):
     """The calls that a client has yet to send. Some wait until the balancer has told its limits.
 
-    Calls with ``once`` and large calls are held back until the balancer has answered a hello. That
-    answer contains the id of the cluster's run (``life``) and its ``max_body``. It also contains
-    its ``deadline``, so calls without a timeout wait for the first answer of each connection.
+    A *hello* is the message that asks for these limits, and the *welcome* is the balancer's answer.
+    Three kinds of call are held back until the welcome arrives. A call with ``once`` needs the id
+    of the cluster's run (``life``). A large call needs ``max_body``. A call with the default
+    timeout needs the cluster's ``deadline``, which may extend that timeout.
     """
 
     def __init__(self) -> None:
@@ -43,7 +44,8 @@ class CallQueue(Generic[Owner]):
         self._is_hello_sent = False
         self._next_hello_at = 0.0
         self._holds_all = False
-        """True while a call without a timeout is held. Later calls wait behind it, in order."""
+        """True while a call with the default timeout waits for the welcome. All later calls are
+        then held back, too, so that the calls are sent in their order."""
 
     def __bool__(self) -> bool:
         return bool(self.unsent or self.held)
@@ -60,8 +62,8 @@ class CallQueue(Generic[Owner]):
         (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
 
     def for_streams(self, dealer: Dealer) -> "CallQueue[Owner]":
-        """Return a new queue with this balancer's limits, and with the calls that only ``dealer``
-        may send."""
+        """Return a new queue for ``dealer``, a socket that is being replaced but keeps its streams.
+        The queue has the same welcome, and the waiting calls that only this socket may send."""
         queue: CallQueue[Owner] = CallQueue()
         queue.welcome = self.welcome
         for call in (*self.unsent.values(), *self.held.values()):
@@ -70,8 +72,8 @@ class CallQueue(Generic[Owner]):
         return queue
 
     def reset(self, calls: Iterable[Call[Owner]]) -> None:
-        """Rebuild the queue for a new connection from those ``calls`` that are not in flight,
-        and that any socket may send."""
+        """Rebuild the queue for a new connection. Of ``calls``, queue each one that is neither in
+        flight nor tied to the socket of a stream."""
         held: dict[bytes, Call[Owner]] = {}
         unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
         holds_all = False
@@ -79,7 +81,8 @@ class CallQueue(Generic[Owner]):
             if call.dealer is None and call.request.only_dealer is None:
                 holds_all = holds_all or _needs_only_deadline(call.request)
                 (held if holds_all or call.request.needs_welcome else unsent)[call.id] = call
-        # Assign both at the end, so that no call is lost if a signal handler raises an exception.
+        # Assign the new queues only when they are complete, so that no call is lost if a signal
+        # handler raises an exception in the loop above.
         self.held, self.unsent, self._holds_all = held, unsent, holds_all
         self.welcome, self._is_hello_sent = None, False
 
@@ -109,7 +112,9 @@ class CallQueue(Generic[Owner]):
                 self.held.pop(call.id, None)
 
     def greet(self, dealer: Dealer, now: float, again: bool = False, recall: bool = False) -> None:
-        """Send the first hello of this connection if that is still due, or ``again`` another."""
+        """Send a hello if this connection has sent none yet, or if ``again`` is set. With
+        ``recall``, a cluster that is not ready gives back the calls of this client that wait there.
+        """
         if again or not self._is_hello_sent:
             self._next_hello_at = now + HELLO_INTERVAL_S
             self._is_hello_sent |= dealer.send(hello_frames(recall=recall))
@@ -126,8 +131,8 @@ class CallQueue(Generic[Owner]):
                     call.extend(self.welcome.deadline_s)
             if now < call.deadline and call.dealer is None:
                 frames, had_run = call.frames(now), call.may_have_run
-                # Set this before the attempt: a message that was interrupted while it was sent may
-                # have been delivered.
+                # Mark the call as sent before sending it. If a signal handler raises an exception
+                # during the send, the message may have been delivered all the same.
                 dealer.is_half_sent = True
                 call.dealer, call.may_have_run = dealer, True
                 if not dealer.send(frames):
@@ -155,8 +160,12 @@ class CallQueue(Generic[Owner]):
 
 
 def _needs_only_deadline(request: PackedRequest) -> bool:
-    """Return True if the request waits only to learn the cluster's ``deadline``, its default
-    timeout. Later requests may overtake one that waits for another reason."""
+    """Return True if the request needs the welcome only for the cluster's ``deadline``, which may
+    extend its default timeout.
+
+    Later requests must wait behind such a request. They may overtake a request that waits for the
+    welcome because it is large or has ``once``.
+    """
     return type(request.timeout_s) is DefaultTimeout and not request.needs_welcome
 
 
@@ -192,8 +201,10 @@ class CallDeadlines(Generic[Owner]):
             call = self._calls.get(self._heap[0][1])
             if call is not None:
                 if call.is_sent and call.request.item_of is not None:
-                    call.deadline = now + call.left_s  # its balancer ends it
-                if call.ends_at > now:  # it was extended
+                    # The item (a request whose timeout begins with its work) is at a balancer. Only
+                    # the balancer knows when its time is over, so the client keeps waiting.
+                    call.deadline = now + call.left_s
+                if call.ends_at > now:  # The deadline has moved since this entry was made.
                     heapreplace(self._heap, (call.ends_at, call.id))
                     continue
                 yield call

@@ -5,18 +5,22 @@ A request is given to a socket only after the ZMTP handshake. A request that was
 socket is therefore certain not to have run. When a connection ends, the client opens a new socket,
 and sends the unanswered requests again. ``several_addresses.py`` may move them elsewhere first.
 
-A call with ``once`` is sent again only to the same run of the same cluster, which recognizes its id
-and knows whether it may have run. It is therefore sent on no connection before the balancer has
-told its cluster's run id (``life``) in answer to a hello. A large call waits for that answer, too,
-because it contains max_body: a payload far above that limit would end the connection for all calls.
-So does a call without a timeout, which may take the cluster's deadline.
+A *hello* is a message that asks the balancer for its limits and for the id of its cluster's run
+(``life``). Three kinds of call wait for the answer before they are sent. A call with ``once`` is
+sent again only to the same run of the same cluster, which recognizes the call's id and knows
+whether it may have run. A large call needs ``max_body``, because a payload far above that limit
+would end the connection for all calls. A call with the default timeout needs the cluster's
+``deadline``, which may extend that timeout.
 
 The balancer of a stopping cluster refuses new requests and still answers those it has accepted. Its
-connection is kept for these answers, and a new one is opened for all other calls. The same is done
-with a connection on which a signal handler interrupted the sending of a message, and with one
-whose key was replaced.
+socket is then *retired*: it stays open for these answers, and a new socket is opened for all other
+calls. A socket is also retired if a signal handler interrupted the sending of a message on it, or
+if its key was replaced.
 
-A stream stays on the connection that began it, also on one that was replaced, and ends with it.
+A stream stays on the socket that began it, even if that is retired, and ends with that socket.
+
+A *dealer* is one such socket. A *plain* dealer works without libzmq, and so reads only while its
+methods are called.
 """
 
 import itertools
@@ -62,16 +66,17 @@ FORKED = "a client cannot be used after a fork: create one in the child process"
 
 @dataclass(slots=True)
 class _Retired(Generic[Owner]):
-    """The work that is left for a socket that gets no new calls."""
+    """The work that is left for a retired socket: one that gets no new calls, but is still open."""
 
     queue: CallQueue[Owner]
-    """The unsent requests of its streams."""
+    """The unsent requests of the streams that began on the socket."""
     sent: deque[Call[Owner]] = field(default_factory=deque)
-    """Calls that were seen in flight on it. They save searching all calls after each reply."""
+    """Calls that were in flight on the socket when all calls were last searched. As long as one of
+    them is still in flight, the socket must stay open, and no new search is needed."""
 
 
 class OfOneProcess:
-    """A connection that only the process ``_pid`` may use."""
+    """The base class of connections, which only the process that opened them (``_pid``) may use."""
 
     _pid: int
 
@@ -106,7 +111,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         """Start to connect. Raise ValueError if the address is invalid.
 
         With ``may_be_plain``, a balancer on this machine is reached without libzmq. The caller must
-        then also poll ``blocked`` for output, and never stay away for long while ``is_busy``.
+        then also poll ``blocked`` for output. No thread of libzmq serves such a socket, so the
+        caller must call ``advance`` regularly while ``is_busy``.
 
         With ``is_one_of_several``, the caller chooses where a call is sent again. It must take the
         ``stranded_calls`` and the refused ones among ``ended``, and call ``reconnect``.
@@ -117,6 +123,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         self._pid = getpid()
         self._check_silence_at = now if keys is not None or may_be_plain else math.inf
         self._caught_up_at = -math.inf
+        """After a timeout was noticed late: the time until which no call times out, so that replies
+        which arrived in time can be read first."""
         self._ids = itertools.count(1)
         self._calls: dict[bytes, Call[Owner]] = {}
         self._queue: CallQueue[Owner] = CallQueue()
@@ -124,17 +132,20 @@ class Connection(OfOneProcess, Generic[Owner]):
         self._retired: dict[Dealer, _Retired[Owner]] = {}
         """Replaced sockets, which stay open for their calls in flight and their streams."""
         self.ended: deque[Call[Owner]] = deque()
-        """Ended calls that must still be reported to their owners. They are kept here because a
-        signal handler may raise an exception in the middle of ``advance``. This may cost a
-        connection, but no answer is lost. The order of the steps in this class serves the same
-        purpose."""
+        """Ended calls that must still be reported to their owners.
+
+        ``advance`` does not return them, because a signal handler may raise an exception in the
+        middle of it, and a return value would be lost. The steps in this class are ordered for the
+        same purpose: such an exception may cost a connection, but never an answer.
+        """
         self.streams: set[StreamBinding] = set()
         """The streams that are being read. Any thread may add and remove one."""
         self.is_closed = False
         self.blocked: tuple[int, ...] = ()
         """The descriptors to poll for output."""
         self.generation = 1
-        """A counter that grows when the descriptors to poll change, even if a number is reused."""
+        """A counter that grows whenever the descriptors to poll change. Comparing the descriptors
+        would not do, because a new socket may get the number of a closed one."""
         self._dealer: Dealer | None = self.dialer.open_first()
 
     # --- questions of the event loop ------------------------------------------------------------
@@ -186,7 +197,8 @@ class Connection(OfOneProcess, Generic[Owner]):
 
     @property
     def is_cluster_ready(self) -> bool | None:
-        """Return what the balancer has last said about its cluster, or None if it has not."""
+        """Return whether the balancer last reported its cluster as ready, or None if it has not
+        reported on this connection yet."""
         return None if self._queue.welcome is None else self._queue.welcome.is_ready
 
     def greet(self, now: float, *, again: bool, recall: bool) -> None:
@@ -228,7 +240,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         self._deadlines.add(call)
 
     def _queue_on_retired(self, call: Call[Owner]) -> None:
-        """Queue a request of a stream whose socket was replaced. End it if that is closed."""
+        """Queue a request of a stream on the retired socket that began the stream. If that socket
+        is closed, end the call with an error."""
         for dealer, retired in self._retired.items():
             if dealer is call.request.only_dealer:
                 retired.queue.unsent[call.id] = call
@@ -238,7 +251,9 @@ class Connection(OfOneProcess, Generic[Owner]):
     def forget(self, call: Call[Owner]) -> None:
         """Drop a call. Its answer, if one arrives, is ignored."""
         if (stream := call.request.stream) is not None:
-            stream.dealer = stream.dealer or call.dealer  # the call is not sent again
+            # The call will not be sent again, so its stream stays on the socket that it was sent
+            # on.
+            stream.dealer = stream.dealer or call.dealer
             for retired in self._retired.values():
                 retired.queue.unsent.pop(call.id, None)
         self._calls.pop(call.id, None)
@@ -317,7 +332,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         """Close the sockets and end all open calls. Replies that have arrived are read first."""
         if self._calls and not self.is_foreign:
             for dealer in self._dealers():
-                self._receive(dealer, now=0.0)  # no call is sent again
+                # The time matters only for sending a call again, which will not happen.
+                self._receive(dealer, now=0.0)
         self.is_closed = True
         for call in list(self._calls.values()):
             self._end(call, lost_reply(call.may_have_run, CLOSED))
@@ -428,7 +444,8 @@ class Connection(OfOneProcess, Generic[Owner]):
     def _check_silence(self, now: float) -> None:
         interval_s: float = HEARTBEAT_INTERVAL_S
         if self.dialer.has_key:
-            from balancer.net.tcp_liveness import CHECK_INTERVAL_S  # others start faster
+            # Imported here, so that clients without a key start faster.
+            from balancer.net.tcp_liveness import CHECK_INTERVAL_S
 
             interval_s = CHECK_INTERVAL_S
         self._check_silence_at = now + interval_s
@@ -456,9 +473,11 @@ class Connection(OfOneProcess, Generic[Owner]):
         self._close_dealer(dealer)
 
     def _end_or_requeue(self, call: Call[Owner], now: float) -> None:
-        """Queue a call again after its connection was lost. End it instead if it must not run
-        twice and the cluster cannot tell whether it has run, if it must not run beside itself, or
-        if it continues a stream."""
+        """Queue a call again after its connection was lost.
+
+        End the call with an error instead in three cases: it continues a stream; it must never run
+        on two workers at once; or it must not run twice, and the cluster could not recognize it.
+        """
         call.take_back(now)
         call.losses += 1
         can_recognize = call.cluster_run_id and call.request.request_id is not None
@@ -470,7 +489,8 @@ class Connection(OfOneProcess, Generic[Owner]):
             self._queue.add(call)
 
     def _close_dealer(self, dealer: Dealer) -> None:
-        # In this order: if a signal handler interrupts this, ``close()`` still closes the socket.
+        # Forget the socket first and close it last. If a signal handler raises in between, the
+        # ``close()`` of this connection still closes the socket.
         self._retired.pop(dealer, None)
         if dealer is self._dealer:
             self._dealer = None

@@ -1,10 +1,10 @@
 """A client's ZeroMQ DEALER socket: the interface, and an implementation without libzmq.
 
-A plain socket speaks ZMTP itself. It is faster than libzmq, which passes each message through a
-thread of its own. But it reads and writes only while its methods are called.
+A *plain* socket speaks ZMTP, ZeroMQ's protocol, itself. It is faster than libzmq, which passes each
+message through a thread of its own. But it reads and writes only while its methods are called.
 
-``Client`` uses it for one ipc or loopback address without a key. It sends heartbeats only while
-calls are open, and notices a frozen balancer after 4 to 5 s.
+``Client`` uses a plain socket if it has a single ipc or loopback address and no key. The socket
+sends heartbeats only while calls are open, and notices a frozen balancer after 4 to 5 s.
 """
 
 import errno
@@ -30,11 +30,14 @@ _PING = encode_command(b"PING", bytes(2))
 _LONG = 2
 """The flag of a frame whose size has 8 bytes."""
 _match_usual_start = re.compile(rb"(?s)\x01\x08(.{8})\x01\x00\x00.").match
-"""A reply below 256 bytes begins with the id, the empty frame and the head of its last frame."""
+"""Matches the start of a reply below 256 bytes: the frame with the id, the empty frame, and the
+head of the last frame. One match is a shortcut for decoding these frame by frame."""
 _USUAL_START_BYTES = 14
 _READ_SIZES = (64 * 1024, *[1024 * 1024] * 32)
-"""The bytes of each read in one turn. Most turns need one small read. After that, few large ones
-are quicker beside a busy thread, because each read gives up the GIL."""
+"""The size of each successive read in one call of ``_read``. Usually the first, small read is
+enough. The later reads are large, because each read gives up the GIL, and getting it back is slow
+while another thread computes.
+"""
 _OUTPUT_BYTES_MAX = 64 * 1024
 _SEND_FLAGS = (getattr(socket, "MSG_NOSIGNAL", 0),)
 
@@ -42,7 +45,8 @@ SocketAddress = tuple[socket.AddressFamily, str | tuple[str, int]]
 
 
 def handshake_limit_s(has_key: bool) -> float:
-    """Return how long a handshake may take: four round trips of a far machine, or else two."""
+    """Return how long a handshake may take. With a key it takes four round trips, perhaps to a
+    distant machine; without a key it takes two."""
     return 5.0 if has_key else 2.0
 
 
@@ -56,13 +60,15 @@ class Dealer(ABC):
         self.refusal = ""
         """Why the handshake has failed, if a key was the cause; otherwise empty."""
         self.needs_libzmq = False
-        """True if the peer has begun a handshake that this socket could not finish."""
+        """True if the peer has begun a handshake that a plain socket could not finish. The next
+        connection to this address then uses libzmq."""
         self.is_ready = False
         """True after the handshake."""
         self.is_broken = False
         """True if the connection has ended or can no longer be trusted."""
         self.is_half_sent = False
-        """True if a signal handler interrupted ``send``. Answers still arrive; nothing is sent."""
+        """True if a signal handler interrupted ``send``, so that a message may be incomplete. The
+        socket still receives answers, but must send nothing more."""
         self.is_blocked = False
         """True if output waits: call ``flush`` when the first of the ``filenos`` is writable."""
 
@@ -85,9 +91,12 @@ class Dealer(ABC):
 
     @abstractmethod
     def send(self, frames: Sequence[bytes]) -> bool:
-        """Queue a message for ``flush`` to write, or return False if the socket has no room. The
-        flag ``is_half_sent``, which reveals a send that a signal interrupted, is cleared on
-        success; otherwise the caller clears it after it has recorded the failure."""
+        """Queue a message for ``flush`` to write. Return False if the socket has no room.
+
+        The flag ``is_half_sent`` reveals a send that a signal handler interrupted. A successful
+        send clears it. After a result of False, the caller clears it once it has recorded the
+        failure.
+        """
 
     @abstractmethod
     def flush(self) -> None:
@@ -105,9 +114,10 @@ class Dealer(ABC):
 class PlainDealer(Dealer):
     """A ZeroMQ DEALER socket in plain Python, for a local balancer that needs no key.
 
-    A signal handler may raise an exception after any call, and the result would be lost. So each
-    system call is made by unpacking a ``map``: Python runs no handler before the result is used.
-    That is also why this has a decoder of its own, which keeps no state beside the input.
+    A signal handler may raise an exception right after any call, and the call's result would be
+    lost. So ``recv`` and ``send`` are called by unpacking a ``map``, after which Python runs no
+    handler before the result is used. For the same reason this class has a decoder of its own: all
+    its state is the input buffer, so it can be interrupted anywhere.
     """
 
     def __init__(self, address: str, socket_address: SocketAddress) -> None:
@@ -170,7 +180,8 @@ class PlainDealer(Dealer):
                     break
                 yield frames
                 frames = []
-            elif frame.startswith(b"\x04PING"):  # from a proxy with heartbeats
+            # A proxy between the client and the balancer may send heartbeats.
+            elif frame.startswith(b"\x04PING"):
                 self._output += encode_command(b"PONG", frame[7:])
             if not frames:  # libzmq may send a command between the frames of a message
                 del data[:at]
@@ -215,12 +226,15 @@ class PlainDealer(Dealer):
 
     def flush(self) -> None:
         if not self._output:
-            self.is_blocked = False  # an interrupt may have left it set
+            # A signal handler may have interrupted the last flush before it cleared this flag.
+            self.is_blocked = False
             return
         try:
             [sent_bytes] = map(self._socket.send, (self._output,), _SEND_FLAGS)
             del self._output[:sent_bytes]
-            if self.is_blocked:  # the balancer reads, and a PING would wait behind this
+            # The socket was full and has room again, so the balancer is reading. That counts as a
+            # sign of life, because a PING would have to wait behind the rest of the output.
+            if self.is_blocked:
                 self._silent_checks = 0
         except OSError as error:
             self._handle_error(error)
@@ -229,7 +243,8 @@ class PlainDealer(Dealer):
     def _handle_error(self, error: OSError) -> None:
         if error.errno is None:  # a signal handler raised it, for example as TimeoutError
             raise error
-        if error.errno not in (errno.EAGAIN, errno.ENOTCONN):  # macOS, while it connects
+        # macOS reports ENOTCONN while the socket is still connecting.
+        if error.errno not in (errno.EAGAIN, errno.ENOTCONN):
             self.is_broken = True
 
     def check_silence(self) -> None:

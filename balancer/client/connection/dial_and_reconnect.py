@@ -21,15 +21,17 @@ if TYPE_CHECKING:
 KeyPath = str | os.PathLike[str] | None
 KEY_CHECK_INTERVAL_S = 1.0
 REFUSED_KEY_PAUSE_S = 5.0
-"""Time until a new key is tried again at a cluster that did not have it yet."""
+"""How long to wait before offering the newest key again to a cluster that has refused it."""
 CONNECT_MARGIN_S = 0.5
-"""A connection is closed if it has no handshake this long after the limit of that."""
+"""How long after the handshake's own time limit the client closes a connection that is still not
+ready."""
 PAUSE_MIN_S = 0.02
 PAUSE_MAX_S = 0.2
 DRAINING_PAUSE_MIN_S = 0.05
 DRAINING_PAUSE_MAX_S = 1.0
 """Bounds of the backoff between two attempts to find the replacement of a stopping cluster."""
 FORGET_DRAINING_S = 5.0
+"""After this long without a refusal by a stopping cluster, that backoff starts anew."""
 _PATH_BYTES_MAX = 103 if sys.platform == "darwin" else 107
 HINT = "give an address such as 'tcp://127.0.0.1:5555', or several of them in a list"
 
@@ -107,7 +109,8 @@ class Dialer:
         self.refusal = ""
         """Why the latest handshake was refused, if the key was the cause."""
         self.failed_at = -math.inf
-        """When the latest connection was opened that ended without a handshake."""
+        """When the latest failed connection was opened. A connection has failed if it ended without
+        a completed handshake."""
         self._refused_secrets: set[bytes | None] = set()
         self.is_first = True
         """True until the first connection has ended."""
@@ -115,7 +118,7 @@ class Dialer:
 
     @property
     def refusals(self) -> dict[str, str]:
-        """The address with its ``refusal``, if it has one."""
+        """A dict from the address to the reason why it has refused the key; empty if it has not."""
         return {self.address: self.refusal} if self.refusal else {}
 
     def open_first(self) -> Dealer | None:
@@ -128,7 +131,8 @@ class Dialer:
                 return None
             self.end()
             name = excerpt(self.address, PATH_CHARACTERS_MAX)
-            why = excerpt(str(error.strerror))  # it repeats the address
+            # libzmq's text may repeat the address, which can be long, so it is shortened, too.
+            why = excerpt(str(error.strerror))
             raise ValueError(f"cannot connect to {name} ({why}): {HINT}") from error
 
     def open_next(self, now: float) -> Dealer | None:
@@ -139,7 +143,8 @@ class Dialer:
         try:
             return self._open()
         except OSError as error:  # for example too many open files, which may pass
-            if error.errno is None:  # a signal handler raised it
+            # An error without a number is not the system's: a signal handler raised it.
+            if error.errno is None:
                 raise
             self.policy.schedule(now)
             return None
@@ -156,7 +161,8 @@ class Dialer:
             self.failed_at = self.failed_at if dealer.is_ready else self.policy.last_at
             self._forget_refusals()
             return False
-        # A refusal that an idle client reads late may be out of date.
+        # Count the refusal only if it is recent. A client that was idle may read a refusal long
+        # after it happened, and the cluster may have the key by now.
         if not was_first and now < self.policy.times_out_at:
             self._refused_secrets.add(dealer.secret)
         if not self._refused_secrets.issuperset(self._secrets()):
@@ -194,13 +200,14 @@ class Dialer:
         if self._plain_address is not None:
             return PlainDealer(self.address, self._plain_address)
         if self._libzmq is None:
-            # A client with a plain socket starts faster.
+            # Imported here, so that a client with a plain socket starts faster.
             from balancer.client.connection.libzmq_dealer import LibzmqSockets
 
             self._libzmq = LibzmqSockets()
         secrets = self._secrets()
         untried = [secret for secret in secrets if secret not in self._refused_secrets]
-        # The last line is the new key during a change, so its connection is not dropped later.
+        # While keys are being changed, the file's last line is the new key. Prefer it, because the
+        # cluster will later drop the connections that use the old key.
         return self._libzmq.open(self.address, (untried or secrets)[-1])
 
     def _secrets(self) -> Sequence[bytes | None]:

@@ -1,9 +1,10 @@
 """A client's libzmq sockets, used for keys, other machines and peers other than our balancer.
 
-The options have measured reasons. IMMEDIATE is 0 and RECONNECT_IVL is an hour. With 1 and -1,
-libzmq discards replies that have arrived but were not read when the connection ends. Nothing may be
-sent before the handshake is done: libzmq keeps such messages and may deliver them to the next
-balancer, long after the caller gave up. Heartbeats detect a frozen balancer.
+The socket option IMMEDIATE is 0, and RECONNECT_IVL is an hour. With the obvious values 1 and -1,
+libzmq discards the replies that have arrived but are still unread when the connection ends.
+
+Nothing may be sent before the handshake is done: libzmq keeps such messages and may deliver them to
+the next balancer, long after the caller gave up. Heartbeats detect a frozen balancer.
 """
 
 import os
@@ -67,7 +68,8 @@ class LibzmqDealer(Dealer):
         self._frames: list[bytes] = []
         """The frames of the message that is being read or that the caller still handles."""
         self._has_lost_message = False
-        """True if an interrupt has lost a message or an event, and it is unknown which."""
+        """True if a signal handler raised while a message or a monitor event was being read, so
+        that it is lost. It is unknown which one was lost, so the socket then counts as broken."""
         self._socket = context.socket(zmq.DEALER)
         # These bypass pyzmq's wrapper, which doubles the cost of each frame.
         self._send: Callable[[bytes, int], None] = MethodType(Socket.send, self._socket)
@@ -84,7 +86,8 @@ class LibzmqDealer(Dealer):
             if secret is not None:
                 self._protect(secret)
             self._socket.connect(with_source(address))
-            # Connecting clears pending wake-ups, including the monitor's, so look once now.
+            # ``connect`` may consume the signal that makes the monitor's descriptor readable. Read
+            # the events once now, because a poll might not report them.
             self._read_events()
         except BaseException:
             self.close()
@@ -107,7 +110,8 @@ class LibzmqDealer(Dealer):
         protect_client(self._socket, secret)
         if has_counters():
             self._socket.heartbeat_timeout = FRAME_TIMEOUT_MS
-            # An idle client makes no checks. The kernel then detects a host that is cut off.
+            # The client checks for silence only while it has calls. While it is idle, this limit on
+            # TCP retransmissions lets the kernel detect a host that is cut off.
             self._socket.tcp_maxrt = HEARTBEAT_TIMEOUT_S * 1000
 
     def _watch_silence(self, descriptor: int) -> None:
@@ -126,7 +130,8 @@ class LibzmqDealer(Dealer):
         return self._socket.fileno(), self._monitor.fileno()
 
     def has_news(self, *, wants_to_send: bool) -> bool:
-        # Sending and reading clear pending wake-ups, so the socket itself must be asked.
+        # libzmq's descriptor signals only changes, and a send or a read may consume that signal. So
+        # a poll can miss waiting messages, and the socket itself must be asked.
         if self.is_broken or self._has_lost_message or self._frames or self._is_reading:
             return True
         wanted = _CAN_READ_OR_SEND if wants_to_send and self.is_ready else _CAN_READ
@@ -177,8 +182,10 @@ class LibzmqDealer(Dealer):
         self.is_broken |= self._has_lost_message
 
     def _read_messages(self) -> Iterator[Sequence[bytes]]:
-        """Yield a limited number of received messages. Of a message whose reading a signal
-        interrupted, only the first frame may be left."""
+        """Yield the received messages, at most _MESSAGES_PER_TURN of them. If a signal handler
+        interrupted the reading of a message and its answer is lost, only its first frame, the
+        call's id, is yielded.
+        """
         if self._is_reading:
             self._finish_interrupted_read()
         if not self._frames and not self._has_event(_CAN_READ):
@@ -198,7 +205,8 @@ class LibzmqDealer(Dealer):
     def _read_frames(self) -> None:
         frames, recv = self._frames, self._recv
         try:
-            # Checking for more frames after each one would cost more than reading them.
+            # A reply has at least REPLY_FRAMES frames. Read these without asking libzmq after each
+            # one whether more follow, which would cost more than the reads.
             while len(frames) < REPLY_FRAMES:
                 frames.append(recv(_LAST_FRAME))
         except zmq.Again:
@@ -234,7 +242,8 @@ _abandoned: list[zmq.Context[zmq.Socket[bytes]]] = []
 """Contexts that are never terminated. If a signal handler raises an exception while a socket is
 opened or closed, the context's I/O thread may be blocked for good, and so would its termination."""
 _inherited: "list[LibzmqSockets]" = []
-"""Kept here, because the garbage collector would otherwise report unclosed sockets."""
+"""The sockets that this process has inherited through a fork, and cannot close. They are kept here,
+because the garbage collector would otherwise report them as unclosed."""
 
 
 class LibzmqSockets:
@@ -245,7 +254,8 @@ class LibzmqSockets:
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
         self._open: set[Dealer] = set()
         self._is_interrupted = False
-        """True while a socket is opened or closed; it stays True if that was interrupted."""
+        """True while a socket is being opened or closed. It stays True if a signal handler raised
+        during that step, and the context is then abandoned."""
 
     def open(self, address: str, secret: bytes | None) -> Dealer:
         """Open a socket and start to connect. Raise OSError if the address is invalid or no file
@@ -256,7 +266,8 @@ class LibzmqSockets:
         try:
             dealer = LibzmqDealer(self._context, address, secret)
         except (zmq.ZMQError, OSError) as error:
-            if error.errno is None:  # a signal handler raised it
+            # An error without a number is not the system's: a signal handler raised it.
+            if error.errno is None:
                 raise
             self._is_interrupted = False
             raise OSError(error.errno, error.strerror) from error

@@ -5,11 +5,12 @@ call with ``no_workers``, ``queue_full`` or ``draining``, and only a call that h
 The caller gets that refusal when every other address has refused, too, or is gone. While all are
 gone or stopping, the call waits for the next cluster, as it does with one address.
 
-A cluster that is not ready is asked last, and gives back the calls that wait there when another one
-is ready. An address that has just refused a call is asked late for a while, because each refusal
-may take a second. At the start, calls wait briefly for an address that is still connecting, so that
-the order of the list decides and not the speed of a handshake. A ``once`` call that repeats an id
-goes first to the address that got that id, because only that cluster can recognize it.
+A cluster that is not ready is asked last. When another cluster is ready, the client *recalls* its
+calls: it asks the unready cluster to refuse those that wait there, and sends them elsewhere. An
+address that has just refused a call is asked after the others for a while, because each refusal may
+take a second. At the start, calls wait briefly for an address that is still connecting, so that the
+order of the list decides and not the speed of a handshake. A ``once`` call that repeats an id goes
+first to the address that got that id, because only that cluster can recognize it.
 
 Each address has a ``Connection``, which decides whether a call may be sent again. This module only
 moves the calls that are not in flight. A host name stands for all its IP addresses.
@@ -47,20 +48,27 @@ from balancer.client.error_replies import (
 from balancer.wire.reply import Reply
 
 ASKED_LAST_S = 5.0
+"""For how long an address that has refused a call is asked only after the others."""
 FIRST_WAIT_S = 1.0
+"""For how long after the client's first call an address that is still connecting is waited for."""
 RECONNECT_S = 1.0
 """How often a lost address is tried while another one takes the calls."""
 GREET_S = 0.5
 """How often a busy client asks each cluster whether it is ready."""
 POLL_S = 0.01
-"""How often calls that wait look for a connection. A look-up has no descriptor to poll."""
+"""How often waiting calls check for a usable connection. They cannot sleep until an event, because
+the look-up of a host name has no descriptor to poll."""
 PLACE_AGAIN_S = 0.1
-"""How often all calls that wait are looked at while no connection changes."""
+"""How often the client tries again to find an address for each waiting call, while the state of the
+connections stays the same."""
 IDLE_S = 2.0
-"""After so long without a step, an address that was gone may be back, and is tried first."""
+"""After this long without an ``advance``, the client has been idle. An address that was unreachable
+before may be back, so it is tried again before a call gets a final refusal."""
 IDS_MAX = 65_536
-"""As many ids of ``once`` calls as a cluster remembers."""
+"""How many ids of ``once`` calls the client remembers, each with the connection that got it. A
+cluster remembers as many."""
 _PASSED_ON = ("no_workers", "queue_full")
+"""The reasons of the refusals after which a call is passed on to the next address."""
 
 
 def connect(
@@ -68,8 +76,9 @@ def connect(
 ) -> "Connection[Owner] | SeveralAddresses[Owner]":
     """Start to connect a client. Raise TypeError or ValueError if an address or the key is invalid.
 
-    With several addresses, an idle client must notice a frozen balancer, and only libzmq sends
-    heartbeats then. So ``may_be_plain`` holds for a single one.
+    With several addresses, even an idle client must notice a frozen balancer, and only libzmq sends
+    heartbeats while the client is idle. So ``may_be_plain``, which allows a socket without libzmq,
+    takes effect only for a single address.
     """
     first, *others = addresses = as_list(address)
     if others or host_name_in(first):
@@ -81,17 +90,20 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
     """The connections to several addresses, with the methods of one ``Connection``."""
 
     blocked: tuple[int, ...] = ()
-    """libzmq's thread does the writing."""
+    """The descriptors to poll for output. There are none, because libzmq's thread does the
+    writing."""
 
     def __init__(self, addresses: Sequence[str], now: float, key: KeyPath) -> None:
-        keys = read_keys(key)  # now, and not after a look-up
+        # Read the key file first, so that an invalid one is reported at once, even if every address
+        # still needs a look-up.
+        keys = read_keys(key)
         self.ended: deque[Call[Owner]] = deque()
         self.streams: set[StreamBinding] = set()
         self.is_closed = False
         self._pid = getpid()
         self._ids = itertools.count(1)
         self._waiting: dict[bytes, Call[Owner]] = {}
-        """The calls that no connection has."""
+        """The calls that wait for an address, and so are in no connection's queue."""
         self._waiting_since = now
         self._deadlines = CallDeadlines(self._waiting)
         self._asked_last_until: dict[Connection[Owner], float] = {}
@@ -229,13 +241,16 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
                 self._warn_of_refused_keys()
             while connection.ended:
                 self._on_ended(connection.ended[0], connection, now)
-                connection.ended.popleft()  # last, so that an interrupt loses no call
+                # Remove the call only after it was handled, so that it is not lost if a signal
+                # handler raises in between.
+                connection.ended.popleft()
             for call in connection.stranded_calls():
                 self._wait(call, now)
                 connection.forget(call)
 
     def _on_ended(self, call: Call[Owner], connection: Connection[Owner], now: float) -> None:
-        """Pass an ended call on to its owner, or take a refused one back."""
+        """Report an ended call to its owner. If the cluster has refused it and another address may
+        take it, make it wait for an address again instead."""
         answer = call.answer
         reason = _why_unrun(answer) if isinstance(answer, bytes) else ""
         is_passed_on = reason in _PASSED_ON or answer is call.refusal
@@ -282,7 +297,9 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
             elif call.refused_by and not self._has_address_left(call, now):
                 if (refusal := _final_refusal(call)) is not None:
                     self._end(call, refusal)
-                call.refused_by = None  # a stopping cluster may be started again
+                # Let the call ask every address again, because a stopping cluster may be started
+                # anew.
+                call.refused_by = None
 
     def _choose(self, call: Call[Owner], now: float) -> Connection[Owner] | None:
         """Return the connection for a call, or None if the call must wait."""
@@ -356,10 +373,11 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
         return all(any(d.refusal and d.failed_at >= since for d in each) for each in dialers)
 
     def _warn_of_refused_keys(self) -> None:
-        """Log a refusal of the key, because no call shows it while another address answers."""
+        """Log a warning for each address that has newly refused the key. While another address
+        answers the calls, no error would tell the user about it."""
         refusals = self._key_refusals() if len(self._addresses) > 1 else {}
         for address in refusals.keys() - self._warned:
-            import logging  # takes long to load
+            import logging  # Imported here, because logging takes long to load.
 
             text = describe_refusals({address: refusals[address]})
             logging.getLogger("balancer.client").warning(text)
@@ -371,8 +389,12 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
 
 
 def _why_unrun(answer: bytes) -> str:
-    """Return the reason if the cluster had no worker for a call, else an empty text. A call with a
-    short timeout reaches its deadline before the cluster stops waiting for a worker."""
+    """Return the reason of a 503 or 504 that shows that the cluster had no worker for the call and
+    did not run it. Return an empty text for other answers.
+
+    ``deadline`` is such a reason, too: a call with a short timeout reaches its deadline before the
+    cluster stops waiting for a worker.
+    """
     head = answer[:REFUSAL_BYTES]
     if b"no_workers" not in head and b"queue_full" not in head and b"deadline" not in head:
         return ""

@@ -4,8 +4,9 @@ One of the waiting threads, the leader, polls the sockets for all of them and pa
 their answers. When the leader has its own answer, it wakes another thread, which takes over. A
 single thread leads itself, so its calls need neither a second thread nor a thread switch.
 
-The caller of a map or a stream may be away while its calls are open. A background thread then leads
-in its place, because a balancer keeps only so much for a client that does not read.
+The caller of a map or a stream may be busy with other work while its calls are open. A background
+thread then leads in its place, because a balancer buffers only a limited amount for a client that
+does not read.
 
 A signal handler may raise an exception at any moment in the main thread. Both locks are released
 even then, see ``InterruptibleLock``. A waiting thread checks every second whether there is a
@@ -45,7 +46,8 @@ class Waiter:
 
     def __init__(self, inbox: "SimpleQueue[Call[Waiter] | None] | None" = None) -> None:
         self.inbox = SimpleQueue() if inbox is None else inbox
-        """The thread's ended calls; a call may appear twice. None means that there is no leader."""
+        """The thread's ended calls; a call may appear twice. An entry None only wakes the thread,
+        for example to take over as the leader."""
 
     def take(self) -> "Call[Waiter] | None":
         """Return the next finished call from this thread's mailbox, or None if there is none."""
@@ -80,9 +82,13 @@ class SharedConnection:
             raise
         self.streams = self._connection.streams
         self._state_lock = InterruptibleLock()
-        """Protects the attributes here. No thread sleeps while it holds this lock. The leader sets
-        ``_leader`` and resets ``_sleeps_until`` without it, so other threads read each only once:
-        without a GIL, it may become None between two reads."""
+        """Protects the connection and the attributes of this object. No thread sleeps while it
+        holds this lock.
+
+        The leader sets ``_leader`` and resets ``_sleeps_until`` without the lock. So other threads
+        read each of the two only once: in a Python without a GIL, it may become None between two
+        reads.
+        """
         self._leader_lock = InterruptibleLock()
         self._leader: Waiter | None = None
         self._followers: dict[Waiter, None] = {}
@@ -106,16 +112,20 @@ class SharedConnection:
             # A signal handler raised an exception, so the answer is no longer needed.
             self.forget(waiter)
             raise
-        if self._connection.blocked:  # the rest of a request must not wait for the next call
+        # The socket has output left that it could not write yet. Have the background thread write
+        # it, because the next call may be far off.
+        if self._connection.blocked:
             self._start_background()
         return call
 
     def submit(
         self, request: PackedRequest, waiter: Waiter, *, stays: bool = False
     ) -> Call[Waiter]:
-        """Send a request whose finished call goes to the mailbox ``waiter``. ``stays`` promises
-        that the thread calls ``wait`` at once, so no background thread is needed. Call ``forget``
-        if the thread stops waiting before its calls have ended.
+        """Send a request, and return its call. When the call ends, it goes to the mailbox
+        ``waiter``.
+
+        With ``stays``, the thread promises to call ``wait`` at once, so no background thread is
+        needed. Call ``forget`` if the thread stops waiting before its calls have ended.
 
         Raises RuntimeError if the connection is closed, or belongs to another process.
         """
@@ -131,7 +141,8 @@ class SharedConnection:
         """Block until a call of the mailbox ``waiter`` ends and return it; None at ``until``."""
         try:
             while (call := waiter.take()) is None and monotonic() < until:
-                # Register before trying to lead: a leader that leaves after this wakes this thread.
+                # Register as a follower before trying to become the leader. If the current leader
+                # leaves in between, it then finds this thread and wakes it.
                 self._followers[waiter] = None
                 if not self._leader_lock.try_run(self._lead, waiter, until):
                     call = waiter.sleep(until)
@@ -148,7 +159,9 @@ class SharedConnection:
     def forget(self, waiter: Waiter) -> None:
         """Drop all calls of the mailbox ``waiter``. Their answers, if any arrive, are ignored."""
         if self._connection.is_foreign:
-            return  # a thread that does not exist here may hold the lock
+            # This process is a fork. One of the parent's threads may have held the lock at the
+            # fork, and would never release it here.
+            return
         if self._state_lock.run(self._forget, waiter):
             self._start_background()
 
@@ -209,8 +222,12 @@ class SharedConnection:
         return self._connection.is_busy
 
     def _advance(self, now: float, *, is_polled: bool = False) -> None:
-        """Serve the sockets. Each system call under the lock makes other threads wait for it, so
-        only write if the leader polls them."""
+        """Serve the sockets, and deliver the calls that have ended.
+
+        ``is_polled`` means that a leader is polling the sockets. This thread then only writes and
+        leaves the reading to the leader, because each system call under the lock makes other
+        threads wait.
+        """
         self._advanced_at = now
         if not (is_polled and self._connection.send_without_reading(now)):
             self._connection.advance(now)
@@ -224,7 +241,9 @@ class SharedConnection:
         ended = self._connection.ended
         while ended:
             ended[0].owner.inbox.put(ended[0])
-            ended.popleft()  # after the put: see Connection.ended
+            # Remove the call only after the put. If a signal handler raises in between, the call is
+            # delivered twice instead of being lost.
+            ended.popleft()
 
     def _must_wake_leader(self, sleeps_until: float) -> bool:
         """Return True if the thread that polls must wake, because what it waits for has changed."""
@@ -262,8 +281,9 @@ class SharedConnection:
             return
         try:
             self._has_background = True
-            # A signal handler that raises within Thread.start() can leave the threading module
-            # locked, so that no thread of the program can start or end. This call is a single step.
+            # Use the low-level call, which is a single step. A signal handler that raises within
+            # Thread.start() can leave the threading module locked, so that no thread of the program
+            # can start or end.
             _thread.start_new_thread(self._run_background, ())
         except BaseException as error:
             self._has_background = False
@@ -279,7 +299,9 @@ class SharedConnection:
                 self.wait(waiter, monotonic() + AWAY_S)
             else:
                 sleep(AWAY_S)
-        if self._must_close:  # the garbage collector has interrupted this thread
+        # The garbage collector has tried to close the connection while this thread held the lock,
+        # and has left that to be done here.
+        if self._must_close:
             self.close()
 
     def _needs_background(self) -> bool:
@@ -289,8 +311,8 @@ class SharedConnection:
     # --- leading --------------------------------------------------------------------------------
 
     def _lead(self, waiter: Waiter, until: float) -> None:
-        # A signal handler may make a call of its own. It then leads while the thread that it
-        # interrupted waits.
+        # A signal handler may make a call of its own while its thread is the leader. The handler's
+        # call then leads, and the interrupted leader is restored afterwards.
         interrupted = self._leader
         self._leader = waiter
         try:
@@ -313,7 +335,8 @@ class SharedConnection:
 
     def _prepare_sleep(self, until: float) -> "tuple[select.poll, float]":
         connection = self._connection
-        connection.check_process()  # a fork would read the replies to its parent
+        # A forked child must not poll, because it would read the replies meant for its parent.
+        connection.check_process()
         if self._polled_generation != connection.generation or self._sleeps_until is not None:
             self._poll = select.poll()
             for descriptor in (*self._pipe[:1], *connection.filenos()):
