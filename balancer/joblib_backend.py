@@ -51,8 +51,9 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
     supports_inner_max_num_threads = True
     effective_n_jobs = LokyBackend.effective_n_jobs
     retrieve_result_callback = LokyBackend.retrieve_result_callback
-    # AutoBatchingMixin asks this whether to print its batch sizes. The Parallel object itself would
-    # form a cycle with the backend, so that the workers would not end with the block.
+    # joblib's AutoBatchingMixin reads ``parallel.verbose`` to decide whether to print batch sizes.
+    # This is a stand-in: the real Parallel object would form a reference cycle with the backend,
+    # and the workers would then not end with the ``parallel_config`` block.
     parallel = SimpleNamespace(verbose=0)
 
     def __init__(self, **options: Any) -> None:
@@ -82,7 +83,8 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         self._temp_folder = temp_folder
         if options.get("mmap_mode", "r") == "r":
             options["mmap_mode"] = "c"  # a call may write to its own copy of an argument
-        # A strong reference would keep the workers alive after the block.
+        # The reducers get a weak reference to this backend. A strong one would keep the backend,
+        # and so the workers, alive after the ``parallel_config`` block.
         path = partial(BalancerBackend._folder_path, cast(Any, weakref.proxy(self)))
         get_memmapping_reducers(*self._reducers, path, unlink_on_gc_collect=False, **options)
         for reducers in self._reducers:
@@ -96,7 +98,8 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
             sender.globals.run += 1
         self._old_folders += filter(None, [self._folder])
         self._folder = None
-        while self._old_folders and not self._executor._manager.open:  # open calls may need them
+        # Remove the array files of earlier runs, but only when no call is open that may need them.
+        while self._old_folders and not self._executor._manager.open:
             self._old_folders.pop()._clean_temporary_resources(force=True)
 
     def _folder_path(self) -> Any:
@@ -151,12 +154,13 @@ class _JoblibExecutor(Executor):
 
 
 def _reduce_view(reduce: Callable[[Any], Any], array: Any) -> Any:
-    """Pickle an array with joblib's reducer, but first convert the views of a memory map that it
-    would garble."""
+    """Pickle an array with joblib's reducer. That reducer would garble some views of a memory map
+    (reversed, transposed or copy-on-write), so these are converted first."""
     numpy, mapped = sys.modules["numpy"], _get_backing_memmap(array)
     if not isinstance(mapped, numpy.memmap):
         return reduce(array)
-    if mapped.mode == "c":  # the file lacks what was written to it
+    # The map is copy-on-write, so its file lacks the changes in memory. Send a copy.
+    if mapped.mode == "c":
         return reduce(numpy.array(array))
     if backward := tuple(axis for axis, step in enumerate(array.strides) if step < 0 < array.size):
         return numpy.flip, (numpy.flip(array, backward), backward)
@@ -166,7 +170,8 @@ def _reduce_view(reduce: Callable[[Any], Any], array: Any) -> Any:
 
 
 def _reduce_writable(reduce: Callable[[Any], Any], array: Any) -> Any:
-    """Pickle an array so that a call can write to it, unless it is a view of the program's file."""
+    """Pickle an array so that the worker gets a writable one. An array that is backed by a
+    memory-mapped file is pickled as it is."""
     if array.flags.writeable or _get_backing_memmap(array) is not None:
         return reduce(array)
     return _load_writable, reduce(array)

@@ -45,8 +45,10 @@ class Cluster(Client):
     """True once the cluster is known to have routes."""
 
     def _check_name(self, name: str) -> None:
-        """Raise AttributeError if the cluster would ignore this name, so that any of its handlers
-        could get the request."""
+        """Check a call by name, such as ``cluster.call.resize(…)``. Raise AttributeError if no
+        handler has this name and the cluster has no routes: the cluster would then ignore the name,
+        and give the request to any handler.
+        """
         if name in self._handler_names:
             return
         if not self._has_routes and self._local is None:
@@ -113,7 +115,8 @@ class Cluster(Client):
         self._handler_names = {pool.handler_name for pool in config.pools}
         self._own_pools = [pool.name for pool in config.pools if pool.handler]
         if is_local:
-            # It imports the core, which would slow the start of each worker of the user's script.
+            # Imported here, because this module loads the balancer's core. That would slow the
+            # start of each worker that imports the user's script.
             from balancer.embedded import local_handlers
 
             self._local = local_handlers.LocalHandlers(config)
@@ -124,7 +127,8 @@ class Cluster(Client):
         self._stop = weakref.finalize(self, self._launcher.stop)
         try:
             self._launcher.start_cluster()
-            # The launcher limits only the start of its own workers.
+            # The launcher applies ``startup_timeout`` only to workers that it starts itself. If the
+            # cluster has only remote workers, apply a timeout that the caller has set here.
             is_set = any("startup_timeout" in table for table in (options, *pools))
             has_limit = is_set and not self._own_pools
             self._launcher.wait_until_ready(config.longest_startup_s() if has_limit else None)
@@ -172,7 +176,7 @@ class Cluster(Client):
     def _submit(self, request: PackedRequest) -> "CallFuture":
         if self._local is None:
             return super()._submit(request)
-        # Imported here for the same reason as in ``Client``.
+        # Imported here, because concurrent.futures takes long to load and few programs need it.
         from balancer.client.submitted_calls import CallFuture
 
         future = CallFuture()
@@ -198,7 +202,9 @@ class Cluster(Client):
         if self._local is not None:
             self._local.close()
             return
-        self._stop()  # first, because other threads may still wait for answers
+        # Stop the cluster before closing the connection, because other threads may still be waiting
+        # for answers.
+        self._stop()
         super().close()
 
     def __exit__(

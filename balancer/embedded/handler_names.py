@@ -44,7 +44,9 @@ def _module_of(handler: Callable[..., Any]) -> str:
 
 def share_script(spec: str) -> None:
     """Make an import of the handler's module return the running script, if the handler is defined
-    there. A second copy would have other classes, whose objects never equal those of the caller."""
+    there. Otherwise the script would be imported a second time, and that copy would have its own
+    classes, whose objects never equal those of the caller.
+    """
     main, module = sys.modules["__main__"], spec.partition(":")[0]
     file = Path(getattr(main, "__file__", None) or "")
     if module == (main.__spec__.name if main.__spec__ else file.stem):

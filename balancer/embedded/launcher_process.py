@@ -35,11 +35,13 @@ class LauncherProcess:
         self.has_ended = False
         self._is_settled = threading.Event()
         """Set when the cluster is ready or has ended."""
-        # A command may add workers during the start, so each pool lists all that it can have.
+        # A ``scale`` command may add workers during the start, so list for each pool the names of
+        # all workers that it could ever have.
         self._unready_pools = [
             replace(pool, workers=WORKERS_MAX).own_slots for pool in config.pools if pool.handler
         ]
-        """For each pool with a handler that has had no worker yet: the names of its workers."""
+        """One entry for each pool with a handler in which no worker has become ready yet: the names
+        that its workers can have."""
         self._is_announced = False
         """True once the launcher has logged that clients can connect."""
         self._starting = {
@@ -48,8 +50,8 @@ class LauncherProcess:
             if pool.handler
             for slot in pool.slots[: pool.first_workers]
         }
-        """The slots of the workers that are still in their first start. The other slots of a pool
-        with a range are spare."""
+        """The names of the workers that start with the cluster, and have neither become ready nor
+        died yet. A pool with a range of workers starts only some; the others are not waited for."""
         self._last_error = ""
         self._lifeline, theirs = socket.socketpair()
         _lifelines.add(self._lifeline)
@@ -74,7 +76,9 @@ class LauncherProcess:
 
     def wait_until_ready(self, timeout_s: float | None = None) -> None:
         """Wait until clients can connect, the first workers have started, and each pool with a
-        handler has had one. Raise ClusterFailed if the cluster ends first or the wait times out."""
+        handler has had a ready worker. Raise ClusterFailed if the cluster ends first or the wait
+        times out.
+        """
         if not self._is_settled.wait(timeout_s):
             raise ClusterFailed(
                 f"no worker was reached within {timeout_s:g} s: check that one runs at an "
@@ -90,9 +94,9 @@ class LauncherProcess:
     def stop(self) -> None:
         """Stop the cluster after it has answered its open requests, and wait for its end."""
         if os.getpid() != self._pid:
-            return  # a forked child has a copy of this object
+            return  # This process is a fork, and the cluster belongs to its parent.
         self._process.send_signal(signal.SIGTERM)
-        self._process.send_signal(signal.SIGCONT)  # it may be frozen
+        self._process.send_signal(signal.SIGCONT)  # A suspended launcher could not act on SIGTERM.
         try:
             self._process.wait(self._stop_timeout_s + KILL_GRACE_S)
         except subprocess.TimeoutExpired:
@@ -104,10 +108,12 @@ class LauncherProcess:
         """Kill all processes of the cluster, and wait until they are gone."""
         if os.getpid() == self._pid:
             self._lifeline.close()
-            self._process.send_signal(signal.SIGCONT)  # it may be frozen
+            # A suspended launcher would not notice its closed socket.
+            self._process.send_signal(signal.SIGCONT)
             try:
                 self._process.wait(KILL_GRACE_S)
-            except subprocess.TimeoutExpired:  # its processes end with it
+            # The launcher does not react. Kill it; the cluster's other processes end with it.
+            except subprocess.TimeoutExpired:
                 self._process.kill()
                 self._process.wait()
 
@@ -122,7 +128,8 @@ class LauncherProcess:
         try:
             record: dict[str, Any] = json.loads(line)
         except ValueError:
-            # Not from the log: the interpreter could not start.
+            # The line is no JSON record of the log, but an error of the launcher's interpreter, for
+            # example because it could not start.
             record = {"level": "error", "text": line.decode(errors="replace").rstrip()}
         if record["level"] == "error" and not record.get("output"):
             self._last_error = record["text"]
@@ -157,6 +164,8 @@ def _import_path() -> list[str]:
 
 
 _lifelines: "weakref.WeakSet[socket.socket]" = weakref.WeakSet()
+"""This process's end of the socket to each launcher. A launcher ends its cluster when that socket
+closes."""
 
 
 def _close_lifelines() -> None:

@@ -46,7 +46,7 @@ _NIL = WorkerReply(Outcome.ANSWER, 200, worker_messages.encode_value(None)[0])
 class LocalHandlers:
     """Runs the handlers of ``Cluster(workers=0)`` in this process, one request at a time.
 
-    There is no timeout, not even that of a task, and a crash ends this process.
+    No timeout applies, not even one that is set with ``@task``, and a crash ends this process.
     """
 
     def __init__(self, config: Config) -> None:
@@ -95,7 +95,8 @@ class LocalHandlers:
         hint = ""
         pools = self._routes.assign(request.route)
         for pool in pools:
-            # A copy for each request, because each has one stream, and these may be nested.
+            # Copy the handler for each request. A handler object holds only one open stream, but
+            # the caller may read several streams at once.
             name = pool.name
             handler = copy(self._handlers[pool.name])
             found = self._try(request, payload, handler, name in self._pools_keeping_empty)
@@ -148,7 +149,8 @@ class LocalHandlers:
                     return call(argument)
                 except BaseException as error:
                     frames = error.__traceback__
-                    self._traceback = frames and frames.tb_next  # without this function
+                    # Leave this wrapper's own frame out of the traceback.
+                    self._traceback = frames and frames.tb_next
                     raise
 
             return call_and_watch
@@ -159,7 +161,8 @@ class LocalHandlers:
             handler.begin_stream = watched(handler.begin_stream)
 
     def _ask(self, task: Sequence[Any], handler: Handler) -> WorkerReply:
-        # The caller may be a handler, whose own directory must stay.
+        # The caller may itself be a handler with a temporary directory. Set that directory aside,
+        # so that only the directory of this inner request is removed afterwards.
         outer, current_request.temp_dir_owner = current_request.temp_dir_owner, None
         try:
             frames = answer(task, handler, self._max_body_bytes)

@@ -21,7 +21,9 @@ from typing import TYPE_CHECKING, Any
 
 from balancer.errors import handler
 
-if TYPE_CHECKING:  # Each worker loads this package, and must start without dataclasses.
+# These are imported only for type checkers. Every worker loads this package, and should start
+# without the time that importing ``dataclasses`` takes.
+if TYPE_CHECKING:
     from balancer.wire.reply import Reply, Try
 
 
@@ -42,7 +44,8 @@ class ClusterError(Exception):
         self.reply = reply
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # Python would pass ``args`` to the class, which holds the text and not the reply.
+        # By default, unpickling calls the class with ``args``. But ``args`` has the error text, and
+        # the class takes the reply.
         return type(self), (self.reply,), self.__dict__
 
     @property
@@ -96,7 +99,8 @@ class Overloaded(ClusterError):
 
 
 class _WorkerTraceback(Exception):
-    """The cause of a ``HandlerError``, by which Python prints the worker's traceback."""
+    """An exception that only carries the worker's traceback as text. It is set as the cause of a
+    ``HandlerError``, so that Python prints that traceback, too."""
 
 
 class HandlerError(ClusterError):
@@ -156,8 +160,11 @@ _BY_REASON: dict[str, type[ClusterError]] = {
 
 
 def error_for(reply: Reply) -> ClusterError:
-    """Return the exception for a reply with a status other than 200. If the handler has failed in
-    this process, its traceback ends in the handler, where debuggers then stop."""
+    """Return the exception for a reply with a status other than 200.
+
+    If the handler ran in this process (``workers=0``), the exception gets the handler's traceback,
+    so that a debugger stops in the handler.
+    """
     kind = _BY_REASON.get(reply.reason) or _BY_STATUS.get(reply.status, ClusterError)
     return kind(reply).with_traceback(getattr(reply, "frames", None))
 

@@ -1,8 +1,12 @@
 """Pickle the functions and classes of a call by value, with the version of each global.
 
-cloudpickle gives the functions of each pickle globals of their own. With an Executor they get those
-of the worker's module instead. With joblib they keep their own, as with loky, and only get what the
-initializer has stored.
+*By value* means that the pickle contains the code itself, and not a name to import. Each global
+that the code uses travels as an *offer*: the caller's value, with a version that counts how often
+the program has changed it. The worker decides whether to use the offer or its own value.
+
+cloudpickle gives the functions of each pickle a separate dict of globals. With an Executor, the
+functions share the globals of the worker's module instead. With joblib they keep their separate
+dict, as with loky, and get from the worker only what the initializer has stored.
 """
 
 import sys
@@ -34,14 +38,16 @@ class CallPickler(ValuePickler):
     def __init__(
         self, file: Any, take_buffer: Any, sender: Sender, offers: Offers | None, *, is_call: bool
     ) -> None:
-        """``offers`` is None if workers keep nothing between calls."""
+        """Create the pickler. ``offers`` records the globals that are sent; it is None if workers
+        keep no globals between calls."""
         super().__init__(file, take_buffer, sender)
         self._offers, self._has_own_globals = offers, is_call and sender.is_for_joblib
         self._namespaces: dict[str, Deferred] = {}
         self._names: set[str] = set()
-        """The globals and attributes that the functions so far name."""
+        """The names of the globals and attributes that are used by the functions pickled so far."""
         self._classes: list[type] = []
-        """The classes so far that workers import from the script."""
+        """The classes pickled so far that go by name, because workers import them from the
+        script."""
         self._sent: set[tuple[type, str]] = set()
 
     def _reduce_function(self, function: Any, reduced: Reduced) -> Reduced:
@@ -84,15 +90,20 @@ class CallPickler(ValuePickler):
         return _find_class, (kind.__qualname__,), data, None, None, _ignore
 
     def _imported_classes(self, value: Any) -> list[type]:
-        """Return a class and its bases, as far as workers have them from the script."""
+        """Return those of a class and its bases that workers import from the script. Return an
+        empty list for an enum, and for a value that is not a class."""
         if not issubclass(type(value), type) or issubclass(value, Enum):
             return []
         of_script = (kind for kind in value.__mro__ if kind.__module__ in MAIN_NAMES)
         return [kind for kind in of_script if self._sender.is_known(kind) and has_name(kind)]
 
     def _with_data(self, kind: type, *, is_named: bool) -> Deferred | None:
-        """Return what gives an imported class the caller's data: all if a function names the class,
-        else the attributes that one names."""
+        """Return an object whose unpickling sets the caller's data attributes on a class that the
+        worker has imported, or None if there is nothing new to send.
+
+        With ``is_named``, a function uses the class itself by name, and all data attributes are
+        sent. Otherwise only the attributes whose names occur in the call's functions are sent.
+        """
         assert self._offers is not None
         data = {name: one for name, one in data_of(kind).items() if is_named or name in self._names}
         data |= dict.fromkeys(self._offers.deleted(id(kind), vars(kind), self._names), Missing)
@@ -139,8 +150,11 @@ def _check_that_names_are_found() -> None:
 
 
 def _travels(value: Any, kind: type) -> bool:
-    """Return True if an attribute of an imported class is sent. The objects that a library's
-    metaclass keeps there are not: a copy of them would not be in its registries."""
+    """Return True if ``value``, an attribute of the imported class ``kind``, should be sent.
+
+    It must be possible to pickle all of it. Objects that a library's metaclass keeps on the class
+    are not sent, because the library's registries would not know their copies.
+    """
     content = digest(value)
     is_own = type(kind) in (type, ABCMeta) or type(value).__module__ in MAIN_NAMES
     return content.is_complete and (content.is_plain or is_own)
@@ -154,7 +168,8 @@ def _find_class(qualified_name: str) -> Any:
 
 
 def _ignore(kind: type, data: Any) -> None:
-    """Do nothing: the data has been set while it was unpickled."""
+    """Do nothing. Pickle needs a function that sets the state, but unpickling ``data`` has already
+    set the attributes of the class."""
 
 
 def _fill_function(function: FunctionType, state: Reduced) -> None:

@@ -7,6 +7,7 @@ from balancer.executor.errors import CallTimedOut, WorkerDied
 
 T = TypeVar("T")
 POLLS_MAX = 3
+"""How often ``result(timeout)`` raises CallTimedOut before it raises WorkerDied instead."""
 
 
 class CallFuture(GuardedFuture[T]):
@@ -33,7 +34,9 @@ class CallFuture(GuardedFuture[T]):
         try:
             return super().result(timeout)
         except CallTimedOut as error:
-            # A loop that takes a TimeoutError for *not done yet* would never end.
+            # CallTimedOut is a TimeoutError, which ``result(timeout)`` also raises if the call is
+            # not done yet. A program that polls until that error stops would loop for ever. So
+            # after POLLS_MAX polls, raise an error that is no TimeoutError.
             self._polls += timeout is not None
             if timeout is None or self._polls <= POLLS_MAX:
                 raise

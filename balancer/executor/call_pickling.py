@@ -1,9 +1,12 @@
 """Pickle the calls of an ``Executor``, with those parts of ``__main__`` that its workers lack.
 
-Workers lack lambdas, local functions and what stands below the main guard. They lack all of a
-notebook, of a package's ``__main__.py`` and of a script without a guard. A guard is any comparison
-of ``__name__``. Workers do not import a script that has none; with ``forkserver``, they then start
-as with ``spawn``.
+The *main guard* is ``if __name__ == "__main__":``; any comparison of ``__name__`` counts as one.
+Workers import a script that has a guard, but they lack its lambdas, its local functions and what it
+defines below the guard. They lack everything from a notebook, from a package's ``__main__.py`` and
+from a script without a guard. What they lack is pickled *by value*, with its code.
+
+A fork server may import a script that has no guard. So for such a script, workers start with
+``spawn`` even if ``forkserver`` was asked for.
 """
 
 import ast
@@ -30,8 +33,8 @@ class CallSender(Sender):
     """Pickles an Executor's calls. Create it just before the first worker starts."""
 
     def __init__(self, start_method: str, joblib: Reducers | None, initializer: Any) -> None:
-        """Record the program's globals, and find out whether workers import the script. The
-        workers of the joblib backend do not, like joblib's own."""
+        """Record the program's globals, and find out whether workers import the script. The workers
+        of the joblib backend never import it at their start, just like joblib's own."""
         super().__init__(joblib)
         self._inherited: dict[str, Any] = {}
         self._script: dict[str, str] = {}
@@ -47,7 +50,8 @@ class CallSender(Sender):
         self.imports = {} if self.is_for_joblib else self._script
         """What ``spawn.prepare`` needs to give a worker the main module."""
         self.globals: CallerGlobals | None = None
-        """None if workers keep nothing between calls for functions that go by value."""
+        """The record of the program's globals, for functions that are pickled by value. It is None
+        if workers keep no globals between such calls."""
         if has_cloudpickle() and (initializer or not self.is_for_joblib):
             by_item = not self.is_for_joblib and bool(self.imports or start_method == "fork")
             self.globals = CallerGlobals(initializer, by_item)
@@ -56,7 +60,9 @@ class CallSender(Sender):
     def _read_script(self) -> None:
         found = how_to_import_main()
         if not found or found.get("init_main_from_name", "").rpartition(".")[2] == "__main__":
-            return  # multiprocessing does not import these either
+            # There is no script, or it is a package's ``__main__``, which multiprocessing does not
+            # import in a new process either.
+            return
         try:
             with open(sys.modules["__main__"].__file__ or "", "rb") as file:
                 tree = ast.parse(file.read())
@@ -88,7 +94,9 @@ class CallSender(Sender):
         except Exception as error:
             if self.imports or not self._script or isinstance(error, UnsupportedPython):
                 raise
-            # A global of the script may be a lock or a connection, which its import creates.
+            # Pickling by value has failed, perhaps because a global of the script is a lock or a
+            # connection. Have the worker import the script after all, which creates such objects
+            # anew, and send the call by name.
             by_name = Sender(self.reducers if self.is_for_joblib else None).by_name
             after_import = Deferred(getitem, (Deferred(spawn.prepare, self._script), value), 1)
             return to_message(by_name, after_import)
@@ -100,14 +108,16 @@ class CallSender(Sender):
         return CallPickler(file, take_buffer, self, offers, is_call=is_call)
 
     def dumps_initializer(self, value: Any) -> Message:
-        """Pickle the workers' initializer and its arguments. This is tried only once, because
-        pickling them passes file descriptors to the new process."""
+        """Pickle the workers' initializer and its arguments. Unlike ``dumps``, do not try by name
+        first and by value next, because pickling passes file descriptors to the new process."""
         if value is None or not has_cloudpickle():
             self.reducers.update(_reducers_for_locks())
             return self.dumps(value)
         sender = copy(self)
         sender.reducers = self.reducers | _reducers_for_locks()
-        if self.is_for_joblib:  # with loky, these would fail
+        # loky's reducers cannot pickle the shared values of multiprocessing, so add the reducers of
+        # multiprocessing for them.
+        if self.is_for_joblib:
             sender.reducers = _reducers_for_shared_values() | sender.reducers
         try:
             return to_message(partial(sender.by_value, is_call=False), value)
@@ -123,7 +133,9 @@ def how_to_import_main() -> dict[str, str]:
     data = spawn.get_preparation_data(name)
     found = {key: data[key] for key in _KEYS_OF_MAIN if key in data}
     with assumption("multiprocessing prepares a new process in another way") as check:
-        check(data["name"] is name)  # a worker's setup is pickled as a part of its name
+        # A worker's setup code is pickled as part of its process name, so the name object must be
+        # passed on unchanged.
+        check(data["name"] is name)
         check(found or not is_importable)
         check(all(alias in sys.modules for alias in pickling.MAIN_NAMES))
     return found
@@ -141,8 +153,8 @@ def _reducers_for_shared_values() -> Reducers:
 
 
 def _reduce_lock(lock: Any) -> Any:
-    """Pickle a multiprocessing lock. Refuse one of the fork context, which before Python 3.11.5
-    would crash the worker."""
+    """Pickle a multiprocessing lock. Raise RuntimeError for a lock that was created with the fork
+    context, because before Python 3.11.5 it would crash the worker."""
     with assumption("a lock of multiprocessing has no _semlock.name"):
         name = lock._semlock.name
     if name is None:

@@ -19,6 +19,7 @@ from time import sleep
 SMALL_BYTES = 64 * 1024
 _SIZE = struct.Struct("q")
 _IS_FILE = -1
+"""The size that announces a message which is a shared file, and has no bytes in the stream."""
 _RIGHTS = socket.SOL_SOCKET, socket.SCM_RIGHTS
 _TRUNCATED = int(socket.MSG_CTRUNC)
 _ALIGNMENT = 64
@@ -30,7 +31,8 @@ class SharedFile:
     """A temporary file that carries a large pickle and its buffers to another process."""
 
     def __init__(self, descriptor: int | None) -> None:
-        """Take over the file's descriptor. It is None if too many files were open to receive it."""
+        """Take over the file's descriptor. The descriptor is None if this process had too many open
+        files to receive it."""
         self.descriptor = descriptor
         if descriptor is not None:
             weakref.finalize(self, os.close, descriptor).atexit = False
@@ -75,7 +77,8 @@ class ExecutorChannel:
             if isinstance(message, bytes):
                 small += _SIZE.pack(len(message)), message
             else:
-                # A descriptor goes with few bytes, so that an empty socket has room for both.
+                # Send the descriptor in a write of its own, with only a few bytes, so that an empty
+                # socket always has room for the descriptor and its bytes.
                 if small:
                     self.unsent.append((b"".join(small), None))
                     small.clear()
@@ -92,13 +95,16 @@ class ExecutorChannel:
                 sent = self.socket.sendmsg([data], rights, NO_SIGPIPE)
             except BlockingIOError:
                 return
-            except ConnectionError:  # ``receive`` reports the end
+            # The other end is closed. Drop the data: ``receive`` will report the end.
+            except ConnectionError:
                 sent = len(data)
             except OSError as error:
                 if file is None or error.errno not in (errno.ETOOMANYREFS, errno.EMSGSIZE):
                     raise
-                # ETOOMANYREFS: too many descriptors are on their way, which no poll can wait for.
-                # EMSGSIZE: macOS has no room for the descriptor. Even a blocking socket says so.
+                # The descriptor cannot be sent yet. ETOOMANYREFS means that too many descriptors
+                # are in transit. No poll can wait for that to pass, so sleep a little. EMSGSIZE
+                # means on macOS that the socket has no room for the descriptor. Even a blocking
+                # socket reports this instead of waiting.
                 if error.errno == errno.ETOOMANYREFS or self.socket.getblocking():
                     sleep(0.005)
                 if not self.socket.getblocking():
@@ -118,7 +124,8 @@ class ExecutorChannel:
             raise EOFError from None
         if not data:
             raise EOFError
-        # One read brings the descriptor of at most one write.
+        # One read delivers at most one descriptor. If it was dropped (truncated) because too many
+        # files are open, a file without a descriptor keeps its place in the order.
         if descriptors or flags & _TRUNCATED:
             self._files.append(SharedFile(descriptors[0] if descriptors else None))
         self._received += data
@@ -144,8 +151,8 @@ def _offsets(sizes: Sequence[int]) -> Iterable[int]:
 
 
 def _map(descriptor: int) -> memoryview:
-    """Memory-map a file copy-on-write. Before Python 3.13, ``mmap.mmap`` would hold a descriptor
-    for each array."""
+    """Memory-map a file copy-on-write, and return its memory. This calls libc directly, because
+    before Python 3.13 ``mmap.mmap`` keeps a descriptor open for each mapping."""
     import ctypes
     from ctypes import c_int, c_long, c_size_t, c_void_p
 

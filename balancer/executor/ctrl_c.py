@@ -3,8 +3,9 @@
 ``Process.start`` loses the new process if it is interrupted, and Python drops a KeyboardInterrupt
 in the hooks of a fork. So the program delays Ctrl-C until the process exists.
 
-A terminal sends Ctrl-C to the worker, too. Its exit code does not tell that from a failed import.
-So the worker writes the signals that it gets to a pipe, until it is ready.
+A terminal sends Ctrl-C to the starting worker, too, and the worker's exit code does not show
+whether Ctrl-C or a failed import has ended it. So until it is ready, the worker writes the number
+of each signal that it gets to a pipe, which the Executor reads after the worker's death.
 
 A worker that Ctrl-C ends before it is ready is started again, up to five times in a row.
 """
@@ -46,7 +47,8 @@ class _Delay:
 
 
 def _handler_of_this_thread() -> Any:
-    """Return the handler for SIGINT, or None in a thread that it cannot interrupt."""
+    """Return the handler for SIGINT if this is the main thread. Otherwise return None, because
+    Python runs signal handlers only in the main thread."""
     is_main = threading.current_thread() is threading.main_thread()
     return signal.getsignal(signal.SIGINT) if is_main else None
 
@@ -71,7 +73,8 @@ def delayed() -> Iterator[None]:
 
 @contextmanager
 def allowed() -> Iterator[None]:
-    """Let Ctrl-C interrupt a part of a ``delayed`` block, which may take long."""
+    """Let Ctrl-C take effect at once within this block, although it lies inside a ``delayed``
+    block. Use it around a step that may take long."""
     if not isinstance(delay := _handler_of_this_thread(), _Delay):
         yield
         return
@@ -83,7 +86,8 @@ def allowed() -> Iterator[None]:
 
 
 def restore_after_fork() -> None:
-    """Give a forked child the program's own handler. It never leaves the ``delayed`` block."""
+    """Give a forked child the program's own handler for SIGINT back. The child was forked inside a
+    ``delayed`` block, and never reaches the end of that block."""
     while isinstance(delay := signal.getsignal(signal.SIGINT), _Delay):
         delay.uninstall()
 
@@ -95,5 +99,6 @@ def report_signals(pipe: int) -> None:
 
 
 def stop_reporting_signals(pipe: int) -> None:
-    if (current := signal.set_wakeup_fd(-1)) != pipe:  # the initializer has set its own
+    # If the initializer has set a wake-up descriptor of its own, keep that one.
+    if (current := signal.set_wakeup_fd(-1)) != pipe:
         signal.set_wakeup_fd(current)

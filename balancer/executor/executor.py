@@ -35,7 +35,8 @@ class Executor(futures.Executor):
     process replaces the dead one.
     """
 
-    # The joblib backend sets these before it calls ``__init__``.
+    # Settings for the joblib backend, whose subclass sets them before it calls ``__init__``: its
+    # reducers, the workers' environment variables, and how long a worker may be idle.
     _joblib: Any = None
     _variables: dict[str, str] | None = None
     _idle_s = inf
@@ -60,7 +61,8 @@ class Executor(futures.Executor):
         - ``timeout``: seconds that a call may run. Its worker is then killed, and the call fails
           with ``CallTimedOut``.
         """
-        # Each new worker imports the user's script, and with it this module, but not these.
+        # Imported here, so that workers start faster. Each new worker imports the user's script,
+        # and with it this module, but needs none of the following modules.
         from balancer.executor.executor_pool import ExecutorPool
         from balancer.executor.executor_thread import Manager, end_with_program
         from balancer.executor.worker_process import Start
@@ -74,7 +76,8 @@ class Executor(futures.Executor):
         if not isinstance(retries, int) or retries < 0:
             raise ValueError("retries must be a whole number, 0 or more")
         self._timeout_s = inf if timeout is None else checked_seconds("timeout", timeout)
-        self._max_workers = workers = max_workers or usable_cpus()  # Dask reads this name
+        # Dask reads the attribute ``_max_workers`` of an executor, so it must have this name.
+        self._max_workers = workers = max_workers or usable_cpus()
         if workers > FEW_WORKERS:
             raise_descriptor_limit()
         first = None if initializer is None else (initializer, tuple(initargs))
@@ -135,7 +138,8 @@ class Executor(futures.Executor):
             chunks = iter(lambda: tuple(islice(items, chunksize)), ())
             run = partial(_run_chunk, fn)
             return _items_of(self.map(run, chunks, timeout=timeout, buffersize=buffersize))
-        # Python's own futures refuse to wait for ever.
+        # Python's futures refuse a timeout above TIMEOUT_MAX, such as infinity. Wait without a
+        # limit then.
         ends_at = None if timeout is None or timeout > TIMEOUT_MAX else monotonic() + timeout
         calls = (self.submit(fn, *args) for args in items)
         return _results(deque(islice(calls, buffersize)), calls, ends_at)
@@ -145,7 +149,8 @@ class Executor(futures.Executor):
         if cancel_futures:
             calls = list(self._manager.open)
             waiting = [future for future in calls if not future.running()]
-            # A call for each worker counts as begun, although that worker may still be starting.
+            # Spare one call for each worker. It counts as begun, although its worker may still be
+            # starting, and only the calls behind these are cancelled.
             for future in waiting[max(0, self._max_workers - len(calls) + len(waiting)) :]:
                 future.cancel()
         if wait:
@@ -193,7 +198,9 @@ def _results(
         while submitted:
             submitted[0].result(None if ends_at is None else ends_at - monotonic())
             submitted.extend(islice(further, 1))
-            yield submitted.popleft().result()  # so that this iterator keeps no result alive
+            # Yield the result without storing it in a variable, so that this iterator does not keep
+            # it alive.
+            yield submitted.popleft().result()
     finally:
         while submitted:
             submitted.popleft().cancel()

@@ -2,10 +2,13 @@
 ended, and whether a call runs again.
 
 A worker gets several short calls at once and runs them in order. The calls behind its first one are
-*queued*. They can be withdrawn until the worker begins them.
+*queued*. They can be withdrawn until the worker begins them. The *window* is the number of calls
+that a worker may hold; it grows while calls are short. An *outcome* is the result or the exception
+of a call. A call is *overdue* when it has run for longer than its timeout. A *slot* is a worker's
+number in the pool, which its replacement takes over.
 
-This module is pure, like the balancer's core: it is told the time, and ``executor_thread.py`` acts
-for it.
+This module does no I/O and reads no clock: it is told the time, and ``executor_thread.py`` carries
+out its decisions.
 """
 
 from collections import deque
@@ -17,13 +20,19 @@ WINDOW_MIN = 2
 WINDOW_MAX = 200
 """The most calls that a worker holds."""
 SHORT_S = 0.01
-"""A call that ends sooner is short. Several queued calls wait no longer for their worker."""
+"""A call that takes less than this counts as short, and lets the window grow.
+
+It is also how long queued calls wait for their worker if there are several of them, or if another
+worker is idle. After that they are withdrawn, so that other workers can run them.
+"""
 PREFETCH_S = 0.5
-"""How long one queued call waits for its worker, unless another worker is idle."""
+"""How long a single queued call waits for its worker before it is withdrawn, provided that no other
+worker is idle."""
 STACK_DUMP_S = 0.5
 """How long a worker whose call is overdue may take to report its stack."""
 EXIT_S = 60.0
-"""How long a worker may take for its threads and exit functions."""
+"""How long a worker that was told to exit may take to finish its threads and exit functions, before
+it is killed."""
 FAILED_STARTS_MAX = 5
 BACKOFF_FIRST_S = 0.1
 BACKOFF_MAX_S = 30.0
@@ -48,7 +57,8 @@ class SubmittedCall:
         """The file descriptors that the message refers to."""
         self.worker: Worker | None = None
         self.failed_tries: tuple[tuple[int, str, float], ...] = ()
-        """The slot, the cause and the milliseconds of each."""
+        """The failed attempts of the call. Each is the worker's slot, the cause, and the duration
+        in milliseconds."""
         self.is_running = False
         self.is_killed = False
 
@@ -60,18 +70,21 @@ class Worker:
         self.slot = slot
         self.state = WorkerStage.STARTING
         self.failed_starts = failed_starts
-        """How many starts in a row had failed before its own."""
+        """How many starts of workers had failed in a row when this worker was started."""
         self.calls: deque[SubmittedCall] = deque()
         self.calls_left = calls_left
-        """How many more outcomes it may give."""
+        """How many more calls the worker may finish before it is replaced
+        (``max_tasks_per_child``)."""
         self.since = 0.0
-        """When its first call began, or when it became idle."""
+        """When the worker's current call began, or when the worker became idle."""
         self.sent_at = inf
         self.kill_at = inf
         self.is_behind = False
-        """Calls were withdrawn from it, so it gets none before its next outcome."""
+        """True if the worker's queued calls were withdrawn while it runs a call. It then gets no
+        further calls until it has finished that call."""
         self.is_stopped = False
-        """It is ended because its first call is overdue."""
+        """True if the worker is being killed because its running call is overdue or was killed by
+        the program."""
 
     def begin_first(self) -> SubmittedCall | None:
         """Mark the worker's oldest call as running and return it. Return None if it runs
@@ -93,8 +106,8 @@ class ExecutorPool:
     """The workers and the waiting calls of one Executor."""
 
     def __init__(self, workers_max: int, calls_max: float, retries: int, idle_s: float) -> None:
-        """Create an empty pool. A worker ends after ``calls_max`` calls, or after ``idle_s``
-        without one."""
+        """Create an empty pool. A worker ends after ``calls_max`` calls, or when it has been idle
+        for ``idle_s`` seconds."""
         self.workers: list[Worker] = []
         self.waiting: deque[SubmittedCall] = deque()
         """Calls that no worker holds. Any thread may append to it."""
@@ -135,9 +148,12 @@ class ExecutorPool:
         self._start_at = 0.0
 
     def on_failed_start(self, worker: Worker, now: float, may_be_chance: bool) -> None:
-        """Remove a worker that never became ready, and delay the next start. ``may_be_chance``
-        means that it was killed from outside, so another start may succeed. Such workers count
-        as one if they were starting together, because one Ctrl-C ends them all."""
+        """Remove a worker that never became ready, and delay the next start.
+
+        ``may_be_chance`` means that the worker may have been killed from outside, so another start
+        may succeed. Such workers count as one failed start if they were starting at the same time,
+        because one Ctrl-C ends them all.
+        """
         self.workers.remove(worker)
         if not may_be_chance or worker.failed_starts >= self._failed_starts:
             backoff_s = BACKOFF_FIRST_S * 2 ** min(self._failed_starts, 10)
@@ -162,8 +178,8 @@ class ExecutorPool:
     def on_sent(
         self, worker: Worker, calls: list[SubmittedCall], now: float, is_large: bool
     ) -> None:
-        """Record that these calls were sent to the worker. Large calls limit how many more it
-        gets."""
+        """Record that these calls were sent to the worker. If one of them ``is_large``, shrink the
+        window to its minimum, so that workers hold few large calls."""
         if not worker.calls:
             worker.since = now
         worker.calls += calls
@@ -193,7 +209,8 @@ class ExecutorPool:
     # --- time -----------------------------------------------------------------------------------
 
     def withdraw_at(self, worker: Worker) -> float:
-        """Return when to give other workers the calls that this one has not begun."""
+        """Return when the worker's queued calls should be withdrawn, so that other workers can run
+        them. Return infinity if it has none."""
         if len(worker.calls) < 2:
             return inf
         idle = (one.state is WorkerStage.SERVING and not one.calls for one in self.workers)
@@ -215,8 +232,8 @@ class ExecutorPool:
         return at
 
     def on_pause(self, paused_s: float) -> None:
-        """Record that the program was stopped, as by Ctrl-Z. That time counts for no call's
-        timeout."""
+        """Record that the program was suspended for ``paused_s`` seconds, as by Ctrl-Z. That time
+        does not count toward the timeout of any call."""
         for worker in self.workers:
             worker.since += paused_s
             worker.kill_at += paused_s
@@ -234,8 +251,8 @@ class ExecutorPool:
         self.on_ending(worker, now, STACK_DUMP_S)
 
     def on_exit(self, worker: Worker, now: float) -> SubmittedCall | None:
-        """Remove a worker that has exited. Return its running call if that may not be tried
-        again."""
+        """Remove a worker that has exited, and queue its calls again. If its running call has no
+        retry left or was killed by the program, return that call instead of queuing it."""
         self.workers.remove(worker)
         if not worker.calls:
             return None

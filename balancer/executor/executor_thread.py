@@ -1,4 +1,11 @@
-"""The thread of an ``Executor``: it starts workers, sends them calls and completes the futures."""
+"""The thread of an ``Executor``: it starts workers, sends them calls and completes the futures.
+
+``executor_pool.py`` makes the decisions, and this module carries them out. A worker may hold
+several calls. It begins a call only after it has read the call's *ticket* from a socket, so the
+Executor can *withdraw* a call by reading the ticket first. An *outcome* is the pickled result or
+exception of a call. A global is *in doubt* if the worker cannot tell whether the call should get
+the program's value or the worker's own.
+"""
 
 import logging
 import os
@@ -50,6 +57,8 @@ IN_DOUBT = (
 )
 
 _BEFORE_QUEUES_CLOSE = 100
+"""The priority of our exit function in multiprocessing. It is high, so that open calls finish
+before multiprocessing closes the queues that they may use."""
 _UNHANDLED_EXCEPTION = "last_exc" if sys.version_info >= (3, 12) else "last_value"
 """The attribute of ``sys`` that exists once an exception has ended the program."""
 _managers: "weakref.WeakSet[Manager]" = weakref.WeakSet()
@@ -58,14 +67,15 @@ _finalizers: list[Finalize] = []
 
 class Manager(threading.Thread):
     """The thread that runs an Executor's calls until it is closed. It has no reference to the
-    Executor, so that this can be garbage collected while calls are open.
+    Executor, so that the Executor can be garbage-collected while calls are open.
 
-    A signal handler or the garbage collector may interrupt any method and call another one. So no
-    code of the program runs under the lock, which guards the pool and the tickets.
+    The lock guards the pool and the tickets. A signal handler or the garbage collector may
+    interrupt any method here and call another one, so the user's code is never called under the
+    lock.
     """
 
     sender: CallSender
-    """It exists from the start of the first worker on."""
+    """Pickles the calls. This attribute does not exist until the first worker is started."""
 
     def __init__(self, pool: ExecutorPool, start: Start) -> None:
         super().__init__(name="executor", daemon=True)
@@ -79,7 +89,8 @@ class Manager(threading.Thread):
         self._lock, self._has_ended = InterruptibleLock(), threading.Event()
         self._in_doubt: set[str] = set()
         self._pickled_keys: set[int] = set()
-        """The keys of the descriptors in the call that is being pickled."""
+        """The keys under which multiprocessing keeps the file descriptors of the call that is being
+        pickled."""
         self._grace_s, self._look_at = EXIT_S, 0.0
 
     # --- called by any thread -------------------------------------------------------------------
@@ -102,7 +113,8 @@ class Manager(threading.Thread):
         call = self.open[future] = SubmittedCall(timeout_s, future, job)
         self._pool.waiting.append(call)
         self.wake()
-        # The thread may have seen no open call just before, and ended.
+        # The Executor may have been closed since the first check, and its thread may have ended
+        # without seeing this call. Withdraw the call and raise the error then.
         if (self._is_closed or self.failure) and self.withdraw(future):
             self._check()
         return future
@@ -116,7 +128,8 @@ class Manager(threading.Thread):
                 if vars(self).setdefault("_first_caller", caller) is caller:
                     self._add_workers(inf if self._start.method == "fork" else 1)
             finally:
-                # Also after an interrupt, because other threads may have queued calls.
+                # Start the thread even if the start of the worker was interrupted, because other
+                # threads may have queued calls meanwhile.
                 if vars(self).get("_first_caller") is caller:
                     self._has_begun = True
                     self.start()
@@ -140,17 +153,22 @@ class Manager(threading.Thread):
 
     def _start_process(self, worker: Worker) -> None:
         try:
-            if not hasattr(self, "sender"):  # if two threads get here, both use the first one's
+            # Two threads may get here at once. ``setdefault`` makes both use the first sender.
+            if not hasattr(self, "sender"):
                 vars(self).setdefault("sender", self._start.new_sender())
             self.processes[worker] = new = ExecutorWorker(self._start, self.sender, worker.slot)
-            if self._is_done():  # the thread may have ended meanwhile
+            # The Executor's thread may have ended meanwhile, and would not tell this worker to
+            # exit.
+            if self._is_done():
                 new.retire()
         except Exception as error:
-            # Ctrl-C ends a fork server that is still starting. The next start creates another.
+            # Ctrl-C ends a fork server that is still starting, which shows here as a closed
+            # connection. The next start creates another fork server, and so may succeed.
             is_hangup = isinstance(error, EOFError | ConnectionError)
             may_be_chance = is_hangup and self._start.method == "forkserver"
             self._on_failed_start(worker, f"{type(error).__name__}: {error}", may_be_chance)
-        except BaseException:  # Ctrl-C is no fault of the worker
+        # Ctrl-C has interrupted the start. Forget the worker, and do not count a failed start.
+        except BaseException:
             if worker not in self.processes:
                 self._lock.run(self._pool.workers.remove, worker)
             raise
@@ -205,12 +223,15 @@ class Manager(threading.Thread):
         future's callback, or while this thread holds the manager's lock."""
         is_needed = threading.current_thread() is self or self._lock.is_interrupted()
         if self.ident is not None and not self.is_foreign and not is_needed:
-            self._has_ended.wait()  # an interrupted ``join`` would end all later ones
+            # Wait for an event instead of calling ``join``. After Ctrl-C has interrupted one
+            # ``join``, all later ones would return at once.
+            self._has_ended.wait()
 
     def wake(self) -> None:
         self._has_news = True
         if self._is_asleep:
-            with suppress(OSError):  # it is full, or the thread has just ended
+            # The socket may be full of earlier wake-ups, or closed because the thread has ended.
+            with suppress(OSError):
                 self._wake_writer.send(b"\0")
 
     # --- the thread -----------------------------------------------------------------------------
@@ -222,7 +243,8 @@ class Manager(threading.Thread):
             self._wake_writer.setblocking(False)
             with self._wake_reader, self._wake_writer:
                 self._serve()
-        except BaseException as error:  # whatever happens here, each future must end
+        # Whatever has gone wrong in this thread, every future must still be completed below.
+        except BaseException as error:
             self.failure = BrokenProcessPool(f"the Executor has failed: {error!r}")
             self.failure.__cause__ = error
             for process in list(self.processes.values()):
@@ -289,12 +311,15 @@ class Manager(threading.Thread):
                     raise WorkerDied("the program killed the call")
                 if (job := call.job) is not None:
                     self._pickle(call, job)
-            except BaseException as error:  # code of the program runs in here
+            # Pickling runs the user's code, which may raise anything.
+            except BaseException as error:
                 self._fail(call, error)
             if call.future in self.open:
                 calls.append(call)
                 if not isinstance(call.message, bytes):
-                    self._has_news = True  # the worker may have room for another
+                    # A large call ends the batch, but the worker may have room for more. Make the
+                    # main loop go round again without sleeping.
+                    self._has_news = True
                     break
             else:
                 _close_descriptors(call)  # it may have been cancelled while it was pickled
@@ -303,7 +328,9 @@ class Manager(threading.Thread):
     def _pickle(self, call: SubmittedCall, job: Any) -> None:
         """Pickle a call, once for all its attempts."""
         keys = self._pickled_keys
-        keys.clear()  # a future's callback runs in this thread, and may pickle, too
+        # Drop keys that are not this call's: the callbacks of futures run in this thread, and may
+        # have pickled descriptors, too.
+        keys.clear()
         try:
             call.message, call.job = self.sender.dumps(job), None
         finally:
@@ -367,7 +394,8 @@ class Manager(threading.Thread):
             if is_retired:
                 pool.on_ending(worker, now, self._grace_s)
                 process.retire()
-            # The worker begins no further call now, but the overdue one may just have ended.
+            # The worker's other calls are withdrawn, so it begins no further call. But the call
+            # that has timed out may have ended just now, so read its results before killing it.
             while now >= worker.overdue_at and self._receive(worker):
                 pass
             if now >= worker.overdue_at:
@@ -402,7 +430,9 @@ class Manager(threading.Thread):
             LOG.warning("worker %d %s; no call has failed", process.pid, cause)
 
     def _remove(self, worker: Worker, process: ExecutorWorker) -> SubmittedCall | None:
-        # A call that was stopped is charged even if it had not begun, or it might never end.
+        # Withdraw the calls that the dead worker had not begun, so that they count no failed
+        # attempt. But a call for which the worker was killed must count one even if it had not
+        # begun, or it might be sent again for ever.
         most = max(0, len(worker.calls) - worker.is_stopped)
         self._pool.on_withdrawn(worker, process.withdraw(most))
         self.processes.pop(worker).close()
@@ -417,10 +447,13 @@ class Manager(threading.Thread):
 
 
 def _mark_running(call: SubmittedCall | None) -> None:
-    """Mark a call's future as running. Do not call this under the lock: a signal handler may wait
-    for the lock while its thread holds the future."""
+    """Mark a call's future as running.
+
+    Do not call this under the manager's lock. Another thread may hold the future's own lock, and a
+    signal handler in that thread may be waiting for the manager's lock, which would be a deadlock.
+    """
     if call is not None:
-        with suppress(RuntimeError):  # the program has settled it
+        with suppress(RuntimeError):  # The program may have completed the future itself.
             call.future.set_running_or_notify_cancel()
 
 
@@ -430,7 +463,8 @@ def _close_descriptors(call: SubmittedCall) -> None:
 
 
 def _settle(future: CallFuture[Any], outcome: Any, reported: set[str]) -> None:
-    """Complete a future. Warn of each global that was in doubt, unless it is ``reported``."""
+    """Complete a future with a worker's pickled outcome. Log a warning for each global that the
+    worker names as in doubt, unless it is in ``reported``, and add it to that set."""
     try:
         value, traceback, *in_doubt = loads(outcome)
         for name in in_doubt:
@@ -439,10 +473,11 @@ def _settle(future: CallFuture[Any], outcome: Any, reported: set[str]) -> None:
                 LOG.warning(IN_DOUBT, name)
         if traceback is not None:
             cause = _RemoteTraceback(f'\n"""\n{traceback}"""')  # type: ignore[arg-type]
-            object.__setattr__(value, "__cause__", cause)  # the exception may be frozen
-    except BaseException as error:  # code of the program runs in here
+            # The exception may be a frozen dataclass, which refuses an ordinary assignment.
+            object.__setattr__(value, "__cause__", cause)
+    except BaseException as error:  # Unpickling runs the user's code, which may raise anything.
         value, traceback = error, ""
-    with suppress(InvalidStateError):  # the program has settled it
+    with suppress(InvalidStateError):  # The program may have completed the future itself.
         (future.set_result if traceback is None else future.set_exception)(value)
 
 
@@ -452,13 +487,19 @@ def _settle(future: CallFuture[Any], outcome: Any, reported: set[str]) -> None:
 def end_with_program(manager: Manager) -> None:
     """Have the manager finish its calls and end its workers when the program ends."""
     _managers.add(manager)
-    # multiprocessing waits for its processes at the exit. It forgets its finalizers in a child.
+    # At the exit, multiprocessing waits for its child processes, so a finalizer must end the
+    # workers first. In a child process it forgets its finalizers, so register ours again if it is
+    # gone.
     if not _finalizers or not _finalizers[0].still_active():
         _finalizers[:] = [Finalize(None, _end_all, exitpriority=_BEFORE_QUEUES_CLOSE)]
 
 
 def _end_all(may_be_needed: bool = False) -> None:
-    """End all Executors at exit. Their open calls still run, except after Ctrl-C."""
+    """End all Executors at exit. Their open calls still run, except after Ctrl-C.
+
+    With ``may_be_needed``, other threads still run and may submit more calls. Then only wait for
+    the open calls, and leave the Executors open.
+    """
     managers = [manager for manager in list(_managers) if not manager.is_foreign]
     with suppress(KeyboardInterrupt):
         if type(getattr(sys, _UNHANDLED_EXCEPTION, None)) is not KeyboardInterrupt:
@@ -472,9 +513,10 @@ def _end_all(may_be_needed: bool = False) -> None:
         manager.wait()
 
 
-# It raises RuntimeError if the program is ending already.
+# ``_register_atexit`` raises RuntimeError if the program is already exiting.
 with assumption("threading has no _register_atexit"), suppress(RuntimeError):
-    # This runs before ``atexit``, and before the end of other threads, which may go on to submit.
+    # This hook runs before ``atexit`` functions, and before Python waits for the other threads.
+    # Those threads may still submit calls.
     threading._register_atexit(  # type: ignore[attr-defined]
         lambda: _end_all(may_be_needed=sum(not one.daemon for one in threading.enumerate()) > 1)
     )

@@ -21,8 +21,8 @@ from balancer.executor.pickling import (
 class Sender:
     """Pickles calls or results: by name what the other process can import, else by value.
 
-    An Executor has the reducers of multiprocessing, as the standard pool does. The joblib backend
-    has those of loky, and always pickles as cloudpickle does.
+    A plain Executor uses the reducers of multiprocessing, as the standard pool does. The joblib
+    backend uses the reducers of loky, and always pickles as cloudpickle does.
     """
 
     def __init__(self, of_joblib: Reducers | None = None) -> None:
@@ -71,8 +71,12 @@ class Sender:
 
 
 def _reduce_method(method: MethodType) -> Any:
-    """Pickle a method as loky does. But a class that goes by value may hold one of its own class
-    methods, which it lacks until it is loaded."""
+    """Pickle a bound method as loky does, which looks the method up by name when it is loaded.
+
+    A class method of a class that is pickled by value is the exception. The class may refer to that
+    method in an attribute, and the look-up would fail while the class is still being loaded. So
+    such a method is rebuilt from its function.
+    """
     if isinstance(method.__self__, type) and not _is_importable(method.__self__):
         return MethodType, (method.__func__, method.__self__)
     return _loky()._dispatch_table[MethodType](method)

@@ -1,7 +1,8 @@
 """The file descriptors in a pickled call: pipe ends, sockets and the memory of PyTorch tensors.
 
-multiprocessing pickles a descriptor as a key, and keeps a copy under that key until one process
-fetches it. A retry gets the same bytes as the first attempt, so here the copy stays for it.
+multiprocessing pickles a descriptor as a key, and keeps a copy of the descriptor under that key
+until one process fetches it. But a retry sends the same pickle as the first attempt, and needs the
+descriptor again. So this module keeps the copy until the call has ended.
 
 PyTorch's ``file_system`` strategy passes no descriptor. With it, a retry may fail if the worker
 died after the function had returned.
@@ -24,7 +25,8 @@ with assumption(_DIFFERENCE) as check:
 
     _sample = type(_resource_sharer)()
     check(_sample._address is None)
-    _sample._address = "sample"  # with an address, it starts no thread
+    # A sharer that has an address already starts no listener thread in ``register``.
+    _sample._address = "sample"
     _address, _key = _sample.register(int, str)
     check(_address == "sample" and _sample._cache.pop(_key) == (int, str))
 
@@ -44,7 +46,8 @@ class PassedDescriptor:
         self._offer()
 
     def close(self) -> None:
-        """Close the copy, so that the other end of a pipe can see its end."""
+        """Close the copy of the descriptor. While it is open, the other end of a pipe would never
+        see end-of-file."""
         self._close_once()
         _sharer._cache.pop(self._key, None)
 
@@ -54,7 +57,8 @@ class PassedDescriptor:
             self.close()
 
     def _on_removed(self) -> None:
-        """multiprocessing calls this after a fetch, and in a forked child."""
+        """Offer the descriptor again if a retry may need it; otherwise close it. multiprocessing
+        calls this when it has removed the key: after a fetch, and in a forked child."""
         if self._is_repeatable and os.getpid() == self._pid:
             self._offer()
         else:

@@ -24,7 +24,8 @@ with assumption("multiprocessing has no ForkingPickler with a table of its reduc
 
 PROTOCOL = 5
 MAPPED_BYTES = 1024 * 1024
-"""Smallest buffer that the receiver maps instead of copying. A process can have few mappings."""
+"""The smallest buffer that the receiver memory-maps instead of copying it. Smaller buffers are
+copied, because a process can have only a limited number of mappings."""
 MAIN_NAMES = ("__main__", "__mp_main__")
 CachedFunction: type = type(cache(len))
 DEFINITIONS = (FunctionType, type, CachedFunction)
@@ -119,7 +120,8 @@ def reduce_object(value: Any, reducers: Reducers) -> Any:
     if issubclass(kind, BaseException):
         return _reduce_exception(value)
     if kind.__name__ == "ndarray" and kind.__module__ == "numpy" and not value.flags.writeable:
-        return value.copy("K").__reduce_ex__(PROTOCOL)  # this protocol would keep it read-only
+        # Send a writable copy, because pickle protocol 5 would deliver the array read-only.
+        return value.copy("K").__reduce_ex__(PROTOCOL)
     return NotImplemented
 
 
@@ -129,8 +131,9 @@ def reduce_object(value: Any, reducers: Reducers) -> Any:
 def _reduce_exception(error: Any) -> Any:
     """Tell pickle how to rebuild an exception without calling its ``__init__`` or ``__setattr__``.
 
-    Pickle would call ``__init__`` with ``args``, which are often not its arguments. Return
-    NotImplemented for exceptions that say how to pickle them.
+    By default pickle calls ``__init__`` with the exception's ``args``, which often are not the
+    arguments that its class takes. Return NotImplemented for an exception that defines its own
+    pickling.
     """
     kind = type(error)
     methods = kind.__reduce__, kind.__reduce_ex__, kind.__setstate__

@@ -20,7 +20,8 @@ Reduced = tuple[Any, ...]
 class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
     """A cloudpickle pickler that sends by value only what the other process cannot import.
 
-    Results use it as it is. ``CallPickler`` overrides the three ``_reduce`` methods.
+    Results are pickled with this class itself. Calls are pickled with its subclass ``CallPickler``,
+    which overrides the three ``_reduce`` methods.
     """
 
     def __init__(self, file: Any, take_buffer: Any, sender: Any) -> None:
@@ -54,8 +55,12 @@ class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
         return reduced
 
     def _reduce_class(self, kind: Any, reduced: Reduced) -> Reduced:
-        """Return a class of the caller without its methods, which would replace the caller's and
-        lose their globals. With joblib its data returns, as with loky."""
+        """Return how to pickle a class by value, given cloudpickle's way in ``reduced``.
+
+        If a worker sends back a class that came from the caller, leave out its methods. The copies
+        would replace the caller's own methods, and would not see the caller's globals. With joblib,
+        the data attributes of the class are sent back, as with loky.
+        """
         if (namespace := worker_globals.classes.get(kind)) is None:
             return reduced
         if not self._sender.is_for_joblib or issubclass(kind, Enum):

@@ -45,13 +45,17 @@ _main_attributes: dict[str, Any] = {}
 def prepare(descriptors: list[int], variables: dict[str, str], skipped: dict[str, str]) -> None:
     """Set up a new worker before multiprocessing imports the main module, which may take long.
 
-    ``skipped`` says how it would do so, if it must not. It imports no main module twice.
+    ``skipped`` is empty unless the worker must not import the main module. It then has the path or
+    the name by which multiprocessing would import it. This function makes ``__main__`` look like
+    that module, because multiprocessing skips a main module that is imported already.
     """
     _descriptors[:] = descriptors
     for descriptor in descriptors:
         os.set_inheritable(descriptor, False)
     os.environ.update(variables)
-    # The Executor reads this pipe only after the worker's death. So any event is its own death.
+    # The worker writes its stack to this pipe, and the Executor reads it only after the worker's
+    # death. So any event on the pipe means that the Executor's end is closed, and the worker must
+    # end, too.
     stack_pipe = descriptors[2]
     os.set_blocking(stack_pipe, False)
     parent_death.kill_on_hangup(stack_pipe, os.getpid())
@@ -73,8 +77,9 @@ def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> No
     """Run the initializer, then the calls that arrive, until the Executor tells this worker to
     exit.
 
-    ``forked`` has the descriptors, variables and initializer of a forked worker. Any other has
-    called ``prepare`` already, and its first message is the initializer.
+    For a forked worker, ``forked`` has the descriptors, the environment variables and the
+    initializer. For any other worker it is None: ``prepare`` has run already, and the initializer
+    arrives as the first message.
     """
     if forked:
         prepare(forked[0], forked[1], {})
@@ -85,11 +90,13 @@ def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> No
         raise UnsupportedPython("multiprocessing has imported a script that it was to skip")
     main.update(_main_attributes)
     _main_attributes.clear()
-    # Python forgets the path of a script when its last line has run, and so does multiprocessing.
+    # Import the script if multiprocessing has not. Python forgets the path of a script when its
+    # last line has run, so multiprocessing does not import it in a worker that starts after that.
     spawn.prepare(imports)
     worker_globals.begin(by_item=reducers is None and bool(imports or forked))
     worker = _Worker(reducers)
-    with suppress(KeyboardInterrupt, EOFError):  # between calls, these only end the worker
+    # Ctrl-C between two calls, or a closed socket, ends the worker without a traceback.
+    with suppress(KeyboardInterrupt, EOFError):
         worker.serve((lambda: forked[2]) if forked else lambda: loads(worker.next_message()))
 
 
@@ -113,12 +120,14 @@ class _Worker:
             expected = 0
             while not failure and (ticket := self._tickets.recv(TICKET.size)):
                 (number,) = TICKET.unpack(ticket)
-                for _ in range(number - expected):  # these were withdrawn
+                # Skip the calls whose tickets the Executor has taken back.
+                for _ in range(number - expected):
                     self.next_message()
                 expected = number + 1
                 self._channel.send([self._run(self.next_message())])
         finally:
-            # The socket closes with the process, which tells the Executor that it has ended.
+            # Leave the socket for calls open until the process ends, because the Executor takes its
+            # closing as the sign that the worker has exited.
             self._channel.socket.detach()
             self._tickets.close()
 
@@ -139,14 +148,19 @@ class _Worker:
         return self._received.popleft()
 
     def _run(self, message: Message) -> Message:
-        """Run one pickled call. Return the pickle of its result and None, or of its exception and
-        the traceback. The names of the globals that were in doubt follow."""
+        """Run one pickled call, and return its pickled outcome.
+
+        The outcome is a tuple: the result and None, or the exception and its traceback as text.
+        Then follow the names of the globals that were *in doubt*: those for which the worker could
+        not tell whether the call should get the program's value or its own.
+        """
         try:
             result = _call(*loads(message))
             if os.getpid() != self._pid:
-                os._exit(0)  # the function returned in a child that it forked
+                # The function has forked, and this is the child, which must not answer.
+                os._exit(0)
             return self._sender.dumps((result, None, *worker_globals.in_doubt()))
-        # SystemExit, too, is the answer to the call and not the end of the worker.
+        # Even SystemExit is sent back as the call's exception, and does not end the worker.
         except BaseException as error:
             if os.getpid() != self._pid:
                 raise
@@ -157,12 +171,14 @@ class _Worker:
             worker_globals.after_call()
 
     def _dumps_error(self, error: BaseException) -> Message:
-        """Pickle the exception, or only its text if it could not be loaded."""
+        """Pickle the outcome of a call that has raised ``error``. If the exception cannot be
+        pickled and loaded again, send a RuntimeError with its text instead."""
         frames = error.__traceback__
         while frames and frames.tb_next and frames.tb_frame.f_globals is globals():
             frames = frames.tb_next
         text = "".join(format_exception(type(error), error, frames))
-        # tblib has the traceback pickled, too, which fails for a long one.
+        # If the program uses tblib, the traceback object is pickled with the exception, which fails
+        # for a long traceback. So try again without the traceback object.
         for traceback in (error.__traceback__, None):
             with suppress(Exception):
                 outcome = error.with_traceback(traceback), text, *worker_globals.in_doubt()

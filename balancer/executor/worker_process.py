@@ -1,4 +1,9 @@
-"""Start, talk to and end one worker process of an ``Executor``."""
+"""Start, talk to and end one worker process of an ``Executor``.
+
+Three connections lead to the worker. The *channel* carries calls and their results. A second socket
+carries a *ticket* for each call, which the worker must read before it begins the call. A pipe
+carries the worker's stack when it dies.
+"""
 
 import os
 import signal
@@ -36,7 +41,9 @@ class Start(NamedTuple):
         function, args = self.initializer or (None, ())
         if self.joblib is None:
             return CallSender(self.method, None, function)
-        return CallSender(self.method, self.joblib[0], args[1])  # the backend wraps the program's
+        # The backend's initializer is a wrapper. The program's own initializer is its second
+        # argument.
+        return CallSender(self.method, self.joblib[0], args[1])
 
 
 class ExecutorWorker:
@@ -67,8 +74,10 @@ class ExecutorWorker:
         """Start the worker's process, which sets itself up before it imports user code."""
 
         def setup() -> Any:
-            # Only now do locks and queues let themselves be pickled. They go over the channel,
-            # because ``start`` would wait for ever if the process died before it has read all.
+            # This runs while multiprocessing pickles the new process, the only time at which locks
+            # and queues can be pickled. The initializer is sent over the channel and not with the
+            # process, because ``start`` would wait for ever if the process died before it had read
+            # a large pickle.
             with ctrl_c.allowed():
                 self.channel.send([sender.dumps_initializer(start.initializer)])
             passed = [Deferred(methodcaller("detach"), reduction.DupFd(end)) for end in ends]
@@ -84,7 +93,9 @@ class ExecutorWorker:
         name, process.name = process.name, _NameWithSetup(process.name)
         process.name.setup = None if forked else setup
         with ExitStack() as undo:
-            if current_process().daemon:  # its children must not outlive it, and ours do not
+            # multiprocessing forbids a daemon process to have children, because they would outlive
+            # it. Our workers end with their parent, so lift that rule for the start.
+            if current_process().daemon:
                 current_process().daemon = False
                 undo.callback(setattr, current_process(), "daemon", True)
             process.start()
@@ -155,12 +166,14 @@ class ExecutorWorker:
 
     @property
     def exit_code(self) -> int | None:
-        with suppress(ValueError):  # the program has closed the process after its end
+        # ``exitcode`` raises ValueError if the program has called ``close()`` on the ended process.
+        with suppress(ValueError):
             return self.process.exitcode  # type: ignore[no-any-return]
         return 1
 
     def has_ended(self) -> bool:
-        """Return True if the process has ended, even without an exit code (SIGCHLD ignored)."""
+        """Return True if the process has ended. This also works if the program ignores SIGCHLD, in
+        which case there is no exit code."""
         return not self.send_signal(0) and (
             self.exit_code is not None or bool(connection.wait([self.process.sentinel], 0))
         )
@@ -171,8 +184,10 @@ class ExecutorWorker:
         return "has died" if code is None else "was " * (code < 0) + exit_cause(code)
 
     def last_report(self) -> tuple[str, bool]:
-        """Return the running call's traceback, which faulthandler wrote as the worker died, and
-        whether something other than the program's code may have ended its start."""
+        """Read what the dead worker has written to its pipe, and return two things: the traceback
+        of its running call, from faulthandler; and whether it may have been ended from outside, as
+        by Ctrl-C or a kill, and not by the program's code.
+        """
         dump = b""
         with suppress(BlockingIOError):
             dump = os.read(self._stack.fileno(), SMALL_BYTES)
@@ -202,6 +217,7 @@ class _NameWithSetup(str):
 
 
 _all: "weakref.WeakSet[ExecutorWorker]" = weakref.WeakSet()
-# A forked child closes its copies, so that the workers end with their Executor alone.
+# A forked child closes its copies of the sockets and pipes. Otherwise they would stay open after
+# the Executor's process has died, and the workers would not end with it.
 os.register_at_fork(after_in_child=lambda: list(map(ExecutorWorker.close, list(_all))))
 os.register_at_fork(after_in_child=ctrl_c.restore_after_fork)

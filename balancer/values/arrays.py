@@ -1,11 +1,14 @@
 """Convert NumPy arrays to and from nested msgpack arrays.
 
-All numbers of an array are written in one msgpack format, so their places are known. NumPy then
-copies them in one step, and no Python object is created for any of them.
+All numbers of an array are written in the same msgpack format, so the position of each is known.
+NumPy then copies them in one step, and no Python object is created for any of them.
 
-msgpack has no ``float16``, so it takes the room of ``float32``. A ``StringDType`` keeps its missing
-values if its ``na_object`` is None, NaN or a str. With any other, such as ``pandas.NA``, it cannot
-be sent. Only arrays of text can reach the reader's limit on memory, because NumPy pads each text.
+msgpack has no ``float16``, so such numbers are sent as ``float32``. A ``StringDType`` keeps its
+missing values if its ``na_object`` is None, NaN or a str. With any other, such as ``pandas.NA``,
+the array cannot be sent.
+
+The reader limits the memory that the arrays of a payload may take. Only arrays of text can reach
+that limit, because NumPy pads each text to the same width.
 """
 
 import math
@@ -21,6 +24,7 @@ from balancer.wire.worker_messages import Packer
 
 DIMENSIONS_MAX = 31
 _FALSE = 0xC2
+"""The msgpack byte for False. The byte for True is the next one."""
 _FORMATS = {
     "b1": (b"", "u1"),
     **{f"u{1 << n}": (bytes((0xCC + n,)), f">u{1 << n}") for n in range(4)},
@@ -55,7 +59,9 @@ def write_array(array: Any) -> tuple[bytes | bytearray, list[Any]]:
     elif dtype == "T" and (options := _text_options(array.dtype)):
         description.append(options)
         if not all(isinstance(item, str) for item in array.flat):
-            description[0] = "ndarray_with_missing"  # an older reader would make texts of them
+            # Use a type name that an older reader does not know, so that it returns a plain list.
+            # With the name "ndarray" it would turn the missing values into texts.
+            description[0] = "ndarray_with_missing"
     try:
         return Packer().pack(array.tolist()), description
     except (TypeError, ValueError):
@@ -81,7 +87,9 @@ def _can_mean_missing(value: Any) -> bool:
 
 def _text_dtype(options: Any, items: list[Any]) -> Any:
     """Build a NumPy ``StringDType`` from received options, or raise ValueError or TypeError."""
-    if options is None:  # an older writer sends missing values, but no options
+    # An older writer sends no options. Take the first item that is not a text as the marker for
+    # missing values.
+    if options is None:
         missing = [item for item in items if not isinstance(item, str)]
         options = {"na_object": missing[0]} if missing else {}
     if not _can_mean_missing(options.get("na_object")):
@@ -155,7 +163,8 @@ def array_of_objects(rows: Any, shape: Any) -> Any:
 
 
 def _flatten(plain: Any, shape: list[int]) -> list[Any]:
-    """Flatten nested lists. Raise ValueError unless they have the shape, which bounds memory."""
+    """Flatten nested lists into one list. Raise ValueError unless they have this shape. The check
+    keeps a peer from claiming a shape that is larger than the data it has sent."""
     items = [plain]
     for length in shape:
         if not all(type(row) is list and len(row) == length for row in items):

@@ -11,8 +11,10 @@ from contextlib import suppress
 from typing import Any
 
 Unsent = dict[Any, Any] | bool
-"""Which parts of a value cannot be sent: all or none, or the same for each key or index that has
-such a part. This is also the format of the argument ``include`` of ``model_dump``."""
+"""Which parts of a value cannot be sent. True means the whole value, and False means nothing. A
+dict has an ``Unsent`` for each key or index under which something cannot be sent. The argument
+``include`` of ``model_dump`` has the same format.
+"""
 
 _SEQUENCES = (list, tuple, deque)
 _NO_JSON = object()
@@ -24,7 +26,8 @@ def sendable_dump(model: Any, can_send: Callable[[Any], bool]) -> Any:
     It may raise any exception, because it runs the model's serializers."""
     try:
         dump = model.model_dump()
-    except Exception:  # as for a set of models, whose dicts cannot be items of a set
+    # This happens for a set of models, for example: each becomes a dict, which a set cannot hold.
+    except Exception:
         return model.model_dump(mode="json")
     parts = _Parts(can_send)
     unsent = parts.unsent_in(dump)
@@ -32,7 +35,8 @@ def sendable_dump(model: Any, can_send: Callable[[Any], bool]) -> Any:
         # ``include`` takes the names of fields, but ``dump`` may have their aliases.
         include = parts.unsent_in(model.model_dump(by_alias=False))
         return parts.replaced(dump, unsent, model.model_dump(mode="json", include=include))
-    # A serializer of the user's may ignore ``include``, need all fields, or rearrange them.
+    # Converting only the unsendable parts has failed: a custom serializer may ignore ``include``,
+    # need all fields, or rearrange them. Convert the whole model instead.
     try:
         whole = model.model_dump(mode="json")
     except Exception:
@@ -56,15 +60,20 @@ class _Parts:
         pairs = value.items() if isinstance(value, dict) else enumerate(value)
         found = {key: unsent for key, item in pairs if (unsent := self._unsent_at(key, item))}
         if isinstance(value, _SEQUENCES) and [*found.values()].count(True) == len(value):
-            return True  # so the JSON form of a list of URLs need not be a list
+            # No item can be sent, so replace the sequence as a whole. Its JSON form then need not
+            # be a list.
+            return True
         return found
 
     def _unsent_at(self, key: Any, item: Any) -> Unsent:
         return self.unsent_in(item) or not self._can_send(key)
 
     def replaced(self, value: Any, unsent: Unsent, json: Any) -> Any:
-        """Return the value with its unsent parts taken from ``json``, which has only these parts or
-        all of them. Raise an exception if ``json`` has another structure."""
+        """Return the value with the parts that ``unsent`` marks replaced by their JSON form.
+
+        ``json`` is the JSON form of either just these parts or the whole value. Raise an exception
+        if its structure does not match the value.
+        """
         if not isinstance(unsent, dict):
             if self._can_send(value):  # only its key cannot be sent
                 return value
@@ -97,7 +106,8 @@ class _Parts:
 def _default_json(value: Any) -> Any:
     """Return the JSON form that pydantic has for a value outside any model. If it has none, return
     the value, so that the writer's error names its place."""
-    if not isinstance(value, Iterator):  # an earlier dump may have taken its items
+    # An iterator is not converted, because an earlier dump may have used up its items.
+    if not isinstance(value, Iterator):
         with suppress(Exception):
             return sys.modules["pydantic_core"].to_jsonable_python(value)
     return value

@@ -14,7 +14,9 @@ def pack_value(value: Any) -> bytes:
         packed: bytes = new_packer[0]().pack(value)
     except NOT_PLAIN:
         if _is_plain(value):
-            raise  # a signal handler raised it during packing
+            # The value can be packed after all, so the error came from a signal handler that ran
+            # during the first attempt.
+            raise
     else:
         return packed
     return pack_typed(value)

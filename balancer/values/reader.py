@@ -1,7 +1,8 @@
 """Rebuild Python values, such as dates and dataclasses, from msgpack and their type names.
 
-Both come from a peer. Each step reads a part of the value, so time and memory are bounded by its
-size. A name selects a type from a fixed table or from the registry, and is never imported.
+The msgpack and the type names both come from a peer, and are not trusted. Each step reads a part of
+the value, so time and memory are bounded by the value's size. A name selects a type from a fixed
+table or from the registry, and is never imported.
 """
 
 import dataclasses
@@ -70,7 +71,8 @@ class _Reader:
             return self._read_array(name == "numpy_scalar", *details)
         if name == "object_array":
             return _as_object_array(self.read(details[1], depth + 1), details[0])
-        return self.read(None, depth)  # a later version may know more types
+        # The type is unknown, perhaps because the writer is a later version. Read the plain value.
+        return self.read(None, depth)
 
     def _next_packed(self) -> memoryview:
         start = self.unpacker.tell()
@@ -91,7 +93,9 @@ class _Reader:
         try:
             return (set if name == "set" else frozenset)(map(to_key, items))
         except (WireError, TypeError):
-            return items  # its dataclasses have arrived as dicts
+            # The items cannot be put into a set, as when dataclasses have arrived as dicts. Return
+            # the list.
+            return items
 
     def _read_map(self, keys: list[Any], items: list[Any], depth: int) -> dict[Any, Any]:
         count, found = self.unpacker.read_map_header(), {}

@@ -25,8 +25,12 @@ class Registered(NamedTuple):
 by_class: dict[type, Registered] = {}
 by_name: dict[str, Registered] = {}
 new_packer: list[Callable[[], Any]] = [Packer]
-"""A list with one item, the function that creates a msgpack packer. That packer refuses objects of
-registered classes."""
+"""A list whose only item is the function that creates a msgpack packer.
+
+The packer must refuse objects of registered classes, so that they are sent with their type. When a
+subclass of a type such as dict is registered, ``register_type`` puts a stricter packer here.
+Through the list, modules that have imported this name see that change.
+"""
 
 
 def register_type(

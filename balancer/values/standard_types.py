@@ -24,7 +24,8 @@ _ZONE = re.compile(r"[A-Za-z][\w+-]{0,30}(/[A-Za-z][\w+-]{0,30}){0,3}", re.ASCII
 def to_plain(value: Any) -> tuple[Any, list[Any] | None] | None:
     """Return a date, path or the like as a msgpack value and a type description, else None."""
     if isinstance(value, datetime | time):
-        if value != value:  # pandas.NaT is a datetime
+        # ``pandas.NaT`` is a datetime that differs from itself. It is sent as None.
+        if value != value:
             return None, None
         zone = value.tzinfo.key if isinstance(value.tzinfo, ZoneInfo) else None
         name = "datetime" if isinstance(value, datetime) else "time"
@@ -69,7 +70,8 @@ def _read_datetime(text: str, zone: str | None = None, fold: int = 0) -> datetim
     if zone is None and not fold:
         return value
     in_zone = value.replace(tzinfo=_find_zone(zone) or value.tzinfo, fold=fold)
-    # The two machines may have different rules for the zone. The instant must stay the same.
+    # The sender's machine may have other rules for the zone than this one. If they give another
+    # offset, keep the offset that was sent, so that the instant stays the same.
     return in_zone if in_zone.utcoffset() == value.utcoffset() else value
 
 

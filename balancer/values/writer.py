@@ -62,7 +62,8 @@ class _Writer:
         self._packer = Packer()
         self._pack_exact = Packer(strict_types=True).pack
         self._pack_whole = registry.new_packer[0]().pack
-        """Packs a part that needs no description, and raises for any other."""
+        """The function that packs a part in one step. It raises an exception if the part needs a
+        type description."""
         self._open: set[int] = set()
         """The ids of the containers being written, to detect a value that contains itself."""
         self._is_in_key = False
@@ -106,7 +107,8 @@ class _Writer:
         if isinstance(value, list | deque | MappingView):
             runs = self._write_items(list(value), depth)  # type: ignore[arg-type]  # views iterate
             return ["list", *runs] if any(runs[1::2]) else None
-        numpy = sys.modules.get("numpy")  # without it, the value cannot be one of NumPy
+        # If NumPy is not imported, the value cannot be a NumPy value.
+        numpy = sys.modules.get("numpy")
         if numpy is not None and isinstance(value, numpy.ndarray | numpy.generic):
             return self._write_numpy(value, isinstance(value, numpy.generic), depth)
         plain, description = standard_types.to_plain(value) or (value, None)
@@ -116,13 +118,15 @@ class _Writer:
         return self._write_converted(plain, depth)
 
     def _write_converted(self, value: Any, depth: int) -> Description:
-        """Append what an object's own method makes of it, such as a pydantic model or a tensor."""
+        """Convert an object with its own ``model_dump()`` or ``tolist()``, as for a pydantic model
+        or a tensor, and append the result. Raise Unsendable if it has neither."""
         cls = type(value)
         if self._is_in_key:
             raise refusal_of(value)
         if hasattr(cls, "model_dump"):
             return self._write_model(value, depth)
-        # The list of a pandas.Series would lack its labels.
+        # An object that also has ``to_dict``, such as a pandas.Series, is refused, because its list
+        # would lack the labels.
         if hasattr(cls, "tolist") and not hasattr(cls, "to_dict"):
             return self.write(_encoded(value, cls.tolist), depth)
         raise refusal_of(value)
@@ -181,7 +185,8 @@ class _Writer:
         form = _encoded(value, entry.encode or _default_form)
         if self._is_in_key and isinstance(form, dict) and entry.cls not in registry.by_class:
             raise Unsendable("a dataclass; send astuple() of it, or use balancer.register_type()")
-        # The reader may build the object again. It then needs its tuples and enums as they were.
+        # The reader may rebuild the object from this form, and then needs the tuples and enums in
+        # it with their types. So use the strict packer, which does not pack them as plain values.
         outer, self._pack_whole = self._pack_whole, self._pack_exact
         description = self.write(form, depth)
         self._pack_whole = outer
@@ -190,7 +195,8 @@ class _Writer:
     def _write_numpy(self, value: Any, is_scalar: bool, depth: int) -> Description:
         if is_scalar and value.dtype.kind in "biufcUS":
             item = value.item()
-            if type(item) is not type(value):  # Python has no longdouble
+            # ``item()`` returns a longdouble unchanged, because Python has no such type.
+            if type(item) is not type(value):
                 return self.write(item, depth)
         if value.dtype.kind == "O" and not hasattr(value, "mask"):
             return ["object_array", list(value.shape), self.write(value.tolist(), depth)]
@@ -202,7 +208,8 @@ class _Writer:
 
 
 def _encoded(value: Any, encode: Callable[[Any], Any]) -> Any:
-    """Return what a function of the user's makes of a value. Raise Unsendable if it fails."""
+    """Return ``encode(value)``, where ``encode`` may be the user's code. Raise Unsendable if it
+    fails."""
     try:
         return encode(value)
     except RecursionError:
@@ -238,7 +245,8 @@ def _default_form(value: Any) -> Any:
     if isinstance(value, tuple):
         return list(value)
     if isinstance(value, dict):
-        return dict(value)  # as msgpack packs a dataclass that is a dict, too
+        # A dataclass that is also a dict is sent as its items, as msgpack itself would pack it.
+        return dict(value)
     return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
 
 

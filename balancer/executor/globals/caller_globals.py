@@ -1,4 +1,10 @@
-"""The Executor's record of the program's globals: their versions, and the objects they share."""
+"""The Executor's record of the program's globals: their versions, and the objects they share.
+
+A *variable* is a global or an attribute of a class. A *snapshot* has hashes of its content at one
+moment. Its *version* counts the changes that the program has made to it. An *offer* is its value
+and version, as they are sent with a call. A variable is *linked* to a global if its value is that
+global's object, or holds that object directly as an item, an attribute or a default value.
+"""
 
 import sys
 from collections.abc import Callable, Iterable
@@ -16,20 +22,28 @@ NOTHING: frozenset[Any] = frozenset()
 
 
 class _Record:
-    """What is known of one variable."""
+    """What the Executor knows about one global or class attribute of the program."""
 
     def __init__(self, snapshot: Snapshot, version: Version = FIRST) -> None:
         self.snapshot, self.version = snapshot, version
         self.value: Any = None
-        """Small, plain data is kept, so that no new object can get its id."""
+        """The value itself if it is small, plain data; otherwise None. Keeping it alive ensures
+        that no new object gets its id and is mistaken for it."""
         self.run = 0
         """The run of ``joblib.Parallel`` in which the snapshot was taken."""
         self.links: frozenset[Key] | None = None
-        """The globals that are this value or are held directly by it. None until it is sent."""
+        """The globals whose object is this value, or is held directly by this value. None until the
+        variable is sent."""
         self.ids = self.ids_beside_links = NOTHING
-        """The ids of the mutable objects in the value: all, and those not reached by a link."""
+        """The ids of the mutable objects in the value. ``ids`` has all of them;
+        ``ids_beside_links`` has those that can be reached without going through a global in
+        ``links``.
+        """
         self.deeper: frozenset[Key] = NOTHING
-        """The globals that lie deeper in the value. They may never be sent themselves."""
+        """The globals whose objects are nested more deeply in the value. They are listed here
+        because they may never be sent themselves, and their own records would then not show the
+        sharing.
+        """
 
 
 class CallerGlobals:
@@ -39,7 +53,8 @@ class CallerGlobals:
         """Take the first snapshots. With ``by_item``, the items of the script's globals have
         versions of their own."""
         self.run = 0
-        """The number of the ``joblib.Parallel`` run, or 0. A global is read only once in a run."""
+        """The number of the current ``joblib.Parallel`` run, or 0 without joblib. Within one run,
+        the content of each global is read only once."""
         self.is_starting = True
         """True until the initializer has been pickled for the first worker."""
         self._by_item = by_item
@@ -52,15 +67,16 @@ class CallerGlobals:
         owners: list[tuple[str | int, Any]] = [*modules.items(), *classes.items()]
         self._known_at_start = {owner for owner, _ in owners}
         self._lazy: set[Key] = set()
-        """The lazy imports whose first snapshot is not of their value."""
+        """The globals that were unused lazy imports at the start. Their first snapshot is of the
+        placeholder, and not of the imported value."""
         for owner, variables in owners:
             self._lazy |= {(owner, name) for name in snapshots.lazy_imports(variables)}
             taken = snapshots.take_all(variables, by_item=self._has_items(owner))
             self._records |= {(owner, name): _Record(one) for name, one in taken.items()}
 
     def module_of(self, function: FunctionType) -> str | None:
-        """Return the name under which workers keep the globals of a function. It is None if they
-        are the function's own, as after ``exec`` or ``cloudpickle.loads``."""
+        """Return the module name under which workers keep the globals of a function. Return None if
+        the function's globals belong to no module, as after ``exec`` or ``cloudpickle.loads``."""
         variables = function.__globals__
         name = variables.get("__name__", "")
         if any(variables is script for script in self.scripts):
@@ -73,10 +89,11 @@ class CallerGlobals:
         return key in self._records
 
     def record(self, key: Key, value: Any, *, is_start: bool) -> None:
-        """Note the value of a variable that is about to be sent. ``is_start`` means that the
-        program has not run since the first snapshots."""
+        """Take a snapshot of a variable that is about to be sent, and advance its version if it has
+        changed. ``is_start`` means that the program has not run since the first snapshots."""
         if key in self._lazy and type(value) is not ModuleType:
-            # Its first use is no change, but the program may have changed it since.
+            # A lazy import has been resolved. That alone is no change, but the program may have
+            # changed the value since, and there is no earlier snapshot to tell.
             self._lazy.remove(key)
             first = snapshots.take(value, is_quick=False, by_item=self._has_items(key[0]))
             self._records[key] = _Record(first, Version(doubts=not is_start))
@@ -87,7 +104,9 @@ class CallerGlobals:
         old, by_item = record.snapshot if record else MISSING, self._has_items(key[0])
         new = snapshots.take(value, is_quick=False, by_item=by_item, earlier=old)
         if record is None:
-            # A class is new to all workers. A module may have been changed since its import.
+            # The variable's class or module was not there at the start. A new class is new to the
+            # workers, too, so there is no doubt. But the program may have changed a module's global
+            # since it imported the module, and there is no earlier snapshot to tell.
             is_unknown = isinstance(key[0], str) and not is_start
             record = self._records[key] = _Record(new, Version(doubts=is_unknown))
         elif new != old or (new.items is not None and record.version.items is None):
@@ -97,8 +116,11 @@ class CallerGlobals:
         record.value = value if new.quick.is_complete and new.quick.is_plain else None
 
     def link(self, key: Key, value: Any, module: str, names: dict[int, str]) -> list[str]:
-        """Note what a recorded variable shares with the globals of a module, whose ``names`` are
-        given by id. Return those that it is or holds directly."""
+        """Record which objects a variable shares with the globals of a module. Return the names of
+        the globals whose object is the variable's value, or is held directly by it.
+
+        ``names`` gives the name of each global of the module by the id of its value.
+        """
         record, parts = self._records[key], parts_of(value)
         linked = [name for name in _named([value, *parts], names) if (module, name) != key]
         if (links := frozenset((module, name) for name in linked)) != record.links:
@@ -123,6 +145,8 @@ class CallerGlobals:
         return Offer(value, record.version, *relations)
 
     def _holders_and_sharers(self, key: Key, record: _Record) -> tuple[Any, Any]:
+        """Return the variables that hold this variable's value directly, and the variables that
+        have a mutable object in common with it in any other way."""
         holders, sharers = [], set(record.deeper)
         for other_key, other in list(self._records.items()):
             if other is record or not other.ids:
@@ -157,11 +181,12 @@ class Offers:
     def of_globals(
         self, module: str, variables: dict[str, Any], names: list[str], parts: list[Any]
     ) -> dict[str, Offer]:
-        """Return offers for the named globals, for those among the ``parts`` of a function, and for
-        those that any of these holds directly."""
+        """Return an offer for each global in ``names``, for each global that is among ``parts`` (a
+        function's defaults and closure), and for each global that one of these holds directly."""
         by_id = self._names_by_id(module, variables)
         values, wanted = {}, names + _named(parts, by_id)
-        for name in wanted:  # the list grows
+        # The loop appends the linked globals to ``wanted``, and so visits them, too.
+        for name in wanted:
             if name not in values:
                 values[name] = variables.get(name, Missing)
                 wanted += self._record((module, name), values[name], module, by_id)
@@ -184,7 +209,8 @@ class Offers:
 
     def _offer(self, key: Key, value: Any) -> Offer:
         offer = self._known.offer(key, value)
-        # The initializer precedes every change by the program, also in a worker that starts late.
+        # The initializer's globals always count as the first version. It logically runs before
+        # every change by the program, even in a worker that starts late.
         return offer if self._is_call else offer._replace(version=FIRST)
 
     def _names_by_id(self, module: str, variables: dict[str, Any]) -> dict[int, str]:
@@ -200,8 +226,10 @@ def _named(values: list[Any], names: dict[int, str]) -> list[str]:
 
 
 def _running_scripts() -> list[dict[str, Any]]:
-    """Return the globals of the script, the innermost first. Under a profiler or a debugger, and in
-    a worker, they are not those of the module ``__main__``."""
+    """Return the dicts of globals of the running script, that of the innermost frame first. Under a
+    profiler or a debugger, and in a worker, the script's globals are not those of the module
+    ``__main__``.
+    """
     found, frame = [], sys._getframe()
     while frame is not None:
         if frame.f_globals.get("__name__") in MAIN_NAMES:

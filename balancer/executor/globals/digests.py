@@ -46,18 +46,23 @@ class Digest(NamedTuple):
     is_complete: bool = True
     """False if a part was left out: one that cannot be pickled, or is beyond the quick limits."""
     is_plain: bool = True
-    """True if it has only arrays and types of the standard library, which change when they are
-    written to. Any other object may also change when it is read, by filling a cache."""
+    """True if the value consists only of arrays and types of the standard library. These change
+    only when they are written to. Any other object may also change when it is read, by filling a
+    cache.
+    """
 
 
 def digest(value: Any, *, is_quick: bool = False) -> Digest:
+    """Return the full digest of a value, or with ``is_quick`` its quick digest."""
     kind = type(value)
     if kind in ATOMS and sys.getsizeof(value) < QUICK_BYTES:
         return Digest(hash(dumps(value)))
     if issubclass(kind, type | ModuleType):
         return Digest(id(value))
     found = _Hasher(is_quick, _Hash(QUICK_BYTES if is_quick else inf)).digest(value)
-    if is_quick and not found.is_complete and kind is list:  # a list most often changes at its end
+    # A quick digest covers only the start of a long list. Add its end, where a list most often
+    # changes.
+    if is_quick and not found.is_complete and kind is list:
         end = _Hasher(True, _Hash(QUICK_BYTES)).digest(value[-QUICK_OBJECTS:])
         return found._replace(content=hash((found.content, end.content)))
     return found
@@ -70,7 +75,8 @@ def ids_within(value: Any) -> frozenset[int]:
     first = _mutable_objects_in(value)
     if first.keys() <= {id(value)}:
         return frozenset(first)
-    # What only one of two runs meets was created for its pickle.
+    # Pickling creates temporary objects, which are not part of the value. Pickle the value a second
+    # time, and keep only the objects that both runs have met.
     return frozenset(first.keys() & _mutable_objects_in(value).keys())
 
 
@@ -97,7 +103,8 @@ def is_standard(definition: Any) -> bool:
 
 
 class _Hash:
-    """A file that hashes what is written to it. It samples a chunk that exceeds its limit."""
+    """A file-like object that hashes what is written to it. Of the chunk that exceeds
+    ``limit_bytes`` only a sample is hashed, and any further write raises OverflowError."""
 
     def __init__(self, limit_bytes: float) -> None:
         self.content, self.left_bytes = 0, limit_bytes
@@ -119,7 +126,8 @@ class _NoHash(_Hash):
 
 
 class _Hasher(Pickler):
-    """A pickler for one digest. What it writes cannot be loaded."""
+    """A pickler that computes one digest by hashing its output. That output is not a pickle that
+    could be loaded."""
 
     def __init__(self, is_quick: bool, file: _Hash) -> None:
         self._hash = file
@@ -127,7 +135,8 @@ class _Hasher(Pickler):
         self._is_complete = self._is_plain = True
         self._has_own_hooks: dict[int, bool] = {}
         self._ordinary: set[int] = set()
-        """The ids of the classes whose objects pickle handles by itself, which is faster."""
+        """The ids of the classes that were found to need no special treatment. Their further
+        objects are left to pickle's own code, which is faster."""
         super().__init__(self._hash, PROTOCOL)
 
     def digest(self, value: Any) -> Digest:
@@ -165,7 +174,9 @@ class _Hasher(Pickler):
         """Hash the memory of an array without a copy. Return None for any other value."""
         with suppress(TypeError, ValueError, BufferError), memoryview(value) as memory:
             if type(value).__name__ == "memmap" and value.mode in ("r", "r+", "w+"):
-                return _standing_for(id(value))  # all processes see the content of its file
+                # The array is mapped from a file whose content all processes see, so a change of
+                # that content does not count as a change of the value.
+                return _standing_for(id(value))
             if memory.contiguous and "O" not in memory.format:
                 self._hash.write(memory)
                 layout = memory.format, memory.shape, memory.strides
@@ -179,7 +190,9 @@ class _Hasher(Pickler):
             self._has_own_hooks[id(kind)] = _has_own_hooks(kind)
         if self._is_quick and self._has_own_hooks[id(kind)]:
             self._is_complete = False
-            attributes_of(value)  # an object that got its dict later would look changed
+            # Python creates an object's ``__dict__`` at its first use, which changes the referents.
+            # Create it now, or the object would later look changed.
+            attributes_of(value)
             return _standing_for(kind, gc.get_referents(value))
         try:
             reduce = copyreg.dispatch_table.get(kind)
@@ -202,7 +215,9 @@ def attributes_of(value: Any) -> dict[str, Any] | None:
 
 
 def _standing_for(*content: Any) -> Any:
-    # As a state, the content may refer back to the object.
+    # Return a reduce value that makes pickle write ``content`` in place of an object. The content
+    # is passed as the state and not as arguments, because only a state may refer back to the
+    # object.
     return object, (), content
 
 

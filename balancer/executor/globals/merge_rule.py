@@ -1,6 +1,10 @@
-"""One variable of a worker, and the rule that says whether it stays when the caller's arrives.
+"""One variable of a worker, and the rule for choosing between the worker's value and the caller's.
 
-A variable is a global, an attribute of a class, or an item or attribute of a global.
+A *variable* is a global, an attribute of a class, or an item or attribute of a global. The *caller*
+is the program that uses the Executor. It sends its value (``theirs``) with each call, and a
+*version* that counts how often it has changed the variable. The worker has *stored* something if
+the initializer or a call has changed the variable, which shows by comparison with a *snapshot*:
+hashes of the earlier content.
 
     stored by the worker   changed by the program since   the call gets
     no                     either                         the caller's value
@@ -29,17 +33,23 @@ class Variable:
     ) -> None:
         self.owner, self.name, self.base, self._by_item = owner, name, base, by_item
         self.is_imported = is_imported
-        """True while the snapshot is of the worker's own import."""
+        """True while ``base`` is a snapshot of the value that the worker got from its own import,
+        and not of a value that the caller has sent."""
         self.is_stored = self.is_in_doubt = False
         self._is_initial = False
-        """True if it was the initializer that has stored something."""
+        """True if the stored value comes from the initializer, and not from a call."""
         self._seen = self._seen_before = FIRST
-        """The caller's latest version that has arrived: with the current call, and before it."""
+        """The latest version that has arrived from the caller. ``_seen`` includes the current call;
+        ``_seen_before`` is as it was before this call."""
         self._attribute_ids: dict[str, int] | None = None
-        """They show what an object leaves out of its pickle, such as a connection."""
+        """The id of each attribute of the value, if the quick snapshot is incomplete. The ids
+        reveal a change in an attribute that the object leaves out of its pickle, such as a
+        connection.
+        """
         self._items: dict[Any, Variable] = {}
         self._hidden: tuple[Any, Snapshot] | None = None
-        """The imported value and its snapshot, while the caller's is in its place for one call."""
+        """The worker's imported value and its snapshot, set aside while the caller's value takes
+        their place for one call."""
 
     @property
     def value(self) -> Any:
@@ -67,7 +77,9 @@ class Variable:
     def look(self) -> bool:
         """Return True if the initializer or a call has been seen to store something here."""
         value, base = self.value, self.base
-        if value is Missing:  # a deleted global is sent again
+        # A global that the worker has deleted does not count as stored, so it gets the caller's
+        # value again.
+        if value is Missing:
             self.is_stored = False
         elif not self.is_stored:
             is_replaced = base.identity and not self.is_same_object and not base.quick.is_plain
@@ -95,10 +107,13 @@ class Variable:
     # --- what the caller has done ---------------------------------------------------------------
 
     def stays(self, theirs: Any, version: Version) -> bool:
-        """Return True if the worker's value stays, because of what it has stored."""
+        """Apply the rule to the caller's value ``theirs`` and its ``version``. Return True if the
+        worker keeps its own value, because it has stored something that is still valid."""
         seen = self._seen_before = self._seen
         is_changed = version.changes > seen.changes
-        if version.changes >= seen.changes:  # a call that was withdrawn may arrive late
+        # A call that was withdrawn from another worker may arrive late, with an older version. Keep
+        # the newest version then.
+        if version.changes >= seen.changes:
             self._seen = version
         if not self.is_stored:
             if self.base.full is None:
@@ -111,7 +126,9 @@ class Variable:
             return True
         self.is_in_doubt |= self._is_unclear(theirs, version.doubts > seen.doubts, is_changed)
         if is_changed and is_same_object:
-            # The program may only have read an object, and the rule for a dict is by item.
+            # Both sides have changed the same object, and the caller's value wins. That is doubtful
+            # for an object that the program may only have read, which can fill a cache. It is also
+            # doubtful for a dict, which should have been merged item by item.
             is_dict = self._by_item and isinstance(theirs, dict)
             self.is_in_doubt |= is_dict or not digest(theirs, is_quick=True).is_plain
         self.is_imported = False
@@ -120,29 +137,37 @@ class Variable:
         return not is_changed
 
     def _is_unclear(self, theirs: Any, has_new_doubt: bool, is_changed: bool) -> bool:
-        """Return True if the worker has stored something, but the rule may not be what decides."""
+        """Return True if the snapshots cannot tell which value the call should get, for a variable
+        in which the worker has stored something."""
         if is_changed or not (has_new_doubt or self.is_imported):
             return has_new_doubt
-        # An object that was changed in place may only have been read, with its old content.
+        # An object that has changed in place may only have been read by the worker, and have filled
+        # a cache. Its other content may then be out of date.
         is_in_place = self.is_same_object or not self.base.identity
         may_be_read = is_in_place and not self.base.quick.is_plain
         return (has_new_doubt or may_be_read) and not self.is_unchanged_by(theirs)
 
     @property
     def is_current(self) -> bool:
-        """True if the worker has a value, and the call has brought no later version."""
+        """True if the worker has a value for this variable, and the current call has brought no
+        newer version of it."""
         return self.base is not MISSING and self._seen.changes == self._seen_before.changes
 
     def is_unchanged_by(self, theirs: Any) -> bool:
-        """Return True if the caller's value is known to be the one of the snapshot."""
+        """Return True if the caller's value is known to have the content of the snapshot
+        ``base``."""
         return self.equals(theirs) if self.base.full is None else not self.base.differs_from(theirs)
 
     def equals(self, theirs: Any) -> bool:
         return digest(self.value) == digest(theirs)
 
     def take(self, theirs: Any) -> None:
-        """Give the variable the caller's value. An imported one returns with ``restore``, because
-        functions that come by name must see it in every worker."""
+        """Give the variable the caller's value.
+
+        If that replaces a value from the worker's own import, ``restore`` puts the imported value
+        back after the call. Functions that are pickled by name must see the imported value in every
+        worker.
+        """
         if self.is_imported:
             self._hidden = self.value, self.base
         self.put(theirs)
@@ -150,7 +175,8 @@ class Variable:
         self._set_base(theirs)
 
     def restore(self, *, is_wanted: bool = True) -> None:
-        """Put the imported values back after a call, unless the call has changed the caller's."""
+        """Put the imported value back after a call, also in each item. The caller's value stays
+        instead if the call has changed it, or if ``is_wanted`` is False."""
         for item in self._items.values():
             item.restore(is_wanted=is_wanted)
         if self._hidden is not None:
@@ -164,7 +190,7 @@ class Variable:
     # --- items ----------------------------------------------------------------------------------
 
     def merge(self, theirs: Any, version: Version) -> None:
-        """Apply the rule to each item of a value that stays."""
+        """Apply the rule to each item or attribute of a value that the worker keeps."""
         items = items_of(theirs)
         if version.items is None or items is None or not self._has_items():
             return
@@ -185,8 +211,13 @@ class Variable:
     def _check_attributes(
         self, attributes: "list[Variable]", theirs: Any, version: Version
     ) -> None:
-        """Deal with what calls have stored in an object that the program has changed, too. It may
-        be a cache of what followed from the old attributes."""
+        """Handle the attributes that the worker has stored in an object which the program has
+        changed, too.
+
+        Such an attribute may be a cache that was computed from the object's old attributes. A
+        ``cached_property`` is reset to the caller's state. Any other attribute that a call has
+        stored is in doubt, and is reset if the program's change is new to this worker.
+        """
         is_changed = any(version.of_item(a.name).changes > a._seen.changes for a in attributes)
         others = (one for one in attributes if not one.is_stored)
         if not is_changed and all(one.equals(theirs.get(one.name, Missing)) for one in others):
@@ -216,7 +247,8 @@ class Variable:
 
 
 class _Item(Variable):
-    """An item or an attribute of a global. To delete it is to store something."""
+    """An item or an attribute of a global. Unlike for a global, deleting it counts as storing
+    something."""
 
     def look(self) -> bool:
         self.is_stored = self.is_stored or self.base.differs_from(self.value)
@@ -228,7 +260,9 @@ def _attribute_ids(value: Any) -> dict[str, int]:
 
 
 def _are_equal_in_any_order(own: Any, theirs: Any) -> bool:
-    """Return True for equal plain data. A set has another order in each process."""
-    with suppress(ValueError, RecursionError):  # arrays have no single answer
+    """Return True if both values are plain data and compare equal. Their digests may still differ,
+    because a set has another order in each process."""
+    # Comparing containers of NumPy arrays raises ValueError, because arrays compare item by item.
+    with suppress(ValueError, RecursionError):
         return digest(own).is_plain and digest(theirs).is_plain and (own == theirs) is True
     return False

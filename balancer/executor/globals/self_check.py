@@ -1,8 +1,9 @@
 """Check on sample values that this Python lets an Executor see a change of a global.
 
-Digests and snapshots read what Python does not promise to keep: a pickler's memo, the referents of
-an object, the hash of code, and the flags and layout of a type. Were one of these different, a
-worker would go on with an old value, without any error.
+The Executor detects changes by hashing values (digests and snapshots). That code relies on details
+that Python does not promise to keep: a pickler's memo, the referents of an object, the hash of
+code, and the flags and layout of a type. If one of these changed, a worker would go on with an old
+value, without any error.
 """
 
 from collections import deque

@@ -1,6 +1,8 @@
 """Objects that a global holds directly: its items, its attributes, or a function's defaults.
 
-If such an object is a global too, a worker puts its own version of it in the place of the copy.
+If such an object is also a global, and the worker keeps its own value of that global, the worker
+puts its own object in the place of the copy that came with the call. So the two stay one object, as
+they are in the program.
 """
 
 import gc
@@ -20,7 +22,8 @@ def parts_of(value: Any) -> list[Any]:
 
 
 def replace_parts(value: Any, by_id: dict[int, Any]) -> None:
-    """Replace the objects with these ids in a value."""
+    """Replace each object that ``value`` holds directly, and whose id is a key of ``by_id``, with
+    the object under that key."""
     if by_id.keys().isdisjoint(map(id, parts_of(value))):
         return
     if type(value) is FunctionType:

@@ -1,4 +1,8 @@
-"""Snapshots of globals. An Executor and its workers take them to learn who has changed what."""
+"""Snapshots of globals. An Executor and its workers take them to learn who has changed what.
+
+A snapshot consists of *digests*, which are hashes of a value's content. A *quick* digest may cover
+only a part of a large value; a *full* digest covers all that pickle would send.
+"""
 
 import os
 import sys
@@ -30,8 +34,10 @@ class Snapshot(NamedTuple):
     """The id of the value. It is 0 where only the content counts, as for a number."""
     quick: Digest
     full: Digest | None
-    """None if the value was not read whole. Then a change may go unseen."""
+    """The digest of the whole value. It is None if only an incomplete quick digest was taken; a
+    change may then go unseen."""
     items: "dict[Any, Snapshot] | None" = None
+    """A snapshot of each item or attribute, or None if these are not tracked one by one."""
 
     def differs_from(self, value: Any) -> bool:
         """Return True if the value is seen to have another content than this snapshot."""
@@ -44,8 +50,8 @@ MISSING = Snapshot(0, digest(Missing), digest(Missing))
 
 
 def take(value: Any, *, is_quick: bool, by_item: bool, earlier: Snapshot = MISSING) -> Snapshot:
-    """Take a snapshot, with one of each item if ``by_item`` is set. An ``earlier`` one with the
-    same content saves that work."""
+    """Take a snapshot of a value. With ``by_item``, also take one of each item or attribute. If
+    ``earlier`` shows the same content, reuse its snapshots of the items."""
     if value is Missing:
         return MISSING
     quick = digest(value, is_quick=True)
@@ -69,7 +75,8 @@ def take_all(variables: Any, *, by_item: bool) -> dict[str, Snapshot]:
 
 
 def items_of(value: Any) -> dict[Any, Any] | None:
-    """Return a dict itself, or the attributes of an object that has no other state; else None."""
+    """Return the items of a value as a dict: the value itself if it is a dict of the standard
+    library, or the attributes of an object that has no other state. Otherwise return None."""
     kind = type(value)
     if issubclass(kind, dict):
         return value if is_standard(kind) else None
@@ -83,7 +90,8 @@ def items_of(value: Any) -> dict[Any, Any] | None:
 
 
 def data_of(kind: type) -> dict[str, Any]:
-    """Return the attributes of a class without the methods of its body and Python's own."""
+    """Return the data attributes of a class: all except the methods defined in a class body, other
+    descriptors such as properties, and names that begin with two underscores."""
 
     def is_data(value: Any) -> bool:
         if type(value) is FunctionType:

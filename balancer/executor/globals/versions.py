@@ -5,7 +5,8 @@ from typing import Any, NamedTuple
 from balancer.executor.globals.snapshots import MISSING, Snapshot
 
 Key = tuple[str | int, str]
-"""A variable: the name of its module or the caller's id of its class, and its own name."""
+"""Identifies a global or a class attribute: the name of its module, or the id that its class has in
+the caller's process, and then its own name."""
 
 
 class Version(NamedTuple):
@@ -13,21 +14,25 @@ class Version(NamedTuple):
 
     changes: int = 0
     doubts: int = 0
-    """How often it could not be told whether the program has changed it."""
+    """How often the Executor could not tell whether the program had changed the global."""
     assigned_at: int = 0
-    """The latest change that gave it another object, instead of changing the object."""
+    """The value of ``changes`` when the global was last assigned another object, as opposed to
+    being changed in place."""
     items: "dict[Any, Version] | None" = None
-    """The versions of the items that are beyond the first; None if items are not told apart."""
+    """The versions of the global's items or attributes; those still at ``FIRST`` are left out. None
+    if the items are not tracked one by one."""
 
     def of_item(self, key: Any) -> "Version":
         return (self.items or {}).get(key, FIRST)
 
     def after(self, old: Snapshot, new: Snapshot) -> "Version":
-        """Return the version that follows from two snapshots of the global."""
+        """Return the global's next version, given its previous snapshot and its current one."""
         is_equal = old.quick == new.quick if old.full is None else old.full == new.full
         is_assigned = old.identity != new.identity
         changes = self.changes + (is_assigned or not is_equal)
-        # An equal object may be meant to replace what a worker has stored, or as no change.
+        # Equal content leaves a doubt in two cases. If the program has assigned a new, equal
+        # object, it may or may not mean to replace what a worker has stored. And if the old
+        # snapshot covered only a part of the value, a change may lie in the rest.
         doubts = self.doubts + (is_equal and (is_assigned or old.full is None))
         has_new_items = old.items is None and new.items is not None
         assigned_at = changes if is_assigned or has_new_items else self.assigned_at
@@ -53,4 +58,5 @@ class Offer(NamedTuple):
     holders: tuple[Key, ...] = ()
     """The variables that hold the value directly, as an item or an attribute."""
     sharers: tuple[Key, ...] = ()
-    """The variables that have an object in common with it in any other way."""
+    """The variables that have a mutable object in common with the value, other than by holding the
+    value directly."""

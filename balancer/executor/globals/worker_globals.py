@@ -1,19 +1,23 @@
-"""The globals of a worker, for functions that are pickled by value.
+"""The globals of a worker, for functions that are pickled by value (with their code).
 
-While a call is unpickled, its functions announce the caller's values with ``receive``. Some of
-these are still incomplete then, so ``before_call`` decides, by the rule in ``merge_rule.py``.
+A call brings an *offer* for each global that it uses: the program's value, and a version that
+counts the program's changes. While the call is unpickled, its functions report these with
+``receive``. Some values are still incomplete then, so the decision waits until ``before_call``. The
+rule is in ``merge_rule.py``: the call gets the program's value, unless the worker has *stored*
+(changed) the global and the program has not changed it since. Changes are found with *snapshots*,
+which are hashes of the content.
 
 The rule also holds for an attribute of the script's classes, if the function names the attribute,
 the class or a subclass. In a script with a main guard, it holds for each item of a global dict and
 each attribute of a global object. Assigning the same value is no change. Nor is clearing an empty
 cache, or setting the same seed again.
 
-A function that workers can import goes by name, also inside a lambda, and sees the worker's
-globals. The exception is a global that the lambda names itself. It has the program's value for that
-whole call, and keeps it if the call changes it.
+A function that workers can import is pickled by name, even inside a lambda, and sees the worker's
+globals. The exception is a global that the lambda names itself. That global has the program's value
+for the whole call, and keeps it if the call changes it.
 
-The program gets one warning that names the global if its value and the worker's differ, and one of
-these holds:
+A global is *in doubt*, and the program gets one warning that names it, if the program's value and
+the worker's differ and one of these holds:
 
 - The initializer or a call has run, and the global was not recorded whole before. That is so over 1
   MiB or 1,000 objects, for an object with its own pickling (a DataFrame, a model of scikit-learn,
@@ -52,7 +56,8 @@ class Namespace:
         self._bases = snapshots.take_all(self.values, by_item=by_item)
         self.variables: dict[str, Variable] = {}
         self.initial: dict[str, Any] = {}
-        """What the initializer has stored. Only the joblib backend keeps it here."""
+        """The values that the initializer has stored, by name. This is filled only for the joblib
+        backend."""
         self.is_imported, self.calls_before = is_imported, _state.calls
 
     @property
@@ -70,7 +75,8 @@ class Namespace:
         return self.variables[name]
 
     def distrust(self) -> None:
-        """Note that the snapshots were taken late, and may include what a call has stored."""
+        """Mark the snapshots as incomplete, because they were taken only after a call had imported
+        the module, and may include what that call has stored."""
         self._bases = {name: base._replace(full=None) for name, base in self._bases.items()}
         self.calls_before = -1
 
@@ -84,20 +90,25 @@ class _State:
     def reset(self) -> None:
         self.is_tracking = self.by_item = False
         self.calls = 0
-        """How many calls have begun, with the initializer."""
+        """How many calls have begun in this worker. The initializer counts as a call."""
         self.seen_modules: set[str] = set()
         self.namespaces: dict[str | int, Namespace] = {}
         self.superseded: list[tuple[Namespace, Namespace]] = []
-        """Namespaces of modules that the worker had not imported, each with the real one."""
+        """Pairs of a stand-in namespace and the real one. The stand-in held a module's globals
+        while the worker had not imported that module. After the call, what was stored in it moves
+        to the real namespace.
+        """
         self.offers: dict[Variable, tuple[Offer, Any]] = {}
-        """What the current call has brought, each with the worker's own value."""
+        """For each variable that the current call has brought: the caller's offer, and the value
+        that the worker had before."""
         self.functions: list[FunctionType] = []
         self.is_decided = False
 
 
 _state = _State()
 classes: dict[type, Namespace] = {}
-"""The classes of the caller."""
+"""The namespace of each of the program's classes in this worker, whether the class was imported
+from the script or came with a call."""
 
 
 def _forget() -> None:
@@ -105,8 +116,9 @@ def _forget() -> None:
     classes.clear()
 
 
-# The records refer to the globals of the program's modules. Python would therefore finalize those
-# only after it has removed the builtins, when an open ZipFile can no longer write its end.
+# Our records refer to the globals of the program's modules. If they were kept until the end, Python
+# would finalize those globals only after it has removed the builtins. An open ZipFile, for example,
+# could then not finish writing its file.
 atexit.register(_forget)
 
 
@@ -114,14 +126,19 @@ atexit.register(_forget)
 
 
 def begin(*, by_item: bool) -> None:
-    """Take the first snapshots. ``by_item`` is set if the worker has the script's globals."""
-    _forget()  # a worker that another has forked must forget that one's
+    """Start to track this worker's globals, and take the first snapshots. ``by_item`` tracks each
+    item of the script's globals separately; it is set if the worker has the script's globals,
+    through an import or a fork.
+    """
+    # If this worker was forked from another worker, it has inherited that worker's records.
+    _forget()
     _state.is_tracking, _state.by_item = has_cloudpickle(), by_item
     _record_new_modules()
 
 
 def before_call() -> None:
-    """Give each variable that the call has brought its value."""
+    """Decide for each variable that the call has brought whether it gets the caller's value or
+    keeps the worker's."""
     if len(sys.modules) != len(_state.seen_modules):
         _record_new_modules()
     if _state.offers:
@@ -150,7 +167,9 @@ def after_call(*, restores: bool = True) -> None:
 
 def after_initializer(*, is_for_joblib: bool) -> None:
     """Note what the initializer has stored."""
-    after_call(restores=False)  # every worker runs it, so all stay alike
+    # Keep the values that came with the initializer. Every worker runs it, so all workers still
+    # have the same globals.
+    after_call(restores=False)
     for namespace in {*_state.namespaces.values(), *classes.values()}:
         for name, value in list(namespace.values.items()):
             if name != "__builtins__" and namespace.variable(name).look_after_initializer():
@@ -159,8 +178,10 @@ def after_initializer(*, is_for_joblib: bool) -> None:
 
 
 def _record_new_modules() -> list[Namespace]:
-    """Begin to track the program's newly imported modules. Libraries are left out: their closures
-    get copies of the caller's globals."""
+    """Begin to track the program's newly imported modules, and return their namespaces. Libraries
+    are not tracked: a function of a library that is pickled by value gets copies of the caller's
+    globals.
+    """
     names, recorded = set(sys.modules.copy()), []
     new_names = names - _state.seen_modules if _state.is_tracking else ()
     for name, values in snapshots.own_modules(new_names):
@@ -177,7 +198,10 @@ def _record_new_modules() -> list[Namespace]:
 
 
 def _globals_of_script(main: dict[str, Any]) -> dict[str, Any]:
-    """Return the globals of the script's functions. multiprocessing leaves ``main`` a copy."""
+    """Return the dict that the script's functions use as their globals. In a spawned worker that is
+    not ``main``, which multiprocessing fills with a copy, so the dict must be found through one of
+    the functions.
+    """
     own = (value for name, value in main.items() if not name.startswith("__"))
     if main["__name__"] == "__mp_main__" and any(map(_may_hold_a_function, own)):
         for find_objects in (main.values, gc.get_objects):
@@ -188,7 +212,8 @@ def _globals_of_script(main: dict[str, Any]) -> dict[str, Any]:
 
 
 def _may_hold_a_function(value: Any) -> bool:
-    """Return False for what is surely not the script's. A search of all objects takes long."""
+    """Return False if the value certainly holds no function of the script. If that is so for all
+    its globals, the slow search of all objects can be skipped."""
     if issubclass(type(value), type):
         return bool(value.__module__ == "__mp_main__")
     return type(value) not in (*ATOMS, ModuleType)
@@ -226,8 +251,13 @@ def _decide() -> None:
 
 
 def _that_stay(offers: dict[Variable, Offer], stored: set[Variable]) -> set[Variable]:
-    """Return the variables that stay although nothing is stored in them, because other objects of
-    the worker refer to them. One whose copy parts it from a changed object is in doubt."""
+    """Return the variables that keep the worker's object although the worker has stored nothing in
+    them.
+
+    Other objects of the worker may refer to such an object, and the caller's copy would break that
+    tie. If a variable must take the copy all the same, and shares an object with a variable that
+    the worker has changed, it is marked as in doubt.
+    """
     kept: set[Variable] = set()
     equal: set[Variable] = set()
     for one in offers.keys() - stored:
@@ -239,7 +269,8 @@ def _that_stay(offers: dict[Variable, Offer], stored: set[Variable]) -> set[Vari
             kept.add(one)
         else:
             one.is_in_doubt |= shares_changed
-    # Copies that share an object are all taken, or none.
+    # Variables that share an object must all take the caller's copies, or none of them. So if one
+    # takes its copy, the others leave the set ``equal``.
     pairs = [{one, other} for one in offers for other in _find(offers[one].sharers)]
     while parted := [p for p in pairs if p & equal and (p & offers.keys()) - equal - kept - stored]:
         equal.difference_update(*parted)
@@ -266,7 +297,8 @@ def namespace_of(module: str, basic_globals: dict[str, Any]) -> Namespace:
 
 
 def namespace_of_class(kind: type, key: int) -> Namespace:
-    """Return the attributes of a class, which the caller knows by a key."""
+    """Return the namespace of a class's attributes, and register it under ``key``, the id of the
+    class in the caller's process."""
     if kind not in classes:
         classes[kind] = Namespace(kind, is_imported=False)
     _state.namespaces[key] = classes[kind]
@@ -274,8 +306,11 @@ def namespace_of_class(kind: type, key: int) -> Namespace:
 
 
 def receive(namespace: Namespace, offers: dict[str, Offer], function: Any = None) -> None:
-    """Note the caller's values. Until ``before_call`` decides, a variable has the caller's unless
-    the worker has stored one, because unpickling may run functions that need it."""
+    """Record the caller's offers while a call is unpickled.
+
+    Until ``before_call`` decides, each variable gets the caller's value, unless the worker has
+    stored a value of its own. Unpickling may run functions that need these globals.
+    """
     _state.functions += [function] if function else []
     for name, offer in offers.items():
         if (variable := namespace.variable(name)) not in _state.offers:
@@ -285,8 +320,11 @@ def receive(namespace: Namespace, offers: dict[str, Offer], function: Any = None
 
 
 def initial_values(offered: list[tuple[Namespace, dict[str, Offer]]], function: Any = None) -> Any:
-    """Return the first namespace's offered values, but with what the initializer has stored where
-    the program has changed nothing since. The joblib backend uses this instead of ``receive``."""
+    """Return the values for the variables of the first namespace in ``offered``, by name.
+
+    Each is the caller's value, unless the initializer has stored one and the program has not
+    changed the variable. The joblib backend uses this instead of ``receive``.
+    """
     own_by_id = {
         id(offers[name].value): namespace.initial[name]
         for namespace, offers in offered
