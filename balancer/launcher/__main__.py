@@ -1,6 +1,7 @@
-"""The launcher of a ``Cluster`` in a Python program, which sends the configuration over a socket.
+"""Run the launcher for a ``Cluster`` object in a Python program.
 
-The cluster ends when the other end of the socket is closed, so it never outlives its owner.
+That program, the *owner*, sends the configuration over a socket. The cluster ends when the owner's
+end of the socket is closed, so it never outlives its owner.
 """
 
 import json

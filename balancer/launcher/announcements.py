@@ -11,22 +11,27 @@ from balancer.text.number_format import plural
 from balancer.web.address import address_of, describe_address
 
 QUIET_START_S = 2.0
-"""The log is held back for this long, unless a worker gets ready or a traceback is logged. A start
-that fails because of a wrong configuration fails within this time, and prints only that error."""
+"""How long the log is held back at the start, unless the cluster becomes ready or a pool fails
+earlier. A start with a wrong configuration fails within this time, so the user sees only
+that error and no other log lines.
+"""
 
 
 class Announcements:
-    """Track the start of the cluster, and announce when it is ready.
+    """Tracks the start of the cluster, and announces when it is ready.
 
-    A cluster is ready when clients can connect and it has a worker. One that starts no workers and
-    gets its endpoints later needs no worker for that.
+    A cluster is ready when clients can connect and one worker is ready. The worker is not required
+    if the cluster starts no workers itself and learns their addresses later, from a command or from
+    DNS.
     """
 
     def __init__(self, context: LauncherContext) -> None:
         self._context = context
         self.is_ready = False
         self.notify_address = os.environ.pop("NOTIFY_SOCKET", "")
-        """The address of the service manager, or an empty text. Child processes do not get it."""
+        """The address of systemd's notification socket, or "". It is removed from the environment,
+        so that child processes do not inherit it.
+        """
         pools = context.config.pools
         has_handler = any(pool.handler for pool in pools)
         self._missing = {"balancer"}
@@ -58,8 +63,9 @@ class Announcements:
         self._release_timer.set(QUIET_START_S, self._context.console.release)
 
     def on_ready(self, part: str) -> None:
-        """Note that the balancer, a gateway or a worker is ready, to announce the cluster's
-        start."""
+        """Record that ``part`` ("balancer", "gateway" or "worker") is ready. When no required part
+        is missing any more, log that the cluster is ready.
+        """
         self._missing.discard(part)
         if not self._missing and not self.is_ready and not self._has_failed:
             self.is_ready = True
@@ -75,7 +81,9 @@ class Announcements:
         self._notify_if_started()
 
     def _notify_if_started(self) -> None:
-        """Tell systemd when no pool can fail the start any more."""
+        """Tell systemd that the cluster is ready, once each pool whose workers we start has had a
+        ready worker. Until then, a pool that cannot start would still end the cluster.
+        """
         own_pools = {pool.name for pool in self._context.config.pools if pool.handler}
         is_started = self.is_ready and own_pools.isdisjoint(self.starting_pools)
         if is_started and not self._has_notified and not self._has_failed:
@@ -85,7 +93,8 @@ class Announcements:
     def on_worker_ready(self, slot: str) -> None:
         """Note that the balancer can now send requests to this worker."""
         if not self._is_start_over:
-            # A worker at an endpoint does not show that the pool's own workers can start.
+            # In a pool that starts workers itself, only those workers count. A ready worker at an
+            # endpoint (an address where someone else runs it) does not show that ours can start.
             served = (one.name for one in self._pools() if slot in (one.own_slots or one.slots))
             self._served_pools.update(served)
             self._is_start_over = not self.starting_pools
@@ -103,8 +112,8 @@ class Announcements:
     def starting_pools(self) -> list[str]:
         """The names of the pools that still wait for their first ready worker.
 
-        Once the list was empty, it stays so: a pool that is added later must not take a serving
-        cluster out of use.
+        Once the list has been empty, it stays empty. Otherwise a pool that a reload adds would make
+        a cluster that already serves look as if it were not ready.
         """
         if self._is_start_over:
             return []

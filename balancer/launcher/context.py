@@ -33,26 +33,35 @@ class LauncherContext:
     directory: RuntimeDirectory
     send_to_balancer: Callable[[Command], None]
     fail: Callable[[str, int], None]
-    """Ends the cluster with an error text and an exit code."""
+    """A function that ends the cluster with an error text and an exit code."""
     import_path: Sequence[str] = ()
-    """Where workers look for modules first. Empty: in the current directory."""
+    """The folders in which workers look for modules first. If it is empty, they look in the
+    project's directory.
+    """
     http_socket: socket.socket | None = None
-    """The listening socket that systemd has passed on. It replaces the address of ``http``."""
+    """The listening socket that systemd has passed, if any. HTTP is then served on this socket
+    instead of the address in ``config.http``.
+    """
     http_errors: Counter[str] = field(default_factory=Counter)
-    """The errors that the HTTP gateway has answered itself, by status. They outlast its process."""
+    """By HTTP status: how many errors the HTTP gateway has answered itself. The launcher keeps the
+    counts, so that they survive a restart of the gateway.
+    """
     deploy_symlink: DeploySymlink = field(default_factory=DeploySymlink)
     working_directory: WorkingDirectory = field(default_factory=WorkingDirectory)
     endpoints: EndpointLists = field(default_factory=EndpointLists)
 
     @property
     def worker_key(self) -> str | None:
-        """The key file for connections to workers. Workers on Dask get a secret for this run alone,
-        so that the cluster's own key never travels."""
+        """The key file for connections to workers. Workers on Dask get a secret that is made for
+        this run of the cluster, so that the cluster's own key never leaves this machine.
+        """
         return self.config.key if self.config.on is None else f"{self.directory.path}/workers.key"
 
     @property
     def balancer_address(self) -> str:
-        """The balancer's address: a private one if the encrypting gateway has the public one."""
+        """The address at which the balancer listens. If clients need a key, the encrypting gateway
+        takes the public address, and the balancer gets a private ipc address.
+        """
         private = f"ipc://{self.directory.path}/clients"
         return private if self.config.clients_need_key else self.config.bind
 
@@ -61,10 +70,11 @@ class LauncherContext:
         self.console.write("cluster", text, level, event="cluster")
 
     def release(self) -> Release | None:
-        """Return the directory and interpreter for a new worker, or None for the launcher's own.
+        """Return the directory and the interpreter of the currently deployed version, for a new
+        worker. Return None if the worker should use the launcher's own.
 
-        A Python program names an ``import_path``, and its workers must run the same code as that
-        program.
+        A cluster that is embedded in a Python program (it has an ``import_path``) never follows a
+        deploy, because its workers must run the same code as that program.
         """
         return None if self.import_path else self.deploy_symlink.target()
 
@@ -76,24 +86,32 @@ class LauncherContext:
 
     @property
     def worker_import_path(self) -> Sequence[str]:
-        """Where a new worker looks for modules first. It cannot ask for the path of its working
-        directory while that is deleted."""
+        """The folders in which a new worker looks for modules first. The project's directory is
+        passed explicitly, because a worker cannot find out the path of its working directory if
+        that has been deleted.
+        """
         return self.import_path or [self.project_path]
 
     def follow_project(self) -> None:
-        """Enter the project's directory again if it was replaced. New processes inherit it."""
+        """Change to the project's directory again if a deploy has replaced it. New processes
+        inherit the launcher's working directory.
+        """
         if self.working_directory.follow():
             self.log(f"{self.working_directory.path} was replaced: new processes start there")
 
     def require_project(self) -> None:
-        """Raise NoProcess while the project's path is missing. A worker that started now would stay
-        in the deleted directory. Those of an embedded cluster do not depend on it."""
+        """Raise NoProcess while the project's directory is missing, because a worker that started
+        now would stay in the deleted directory. The workers of a cluster that is embedded in a
+        Python program have their own ``import_path``, and do not need that directory.
+        """
         path = self.working_directory.path
         if not self.import_path and self.release() is None and not os.path.isdir(path):
             raise NoProcess(f"the project's directory {path} is missing")
 
     def restore_directories(self) -> None:
-        """Restore the directories that a new process needs. Raise NoProcess if that fails."""
+        """Prepare the directories that a new process needs: follow a replaced project directory,
+        and recreate the runtime directory if it was removed. Raise NoProcess if that fails.
+        """
         self.follow_project()
         try:
             was_removed = self.directory.restore()

@@ -1,4 +1,8 @@
-"""The current worker addresses of each pool, which commands, DNS and Dask can change."""
+"""The current worker addresses of each pool, which commands, DNS and Dask can change.
+
+An *endpoint* is the address of a worker that the launcher does not start itself. Each endpoint
+fills a *slot*, a numbered place in its pool, which gives the worker its name.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -11,17 +15,23 @@ from balancer.config.value_types_and_ranges import WORKERS_MAX
 
 
 class EndpointLists:
-    """The worker addresses of all pools. Each address keeps its worker number while it is
-    listed."""
+    """The worker addresses of all pools. An address keeps its slot number as long as it is
+    listed.
+    """
 
     def __init__(self) -> None:
         self.entries: dict[str, tuple[str, ...]] = {}
-        """By pool: its tcp, ipc and dns addresses."""
+        """By pool: the list of endpoints as the user gave it, with tcp, ipc and ``dns://``
+        entries.
+        """
         self.found: dict[str, Sequence[str]] = {}
-        """By ``dns://NAME``: the tcp addresses, without a port, of its latest successful
-        look-up."""
+        """By ``dns://NAME``: the tcp addresses, without a port, that the latest successful look-up
+        of this name has found.
+        """
         self.placed: Mapping[str, Sequence[str]] = {}
-        """By pool on an engine: the address of each slot, empty while it has no ready worker."""
+        """By pool that runs on Dask: the worker's address for each slot, or "" while the slot has
+        no ready worker.
+        """
         self._config = Config()
         self._numbers: dict[str, dict[str, int]] = {}
         """By pool: the slot number of each address."""
@@ -29,7 +39,9 @@ class EndpointLists:
 
     @property
     def dns_names(self) -> dict[str, list[int]]:
-        """The listed ports of each ``dns://NAME``. A name is looked up once for all of them."""
+        """The ports with which each ``dns://NAME`` is listed. A name is looked up only once,
+        however many ports it has.
+        """
         ports: dict[str, list[int]] = {}
         for entry in filter(is_dns_name, chain(*self.entries.values())):
             name, _, port = entry.rpartition(":")
@@ -37,8 +49,11 @@ class EndpointLists:
         return ports
 
     def configure(self, config: Config) -> None:
-        """Apply the worker addresses of a new configuration. A pool whose list is unchanged there
-        keeps the addresses that a user's command has set."""
+        """Apply the worker addresses of a new configuration.
+
+        If a pool's list is the same as in the previous configuration, the pool keeps its current
+        addresses, which a user may have changed with a command.
+        """
         before = _lists_of(self._config)
         after = _lists_of(config)
         self._config = config
@@ -80,8 +95,10 @@ class EndpointLists:
         return replace(pool, endpoints=ordered, endpoint_names=names, probe=probe)
 
     def _assign_slots(self) -> None:
-        """Give each address of a pool a worker number. Leave out those that another pool uses, and
-        those above the limit of workers: a DNS name may stand for any addresses."""
+        """Give each address of a pool a slot number. Leave out the addresses that another pool
+        uses, and those that would exceed the cluster's limit of workers. The configuration's checks
+        cannot catch these, because a DNS name may resolve to any addresses.
+        """
         self.found = {name: self.found[name] for name in self.dns_names if name in self.found}
         fixed = [entries for name, entries in self.entries.items() if name not in self._changing]
         taken = {address for entries in fixed for address in entries}
@@ -107,8 +124,9 @@ def _lists_of(config: Config) -> dict[str, tuple[str, ...]]:
 
 
 def _renumber(before: Mapping[str, int], addresses: Iterable[str]) -> dict[str, int]:
-    # A new address does not get the slot of one that is removed just now. The removed worker would
-    # get requests until the new one is ready.
+    # A new address must not get the number of an address that the same update removes. The balancer
+    # would take the new worker for a replacement, and would keep sending requests to the removed
+    # worker until the new one is ready.
     used = set(before.values())
     free = (number for number in count(1) if number not in used)
     return {address: before.get(address) or next(free) for address in addresses}

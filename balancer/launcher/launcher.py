@@ -51,11 +51,12 @@ def run(
     owner: socket.socket | None = None,
     import_path: Sequence[str] = (),
 ) -> int:
-    """Run the cluster until it is stopped or fails; return the exit code.
+    """Run the cluster until it is stopped or fails, and return the exit code.
 
-    ``read_again`` reads the configuration again for a reload. It raises ConfigError. The cluster
-    also ends when the other end of ``owner`` is closed. Workers look for modules in ``import_path``
-    first.
+    ``read_again`` is called for a reload. It returns the configuration as it is then, or raises
+    ConfigError. ``owner`` is a socket to the Python program that has started the cluster, if there
+    is one; the cluster also ends when that program closes its end. Workers look for modules in
+    ``import_path`` first.
     """
     if config.reload and (trouble := missing_package()):
         return _print_error(config, trouble, BAD_CONFIGURATION)
@@ -111,7 +112,8 @@ class Launcher:
         self._console = Console(config.log_format)
         self._throttle = LogThrottle()
         self._had_terminal = _has_terminal()
-        # nohup(1) starts a program with SIGHUP ignored.
+        # nohup(1) starts a program with SIGHUP ignored. A user who does that wants the cluster to
+        # keep running when the terminal closes.
         self._must_outlive_terminal = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
         self._context = LauncherContext(
             self._loop,
@@ -201,11 +203,14 @@ class Launcher:
             self._loop.selector.unregister(owner)
             self.shutdown.on_owner_gone()
 
-        self._announcements.notify_address = ""  # the owner is the service
+        # Do not report our state to systemd. If there is a service, it is the owner program.
+        self._announcements.notify_address = ""
         self._loop.selector.register(owner, selectors.EVENT_READ, on_closed)
 
     def _keep_directories(self) -> None:
-        """Restore the directories and the control socket, now and at intervals."""
+        """Recreate the runtime directory and the control socket if they were removed, and follow a
+        replaced project directory. Repeat this at intervals.
+        """
         self._loop.after(DIRECTORY_CHECK_INTERVAL_S, self._keep_directories)
         try:
             self._context.restore_directories()
@@ -237,7 +242,8 @@ class Launcher:
             case "released" | "lost":
                 self._supervisor.on_balancer_message(message)
             case "hung" | "unneeded" | "replace" | "recycle":
-                # A worker is restarted by the process that has started it.
+                # Pass the request to whoever has started the worker. A message with an address is
+                # about a worker on Dask, and any other is about a local worker.
                 address: str | None = message.get("address")
                 if address is not None:
                     self._dask.send(message)
@@ -269,9 +275,12 @@ class Launcher:
             self._context.log(f"not scaled: {error}", "warning")
 
     def _on_hangup(self) -> None:
-        """Handle SIGHUP: a request for a reload, or the end of the terminal."""
+        """Handle SIGHUP, which means either that the terminal has closed or that the user asks for
+        a reload.
+        """
         if self._had_terminal and not _has_terminal():
-            # Ctrl-C is not possible any more. A cluster that was started with nohup keeps running.
+            # The terminal has closed, so the user can no longer stop the cluster with Ctrl-C. Stop
+            # it now, unless it was started with nohup.
             if not self._must_outlive_terminal:
                 self.shutdown.on_stop_request()
         elif not self.shutdown.has_begun:

@@ -1,4 +1,6 @@
-"""Take the socket of a systemd socket unit for HTTP, by the same rules as an address of our own."""
+"""Take the HTTP socket that a systemd socket unit passes. It must pass the same security checks as
+an address that the launcher binds itself.
+"""
 
 import socket
 

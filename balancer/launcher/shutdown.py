@@ -13,7 +13,9 @@ from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 SECOND_STOP_S = 3.0
 """Time that requests get after a second Ctrl-C. The third one kills everything."""
 DRAIN_MARGIN_S = 2.0
-"""Time that the balancer gets after the drain to send the last replies."""
+"""Extra time for the balancer to send its last replies and exit, after the time for finishing the
+open requests (the drain) is over.
+"""
 
 
 class Shutdown:
@@ -47,7 +49,9 @@ class Shutdown:
         return not self._balancer.is_wanted
 
     def on_stop_signal(self) -> None:
-        """Handle a stop signal. A second one shortens the wait for requests, a third kills all."""
+        """Handle SIGINT or SIGTERM. The first signal begins the shutdown, the second shortens the
+        wait for open requests, and the third kills all processes.
+        """
         self._stop_signals += 1
         if self._stop_signals == 1:
             self._announce_stop()
@@ -57,7 +61,8 @@ class Shutdown:
         elif self._stop_signals == 2:
             self._context.log(f"hurrying: {SECOND_STOP_S:g} s left; Ctrl-C again to kill")
             self._drain(SECOND_STOP_S)
-            # A long stop_grace must not delay the end.
+            # The user is in a hurry, so allow the workers only the default ``stop_grace``, even if
+            # a longer one is configured.
             limit_s = SECOND_STOP_S + DRAIN_MARGIN_S + Config().stop_grace_s
             self._context.loop.after(limit_s, self._kill_all)
         else:
@@ -92,8 +97,10 @@ class Shutdown:
             self._supervisor.stop()
 
     def _drain(self, timeout_s: float) -> None:
-        """Let the balancer answer every accepted request. The workers are stopped when it has
-        ended."""
+        """Tell the balancer to answer the requests that it has accepted, within ``timeout_s``, and
+        then to exit. Also stop any restart or reload, and have the HTTP gateway refuse new
+        requests. The workers are stopped later, when the balancer has ended.
+        """
         drain = Drain(op="drain", timeout_s=timeout_s)
         self._balancer.ask_to_stop(drain, timeout_s + DRAIN_MARGIN_S)
         self._supervisor.rolling_restart.stop()

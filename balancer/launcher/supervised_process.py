@@ -1,15 +1,17 @@
 """Supervise a process of the launcher: start timeout, heartbeat, backoff, and stop or kill.
 
-The balancer and every auxiliary process are supervised by a subclass of ``SupervisedProcess``.
-The heartbeat asks one thing of the process: its main loop answers the message ``{"op": "pulse"}``
-with the same message. Its first answer ends its start.
+The balancer and every auxiliary process are supervised by a subclass of ``SupervisedProcess``. The
+heartbeat requires only one thing of the process: its main loop must answer a *ping*, the message
+``{"op": "pulse"}``, with the same message. The process counts as ready when it has answered its
+first ping.
 
-Intervals of the heartbeat are counted, not seconds. A pause of the launcher or of the whole machine
-therefore counts as one interval, and no process is killed for it.
+The heartbeat counts missed pings, not seconds. A long pause of the launcher or of the whole machine
+therefore counts as only one missed ping, and no process is killed for it.
 
-A process may take ``startup_timeout`` to start, but at least 60 s. One that ends within 1 s
-restarts with a backoff from 0.1 s to 5 s, the balancer to 1 s. Until a frozen template is replaced,
-a worker that dies waits for it.
+A process may take ``startup_timeout`` to start, but always at least 60 s. A process that was ready
+for less than 1 s is restarted with a backoff that grows from 0.1 s to 5 s, or to 1 s for the
+balancer. The templates that preloaded workers are forked from are supervised in this way, too. If a
+template is frozen, a dead worker is not replaced until the template has been.
 """
 
 import signal
@@ -28,7 +30,9 @@ PING_INTERVAL_S = 1.0
 MISSED_WHILE_FROZEN_MAX = 5
 """A process that a signal or a debugger has stopped is killed after this many missed pings."""
 START_TIMEOUT_MIN_S = 60.0
-"""A short ``startup_timeout`` is meant for the user's handlers, not for our own processes."""
+"""The least time that a process gets to start. A user who sets a shorter ``startup_timeout`` means
+it for the handlers, not for the cluster's own processes.
+"""
 END_GRACE_S = 3.0
 """Time that a process gets to end after its channel was closed."""
 
@@ -44,20 +48,26 @@ class SupervisedProcess(Generic[Sent, Received]):
     """
 
     name = "cluster"
-    """The source of its lines in the log."""
+    """The name under which the log shows the lines about this process."""
     log_event = "cluster"
     module = ""
     arguments: Sequence[str] = ()
     effect_of_restart = "the cluster goes on"
-    """What the log says about a restart."""
+    """The words that follow "restarting ..." in the log, and say what the restart means for
+    users.
+    """
     missed_pings_max = 30
-    """Limit for a process that is not frozen. It may be busy, or be in an endless loop."""
+    """A ready process is killed after this many missed pings, even if it is not frozen. The default
+    is generous, because a busy process cannot be told from one in an endless loop.
+    """
     backoff_max_s = DELAY_MAX_S
 
     def __init__(self, context: LauncherContext, *, is_wanted: bool = True) -> None:
         self.process: Process | None = None
         self.is_wanted = is_wanted
-        """False if no further process is started."""
+        """Whether the process should run. While this is False, it is neither started nor
+        restarted.
+        """
         self.was_ever_ready = False
         self.restarts = 0
         self.ping_s: float | None = None
@@ -67,7 +77,7 @@ class SupervisedProcess(Generic[Sent, Received]):
         self._policy = RestartPolicy(delay_max_s=self.backoff_max_s)
         self._ready_at: float | None = None
         self._ping_sent_at: float | None = None
-        """None while no ping is unanswered."""
+        """When the unanswered ping was sent; None if every ping has been answered."""
         self._missed_pings = 0
         self._restart_timer = ResettableTimer(context.loop)
         self._heartbeat_timer = ResettableTimer(context.loop)
@@ -106,16 +116,19 @@ class SupervisedProcess(Generic[Sent, Received]):
             self._channel.send(message)
 
     def stop(self) -> None:
-        """End the process for good. A subclass whose process has work to finish calls
-        ``ask_to_stop`` here."""
+        """End the process, and do not restart it. By default it is killed. A subclass whose process
+        has work to finish overrides this method, and calls ``ask_to_stop``.
+        """
         self.kill()
 
     def ask_to_stop(self, message: Sent, grace_s: float) -> None:
-        """Send the message that ends the process, and kill it if it runs after ``grace_s``."""
+        """Send the process a message that tells it to exit, and do not restart it. Kill it if it
+        still runs after ``grace_s``.
+        """
         self.is_wanted = False
         if self.process is not None:
             self.send(message)
-            self.process.signal(signal.SIGCONT)  # it may be frozen
+            self.process.signal(signal.SIGCONT)  # a frozen process could not read the message
             self._kill_timer.set(grace_s, self.kill)
 
     def kill(self) -> None:
@@ -146,11 +159,12 @@ class SupervisedProcess(Generic[Sent, Received]):
         return Process(command, self._context.loop.selector, self._on_output, outlives_sigterm=True)
 
     def _on_started(self) -> None:
-        """Send its settings to a process that has just been started."""
+        """Hook for subclasses: the process has just been started, and can be sent its settings."""
 
     def _on_ready(self) -> None:
-        """Hook for subclasses: the process has become ready. ``was_ever_ready`` is set
-        afterwards."""
+        """Hook for subclasses: the process has become ready. At the first call, ``was_ever_ready``
+        is still False.
+        """
 
     def _on_message(self, message: Received) -> None:
         """Hook for subclasses: handle a message that the child process has sent to the launcher."""
@@ -159,8 +173,9 @@ class SupervisedProcess(Generic[Sent, Received]):
         """Hook for subclasses: the child process has ended, whether or not it will be restarted."""
 
     def _on_failing(self, cause: str) -> None:
-        """Hook for subclasses: many starts in a row have failed. Clear ``is_wanted`` to start no
-        other process."""
+        """Hook for subclasses: many starts in a row have failed. To give up, set ``is_wanted`` to
+        False.
+        """
 
     def _fail_cluster(self, error: str, exit_code: int) -> None:
         """Start no further process, and end the cluster with this error."""
@@ -191,15 +206,19 @@ class SupervisedProcess(Generic[Sent, Received]):
             self._log(f"{what}; {next_step}{policy.log_note}", "warning")
 
     def _log_trouble(self, text: str) -> None:
-        """Log why a start fails, unless the log leaves out the failed starts by now."""
+        """Log a problem that the process has reported. Skip it if the process is still starting and
+        so many starts have failed that most of them are no longer logged.
+        """
         if self._ready_at is not None or self._policy.must_log:
             self._log(text, "warning")
 
     # --- heartbeat --------------------------------------------------------------------------------
 
     def _ping(self) -> None:
-        """Send the child process a heartbeat and schedule the next check. An unanswered one is not
-        sent again, because the socket loses none."""
+        """Send the process a ping, and schedule the next check. If the previous ping is still
+        unanswered, only count it as missed: the socket loses no message, so the process will still
+        get that ping.
+        """
         assert self._channel is not None
         if self._ping_sent_at is None:
             self._ping_sent_at = time.monotonic()
@@ -208,7 +227,9 @@ class SupervisedProcess(Generic[Sent, Received]):
         self._heartbeat_timer.set(PING_INTERVAL_S, self._check_heartbeat)
 
     def _startup_timeout(self) -> tuple[float, str]:
-        """Return the seconds of the ``startup_timeout`` that applies, and where it is set."""
+        """Return the ``startup_timeout`` of this process in seconds, and the name of the option
+        that sets it, for the log.
+        """
         return self._context.config.startup_timeout_s, "--startup-timeout"
 
     def _check_heartbeat(self) -> None:
@@ -230,7 +251,9 @@ class SupervisedProcess(Generic[Sent, Received]):
 
     def _receive(self, message: Message) -> None:
         if self._ready_at is not None:
-            self._missed_pings = 0  # the answer may wait behind many other messages
+            # Any message shows that the process is alive. Its answer to the ping may be queued
+            # behind many other messages.
+            self._missed_pings = 0
         if message["op"] != "pulse":
             self._on_message(cast(Received, message))
         elif self._ping_sent_at is not None:
@@ -243,7 +266,9 @@ class SupervisedProcess(Generic[Sent, Received]):
             return
         self._ready_at = time.monotonic()
         self._missed_pings = 0
-        self._ping()  # the first one has measured the start
+        # Ping again at once. The time of the first answer includes the start of the process, so it
+        # is useless as ``ping_s``.
+        self._ping()
         if self.is_wanted:
             if self.restarts:
                 self._log(f"back (pid {self.pid})")

@@ -1,4 +1,6 @@
-"""The cluster's log, which has the lines of all processes, and the feed of its events."""
+"""The cluster's log, which has the lines of all processes, and the feed from which commands read
+the cluster's events.
+"""
 
 import json
 import os
@@ -27,12 +29,14 @@ _WHY_DROPPED = "the buffer was full; print less, or read the log faster"
 LINES_MAX = 10_000
 OUTPUT_CHARACTERS_MAX = 4_000_000
 LAST_LINES = 200
-"""Lines of each process that a full buffer keeps. They hold the stack of a crash."""
+"""When the buffer is full, it still keeps this many of the latest lines of each process. If the
+process crashes, its stack is in these lines.
+"""
 _NumberedLine = tuple[int, str]
 
 
 EVENTS_MAX = 1000
-"""Number of events that are kept about requests, and again about everything else."""
+"""How many events about requests are kept. The same number of other events is kept beside them."""
 _OF_REQUESTS = {
     *("try_failed", "failed_over", "refused", "left_out"),
     *("handler_error", "app_error", "malformed"),
@@ -53,8 +57,9 @@ class Feed:
         """Called when the first subscriber is added and when the last one is removed."""
         self._of_requests: deque[tuple[int, Record]] = deque(maxlen=EVENTS_MAX)
         self._others: deque[tuple[int, Record]] = deque(maxlen=EVENTS_MAX)
-        """Kept separately, so that thousands of request events do not displace the events about
-        workers."""
+        """The events that are not about requests, each with its serial number. They are kept
+        separately, so that thousands of request events do not displace the events about workers.
+        """
         self._number = 0
         self._subscribers: list[Callable[[Record], None]] = []
 
@@ -64,8 +69,8 @@ class Feed:
 
     def publish(self, record: Record) -> None:
         self._number += 1
-        # An event from the balancer may lack this field, and the launcher must not fail because of
-        # that.
+        # Use ``get``: a record from the balancer may lack the field ``event``, and that must not
+        # crash the launcher.
         kept = self._of_requests if record.get("event") in _OF_REQUESTS else self._others
         kept.append((self._number, record))
         for callback in list(self._subscribers):
@@ -116,7 +121,9 @@ class LogBuffer:
             self.dropped += 1
 
     def add_output(self, source: str, line: str) -> None:
-        """Add a line that a process has printed. A full buffer keeps only its latest lines."""
+        """Buffer a line that a process has printed. Once the buffer is full, only the latest
+        LAST_LINES further lines of each process are kept.
+        """
         numbered = next(self._numbers), line
         if len(self._output) < LINES_MAX and self._output_characters < OUTPUT_CHARACTERS_MAX:
             self._output.append(numbered)
@@ -135,17 +142,20 @@ class LogBuffer:
 
 
 class Console:
-    """Write the log to stderr from a separate thread, because a terminal or pipe that is not read
+    """Writes the log to stderr from a separate thread, because a terminal or pipe that is not read
     must not block the launcher.
 
     Lines that exceed the buffer are dropped, and a later line says how many. Nothing is written
-    before ``release``, so that a start that fails for a clear reason prints only that reason.
+    until ``release`` is called. So a start that fails for a clear reason can print only that
+    reason.
     """
 
     def __init__(self, log_format: str, descriptor: int | None = None) -> None:
         """Start the thread that writes the log to ``descriptor``, by default to stderr."""
         self.feed = Feed()
-        """Receives all lines that have a field ``event``."""
+        """The feed of events. Each message that is written with the field ``event`` also goes
+        there.
+        """
         self._descriptor = _stderr() if descriptor is None else descriptor
         self._format = as_json if log_format == "json" else _as_text
         if log_format == "text" and _shows_colour(self._descriptor):
@@ -158,8 +168,9 @@ class Console:
         self._thread = start_launcher_thread(self._run, "console")
 
     def write(self, source: str, text: str, level: str = "info", **fields: Any) -> None:
-        """Write a message to the log. If it has several lines, all but the first begin with "|
-        "."""
+        """Write a message to the log. In a text log, each line of the message after the first is
+        marked with a leading "|".
+        """
         if "event" in fields:
             self.publish(source, text, level, **fields)
         line = self._format(source, text, level, fields)
@@ -173,8 +184,10 @@ class Console:
             self._wake.notify()
 
     def write_output(self, source: str, line: str, **about: Any) -> None:
-        """Write a line of a worker's output. The handler's own keys stay below ``fields``, so that
-        it cannot pass for the cluster or publish an event."""
+        """Write a line that a worker has printed. Keys that the handler has logged are nested under
+        ``fields``, so that a handler can neither imitate the cluster's own lines nor publish an
+        event.
+        """
         text, level = systemd.split_priority(line) if self._is_journal else (line, "info")
         records = read_records(line) if self._format is as_json else [OutputRecord(text, level)]
         for record in records:
@@ -201,9 +214,10 @@ class Console:
         self._thread.join(timeout_s)
 
     def _run(self) -> None:
-        # A write from the background of a terminal with `stty tostop` would raise SIGTTOU. The
-        # launcher takes that signal as a request for one worker less, so each line would remove a
-        # worker. A thread that blocks the signal may write (tty_ioctl(4)).
+        # If the cluster runs in the background of a terminal with `stty tostop`, each write would
+        # raise SIGTTOU. The launcher takes that signal as a request for one worker less, so each
+        # log line would remove a worker. A thread that blocks the signal may write without raising
+        # it (tty_ioctl(4)).
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
         self._write_lines()
 
@@ -221,7 +235,7 @@ class Console:
             try:
                 _write_all(self._descriptor, text.encode(errors="backslashreplace"))
             except OSError:
-                return  # the log cannot be read any more
+                return  # the reader of the log is gone, so stop writing
 
     def _has_work(self) -> bool:
         return self._is_closing or (not self._buffer.is_empty and not self._is_held)
@@ -237,7 +251,8 @@ def _write_all(descriptor: int, data: bytes) -> None:
     while data:
         try:
             data = data[os.write(descriptor, data) :]
-        except BlockingIOError:  # another process that shares it made it non-blocking
+        except BlockingIOError:
+            # Another process that shares this terminal or pipe has made it non-blocking.
             select.select([], [descriptor], [])
 
 

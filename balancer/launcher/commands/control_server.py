@@ -35,9 +35,13 @@ NAME_CHARACTERS_MAX = 64
 
 LINE_BYTES_MAX = 64 * 1024
 BACKLOG_BYTES_MAX = 4 * 1024 * 1024
-"""The status of a thousand workers is below 1 MiB."""
+"""The most bytes that may wait unsent for one client. That is ample for a status, which is below 1
+MiB even with a thousand workers.
+"""
 REQUESTS_MAX = 100
-"""Most requests that a client may send ahead of the first reply. With more it is disconnected."""
+"""The most requests that may wait on one connection while an earlier request is being answered. A
+client that sends more is disconnected.
+"""
 BALANCER_TIMEOUT_S = 1.0
 BALANCER_PACE_S = 0.02
 """Shortest interval between two queries to the balancer, however many clients wait for one."""
@@ -95,7 +99,8 @@ class ControlConnection:
 
     def _handle_next(self) -> None:
         if self._is_handling:
-            return  # answered immediately: the outer call continues
+            # ``answer`` was called from inside the loop below, which will handle the next request.
+            return
         self._is_handling = True
         while self._channel.is_open and self._requests and not self._is_waiting:
             self._is_waiting = True
@@ -120,12 +125,15 @@ class BalancerQueries:
         self._replies: list[OnAnswer] | None = None
         self._number = 0
         self._timer = ResettableTimer(loop)
-        """Due when the next query may be sent, or when the current one has taken too long."""
+        """Runs either when the next query may be sent, or when the query that was sent times
+        out.
+        """
         self._sent_at = float("-inf")
 
     def ask(self, query: Query, reply: OnAnswer) -> None:
-        """Queue a query to the balancer process. Its ``id`` is set when it is sent. ``reply`` is
-        called once, with the answer."""
+        """Queue a query for the balancer process. The query's ``id`` is set when it is sent.
+        ``reply`` is called once, with the answer, or with None if the balancer does not answer.
+        """
         for other, replies in self._waiting:
             if other == query:
                 replies.append(reply)
@@ -134,7 +142,9 @@ class BalancerQueries:
         self._schedule_next()
 
     def on_answer(self, number: int, answer: Answer | None) -> None:
-        """Pass the balancer's answer, or None after a timeout, to all who wait for it."""
+        """Pass the balancer's answer, or None after a timeout, to every caller that waits for
+        it.
+        """
         if number != self._number or self._replies is None:
             return
         replies = self._replies
@@ -190,14 +200,17 @@ class ControlServer:
         self.queries = BalancerQueries(self._loop, balancer)
         self._memory = MemoryReadings(self._loop)
         self._connections: dict[ControlConnection, None] = {}
-        """Open connections, ordered by their latest request, the oldest first."""
+        """The open connections, as an ordered set. The connection that has been inactive longest
+        comes first, and is the first candidate to be closed when there are too many.
+        """
         self._listener = listen(context.config.name, context.config.runtime_dir)
         self._is_accepting = False
         self._set_accepting(True)
 
     def restore(self) -> None:
-        """Accept connections again, at a new control socket if the old one was removed. Raise
-        OSError if that fails."""
+        """Create the control socket again if its file was removed, and resume accepting connections
+        if that was paused. Raise OSError if the socket cannot be created.
+        """
         config = self._context.config
         directory = self._context.directory
         if not directory.has(str(directory.path / CONTROL)):
@@ -225,7 +238,8 @@ class ControlServer:
         except (BlockingIOError, ConnectionError):
             return  # the client has disconnected already
         except OSError:
-            # Out of file descriptors. The connection would wake the loop without end.
+            # No file descriptors are left. The pending connection would wake the loop again and
+            # again, so stop accepting until ``restore`` is called.
             self._set_accepting(False)
             return
         if len(self._connections) >= CONNECTIONS_MAX:
@@ -238,7 +252,7 @@ class ControlServer:
         self._context.console.feed.unsubscribe(connection.send_event)
 
     def _ask(self, connection: ControlConnection, command: Message) -> None:
-        # Keep the most recently active connection last.
+        # Move the connection to the end, so that the least recently active one stays first.
         self._connections[connection] = self._connections.pop(connection, None)
         if command["op"] == "events":
             self._send_events(command, connection)
@@ -332,14 +346,17 @@ class ControlServer:
         if not connection.is_following:
             connection.answer({"op": "events", "count": len(latest)})
             return
-        feed.unsubscribe(connection.send_event)  # a second ``follow`` must not double the events
+        # Unsubscribe first, so that a client that sends ``follow`` twice gets each event once.
+        feed.unsubscribe(connection.send_event)
         feed.subscribe(connection.send_event)
         connection.answer(None)
 
     # --- what only the balancer knows -------------------------------------------------------------
 
     def status(self, reply: Reply) -> None:
-        """Reply with the cluster's status. The balancer's part is missing if it does not answer."""
+        """Call ``reply`` with the cluster's status. If the balancer does not answer in time, the
+        status lacks the balancer's figures.
+        """
 
         def combine(answer: Answer | None) -> None:
             counted = answer if answer and answer["op"] == "status" else None
@@ -360,7 +377,9 @@ class ControlServer:
 
 
 def _read_range(text: str) -> WorkerCount:
-    """Return the bounds in a text like "1..8". Raise CommandRefused if they make no sense."""
+    """Return the bounds of a range of workers such as "1..8". Raise CommandRefused if it is
+    invalid.
+    """
     try:
         count: WorkerCount = read_value(WORKERS, text, "workers")
     except ConfigError as error:

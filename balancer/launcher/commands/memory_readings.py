@@ -1,8 +1,9 @@
 """Measure the memory of the workers for the status, without delaying the launcher.
 
-A measurement takes 10 to 25 ms for each GiB of each worker, and runs only when the status is asked
-for. So the values of four workers of 500 MiB can be a few seconds old, and those of 256 such
-workers about two minutes. A worker that has not been measured yet has none.
+A measurement takes 10 to 25 ms for each GiB of each worker. It runs only when the status is asked
+for, and may use only a small share of a core. So the values for four workers of 500 MiB can be a
+few seconds old, and those for 256 such workers about two minutes. The status shows no value for a
+worker that has not been measured yet.
 """
 
 import time
@@ -19,14 +20,16 @@ WAIT_S = 0.2
 """Longest time that a status waits for a measurement. After that it shows the values so far."""
 POLL_INTERVAL_S = 0.002
 OUTDATED_AFTER_S = 60.0
-"""Values are discarded if their next measurement has been due for this long."""
+"""If nobody has asked for the status for this long after a new measurement became due, the old
+values are discarded instead of being shown.
+"""
 
 
 class MemoryReadings:
-    """A cache of the memory of processes, which a thread fills on demand.
+    """A cache of the memory use of processes, which a thread fills on demand.
 
-    One large process can take a tenth of a second to measure, and so can many small ones. The more
-    CPU time a measurement took, the longer its values are reused.
+    Measuring is expensive: one large process can take a tenth of a second, and so can many small
+    ones together. So the more CPU time a measurement took, the longer its values are reused.
     """
 
     def __init__(self, loop: Loop) -> None:

@@ -1,4 +1,9 @@
-"""Assemble the cluster's status from the launcher's state and the balancer's counters."""
+"""Assemble the cluster's status from the launcher's state and the balancer's counters.
+
+A *slot* is a worker's place in its pool, and has one row in the status. An *endpoint* is a worker
+that the launcher knows only by its address. A pool with a *range* (``-w 0..8``) has *spare* slots,
+which get a worker only on demand.
+"""
 
 import os
 import time
@@ -17,13 +22,15 @@ from balancer.launcher.workers.worker_slot import WorkerSlot
 from balancer.process.memory_use import MemoryUse
 
 _UP = ("idle", "busy", "overdue", "ejected")
-"""The states of a worker that runs."""
+"""The states, as the balancer reports them, in which a worker's process is running."""
 _WHY_SCALING = {
     "starting": "starts on demand",
     "connecting": "starts on demand",
     "stopping": "is not needed for now",
 }
-"""The states in which a pool with a range grows or shrinks, and their reasons."""
+"""The status texts for a worker that starts or stops because its pool grows or shrinks, by
+state.
+"""
 _UNKNOWN: WorkerFigures = {"state": "unknown", "why": "the balancer does not answer"}
 
 
@@ -77,8 +84,11 @@ def assemble(
 
 
 def _without_balancer(config: Config, supervisor: WorkerSupervisor) -> Figures:
-    """Return what stands in for the balancer's figures. Only the balancer knows the state of an
-    endpoint, or of a process that has been in rotation and is meant to stay there."""
+    """Return placeholder figures for a status when the balancer does not answer.
+
+    The state "unknown" goes to the workers whose state only the balancer knows: endpoints, and
+    local workers that have been ready for requests and are supposed to keep running.
+    """
     names = [
         slot.name
         for slot in supervisor
@@ -142,8 +152,12 @@ def _slot_status(
 
 
 def _is_scaling(slot: WorkerSlot) -> bool:
-    """Return True if a slot of a range gets or loses its worker, and not because of a failure. A
-    reload or a restart also fills a spare slot, with a successor."""
+    """Return True if this slot gains or loses its worker because its pool grows or shrinks, not
+    because of a failure.
+
+    That includes a spare slot that a reload or a restart fills to test the new code. Such a slot
+    has a starting process (``successor``) but no current one.
+    """
     if slot.state is SlotState.SPARE or slot.is_starting_on_demand:
         return True
     processes = slot.processes
@@ -214,7 +228,9 @@ def _pool_statuses(
 
 
 def _pool_sizes(pool: PoolConfig, supervisor: WorkerSupervisor) -> dict[str, int]:
-    """Count a pool's workers as ``scale`` does. Endpoints count only in a pool without others."""
+    """Return the numbers of workers of a pool, counted as the command ``scale`` counts them.
+    Endpoints are counted only in a pool for which the cluster starts no workers itself.
+    """
     slots = pool.own_slots or pool.slots
     spare = [slot for slot in slots if supervisor.is_spare(slot)]
     return {
@@ -263,9 +279,10 @@ def _memory(use: MemoryUse | None) -> dict[str, int | None]:
 
 
 def why_not(slot: WorkerSlot, state: str, figures: WorkerFigures, now: float) -> str:
-    """Return why a worker gets no requests, for the status; empty if it does get them.
+    """Return the status text that says why a worker gets no requests, or "" if it does get them.
 
-    ``state`` is the state that is shown, ``figures`` is what the balancer reports of the slot.
+    ``state`` is the state that the status shows. ``figures`` is what the balancer reports about the
+    worker.
     """
     if state in _UP or "why" in figures:
         return _why_not_up(state, figures)

@@ -1,6 +1,7 @@
 """Operations that a user can run on workers: drain, ready, restart, kill, scale, endpoints.
 
-Each returns a text that says what was done. It changes nothing if the result is there already.
+Each operation returns a text that says what was done. If the cluster is already in the state that
+the user asks for, the operation changes nothing, and says so.
 """
 
 from dataclasses import replace
@@ -67,7 +68,9 @@ class Operations:
         return CommandResult(f"{worker} finishes its current request, then stops")
 
     def ready(self, worker: str) -> CommandResult:
-        """Start a worker that was drained, or that is not restarted by itself."""
+        """Start a worker that is down and would stay down: one that was drained, has failed, or has
+        died with restarts switched off.
+        """
         slot = self._slot(worker)
         if slot.state is SlotState.SPARE:
             return CommandResult(f"{worker} starts when a request needs it", False)
@@ -126,10 +129,10 @@ class Operations:
             raise CommandRefused(f"{worker} is an endpoint: stop it where it was started")
 
     def restart_older(self, worker: str | None, since: float) -> bool:
-        """Restart the workers whose processes are older than ``since``, for ``restart --wait``.
+        """Restart the named worker, or all workers, if their processes are older than ``since``.
 
-        Return True when no older process is left. Raise CommandRefused if a new one could not
-        start.
+        ``restart --wait`` calls this repeatedly. Return True when no older process is left. Raise
+        CommandRefused if a new process could not start.
         """
         if self._context.config.on is not None:
             self._check_on_engine(worker)
@@ -188,7 +191,8 @@ class Operations:
             self._dask.send({"op": "kill", "worker": worker})
             return CommandResult(f"{worker} is killed")
         slot = self._slot(worker)
-        # The current process comes first. A drained worker may have one that has not finished.
+        # Take the first living process. That is the current one if there is one. A drained worker
+        # has none, but may still have an old process that is finishing its request.
         process = next((process for process in slot.processes if process.is_alive), None)
         if process is None:
             return CommandResult(f"{worker} is down already", False)
@@ -220,8 +224,9 @@ class Operations:
         return CommandResult(f"pool {pool_name} goes from {pool.count} to {workers}")
 
     def scale_by(self, step: int) -> CommandResult:
-        """Add workers to the first pool that has a handler; a negative ``step`` removes them.
-        In a range, the upper bound moves."""
+        """Add ``step`` workers to the first pool that has a handler, or remove workers if ``step``
+        is negative. If the pool has a range of workers, move its upper bound.
+        """
         pool = next((pool for pool in self._context.config.pools if pool.handler), None)
         if pool is None:
             raise CommandRefused("there are only endpoints here: nothing to start or stop")
@@ -247,7 +252,9 @@ class Operations:
         removed = len(before - after)
         kept = len(before & after)
         text = f"pool {pool_name}: {added} added, {removed} removed, {kept} kept"
-        if not after:  # A user who expected to see the list needs it to undo the command.
+        # A user may have given no addresses in the hope of seeing the list. Show the old list, so
+        # that the command can be undone.
+        if not after:
             text += f"; its list is now empty, and had {' '.join(sorted(before))}"
         return CommandResult(text)
 
@@ -305,6 +312,8 @@ class Operations:
 
 
 def _first_spare(slots: list[WorkerSlot], other_than: set[str]) -> list[WorkerSlot]:
-    """Return the first spare slot of each pool, but not of the pools with these names."""
+    """Return the first spare slot of each pool that is not named in ``other_than``. A slot is spare
+    if it gets a worker only on demand.
+    """
     spare = [one for one in slots if one.state is SlotState.SPARE and one.pool not in other_than]
     return list({one.pool: one for one in reversed(spare)}.values())

@@ -1,12 +1,13 @@
-"""Reload the configuration, or only the handlers' code: import the handlers, then replace the
-workers.
+"""Reload the configuration, or only the handlers' code. First test that the handlers can be
+imported, then replace the workers.
 
 New pools and workers are added. Those that the configuration no longer names are removed at the
 end. If a pool changes both its handler and its routes, its old workers get requests for the new
 routes until they are replaced.
 
-After a save, all workers are replaced at once, but those of a range in turn. A slow import then
-counts twice: once for the check, and once in the new workers.
+When a file is saved under ``--reload``, all workers are replaced at once, except in pools with a
+range of workers, where they are replaced in turn. With a slow import, the user waits twice for it:
+once in the test, and once in the new workers.
 """
 
 from collections.abc import Callable
@@ -31,7 +32,9 @@ _FIXED_OPTIONS = (
     *("app", "retry_post", "trusted_proxies", "allow_plain_http", "otel"),
 )
 _FIELDS = {"max_body": "limits.max_body_bytes", "ipc_access": "ipc_mode"}
-"""The fields of ``Config`` that are not named after their option."""
+"""The attribute of ``Config`` for each option in _FIXED_OPTIONS whose attribute has another
+name.
+"""
 
 
 def missing_package() -> str:
@@ -103,7 +106,7 @@ class Reload:
         self._must_read = False
         """True if the next reload also reads the configuration."""
         self._refusal = ""
-        """Why the latest reload was refused, if it was."""
+        """The reason why the latest reload was refused, or ""."""
         self._waiter_on_dask: float | None = None
         self.watcher = SourceWatcher(context, self._begin)
 
@@ -114,8 +117,9 @@ class Reload:
         self._begin()
 
     def result(self) -> str | None:
-        """Return None while a reload is under way. Then return why the latest one has failed, or an
-        empty text."""
+        """Return None while a reload is under way. Afterwards return the reason why it has failed,
+        or "" if it has succeeded.
+        """
         rolling_restart = self._supervisor.rolling_restart
         if self._refusal:
             return self._refusal
@@ -127,7 +131,9 @@ class Reload:
         return rolling_restart.reload_failure or (None if endpoints.pending else endpoints.failure)
 
     def _begin(self) -> None:
-        """Start a reload. If an earlier one still test-imports its handlers, start after that."""
+        """Start a reload. If an earlier reload is still testing its handlers, start when that test
+        ends.
+        """
         if self._check is not None:
             self._must_start_again = True
             return
@@ -144,16 +150,18 @@ class Reload:
             except ConfigError as error:
                 self._refuse("configuration", str(error))
                 return
-            except FileNotFoundError:  # a relative path has no meaning
+            except FileNotFoundError:  # the working directory was deleted, so relative paths fail
                 self._refuse("configuration", f"{self._context.project_path} is missing")
                 return
         config = new_config or self._context.config
         if config.on is not None:
-            # This machine may lack what the handlers import.
+            # The workers run on Dask. Do not test the import here, because this machine may lack
+            # packages that the handlers need.
             self._waiter_on_dask = monotonic()
             self._dask.reload(config, self._waiter_on_dask)
             return
-        # The check would be a second process, and the import may take the GPU or the lock.
+        # Do not test the pools with ``stop_first``. The test would run beside their workers, and
+        # the import may need something that only one process can hold, such as a GPU or a lock.
         checked = tuple(pool for pool in config.pools if not config.stops_first(pool))
         self._check = HandlersCheck(
             self._context.loop,
@@ -202,14 +210,14 @@ def refuse_what_cannot_change(old: Config, new: Config) -> None:
     for name in _FIXED_OPTIONS:
         before, after = map(attrgetter(_FIELDS.get(name, name)), (old, new))
         if before != after:
-            # The arguments of an application's factory may be secret.
+            # Do not show the values of ``app``: the arguments of its factory may hold secrets.
             change = "" if name == "app" else f" (from {before} to {after})"
             raise ConfigError(
                 f"{name} cannot change while the cluster runs{change}: stop it and start it again"
             )
     if new.limits.client_limit > old.limits.client_limit:
-        # The ROUTER's limit for unread replies is fixed when it binds; later changes have no
-        # effect.
+        # The balancer derives its limit of unread replies per client from ``client_limit`` when it
+        # starts, and a reload does not update that limit.
         raise ConfigError(
             f"client_limit can be lowered but not raised (from {old.limits.client_limit} to "
             f"{new.limits.client_limit}) while the cluster runs: stop it and start it again"

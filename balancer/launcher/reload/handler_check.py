@@ -33,15 +33,17 @@ class CheckResult:
     error: str = ""
     """Why the handler cannot be used, in one line; empty if it can."""
     is_unknown: bool = False
-    """True if there is no such handler, because the configuration names the wrong one."""
+    """True if the handler does not exist, which means that the configuration has a wrong name."""
     traceback: str = ""
     """Traceback of the exception that user code raised, if any."""
     import_s: float = 0.0
     """Duration of a successful import."""
     not_preloaded: str | None = None
-    """Why no worker could be forked from a template; empty if one could, None if not checked."""
+    """The reason why workers could not be forked from a process that has loaded this handler (a
+    template, for ``--preload``). It is "" if they could, and None if that was not checked.
+    """
     left_out: str = ""
-    """What the template has and its workers lack, such as threads."""
+    """A note on what forked workers would not inherit from their template, such as its threads."""
 
     @property
     def is_ok(self) -> bool:
@@ -49,12 +51,11 @@ class CheckResult:
 
 
 class HandlersCheck:
-    """Import all handlers in parallel and report the results in the handlers' order.
+    """Imports all handlers in parallel, and reports the results in the handlers' order.
 
-    No handler is called. A class is instantiated only with ``checks_preload``, as its template
-    would do. The check begins at once, and the caller runs
-    the ``loop``. ``on_done`` is called once, after every process has ended, but never after
-    ``kill``.
+    No handler is called. A handler that is a class is instantiated only with ``checks_preload``, as
+    it would be for ``--preload``. The check begins at once, and the caller must run ``loop``.
+    ``on_done`` is called once, after every process has ended, but never after ``kill``.
     """
 
     def __init__(
@@ -91,7 +92,8 @@ class HandlersCheck:
                     environment = template_environment(environment)
                     template = ["--template"]
             arguments = [what_to_load(config, handler), *options, *template]
-            # A worker refuses concurrency for a handler with batch().
+            # Pass the highest concurrency of the handler's pools, so that the check also finds a
+            # handler with ``batch()``, which a worker refuses to run concurrently.
             arguments += concurrency_arguments(max(map(config.concurrency_of, pools)))
             return Process(
                 [*python("balancer.worker", executable), *arguments],
@@ -208,6 +210,6 @@ class _Import:
                 self._conclude("it sent an invalid message to the launcher")
 
     def _conclude(self, error: str, traceback: str = "", is_unknown: bool = False) -> None:
-        """Store whether the handler's test import succeeded, unless a result is stored already."""
+        """Store a failure as the result of this import, unless a result is stored already."""
         if self.result is None:
             self.result = CheckResult(self._handler, error, is_unknown, traceback)

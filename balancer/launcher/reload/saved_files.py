@@ -21,9 +21,13 @@ from balancer.process import parent_death
 QUIET_MS = 50
 """Files that are saved with shorter pauses than this are reported together."""
 WAIT_MAX_MS = 400
-"""A save is reported after this time even if files keep changing, such as a handler's output."""
+"""Saved files are reported after this time at the latest, even if files keep changing, for example
+because a handler writes them.
+"""
 STARTED_AFTER_MS = 100
-"""``watch`` does not say when it has begun, so its first timeout is the sign."""
+"""The timeout of ``watchfiles.watch``. That function does not say when it has begun to watch, so
+its first timeout is taken as the sign that it has.
+"""
 
 
 class SourceFilter(PythonFilter):
@@ -33,8 +37,10 @@ class SourceFilter(PythonFilter):
 
 
 def source_folders(project: Path, import_path: Sequence[str]) -> list[Path]:
-    """Return the folders to watch: the project's, and those of ``import_path`` that hold neither
-    installed packages nor the standard library. Leave out folders that lie in another one."""
+    """Return the folders to watch: the project's, and those in ``import_path`` that hold neither
+    installed packages nor the standard library. Leave out a folder that lies inside another one of
+    the result.
+    """
     names = ("stdlib", "platstdlib", "purelib", "platlib")
     installed = {Path(sysconfig.get_path(name)).resolve() for name in names}
     installed.add(Path(__file__).resolve().parents[3])  # where this package is
@@ -46,11 +52,12 @@ def source_folders(project: Path, import_path: Sequence[str]) -> list[Path]:
 
 
 def reports(project: Path, folders: Sequence[Path]) -> Iterator[Message | None]:
-    """Watch the folders, and yield the messages for the launcher: one when a watch has begun, then
-    one for each group of saved files. Yield None several times a second in between.
+    """Watch the folders, and yield the messages for the launcher: one when watching has begun, then
+    one for each group of saved files. In between, yield None several times a second, so that the
+    caller can answer the launcher's pings.
 
-    A watch stays with a folder that is renamed or deleted. So it begins again when a path leads to
-    another folder, which counts as saved.
+    The system keeps watching a folder that is renamed or deleted, not its path. So if a deploy puts
+    another folder at a watched path, watching begins again, and that folder is reported as saved.
     """
     is_first = True
     while True:
@@ -70,7 +77,8 @@ def reports(project: Path, folders: Sequence[Path]) -> Iterator[Message | None]:
                     os.path.samestat(status, path.stat()) for path, status in opened.items()
                 ):
                     break
-        time.sleep(STARTED_AFTER_MS / 1000)  # a deploy may be under way
+        # A folder has changed or is missing. Give a deploy that is under way a moment to finish.
+        time.sleep(STARTED_AFTER_MS / 1000)
         yield None
 
 
@@ -79,7 +87,9 @@ def _present(folders: Sequence[Path]) -> list[Path]:
 
 
 def _hold(folder: Path, stack: contextlib.ExitStack) -> os.stat_result:
-    """Keep a folder open, so that no new one gets its inode number. Return its status."""
+    """Open a folder until ``stack`` is closed, and return its ``stat`` result. While it is open, a
+    folder that replaces it cannot get the same inode number, so the two can be told apart.
+    """
     descriptor = os.open(folder, os.O_RDONLY)
     stack.callback(os.close, descriptor)
     return os.fstat(descriptor)
@@ -106,7 +116,7 @@ def forget_bytecode(paths: Iterable[str]) -> None:
     """Delete the cached bytecode of these files. Python would reuse it for a file that has the same
     size as before and was saved in the same second."""
     for path in paths:
-        with contextlib.suppress(OSError):  # there is none
+        with contextlib.suppress(OSError):  # the file may have no cached bytecode
             os.unlink(cache_from_source(path))
 
 
@@ -115,7 +125,7 @@ def main() -> None:
     the workers' import path."""
     connection = parent_death.attach_to_launcher()
     selector = selectors.DefaultSelector()
-    # The launcher sends nothing but pings.
+    # The launcher sends only pings, so answer each message by sending it back.
     launcher: Channel = Channel(connection, selector, lambda ping: launcher.send(ping), sys.exit)
     project = Path(sys.argv[1])
     try:
@@ -124,7 +134,8 @@ def main() -> None:
                 launcher.send(message)
             for key, _ in selector.select(0):
                 key.data()
-    # watchfiles raises either, for example at the system's limit for watched folders.
+    # watchfiles raises either of these types, for example when the system's limit for watched
+    # folders is reached.
     except (OSError, RuntimeError) as error:
         launcher.send({"op": "cannot_watch", "error": str(error)})
 

@@ -1,4 +1,6 @@
-"""Start and configure the balancer process, log its messages, and store at-most-once ids."""
+"""Start and configure the balancer process, log its messages, and remember the ids of the requests
+that must run at most once.
+"""
 
 import os
 from collections.abc import Callable
@@ -13,20 +15,23 @@ from balancer.process.child_process import Process
 class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
     """The supervised balancer process. ``is_wanted`` is False once the cluster is shutting down.
 
-    Messages sent while it is down are lost. ``on_start`` is therefore called for each new process,
-    and sends all that this must know.
+    Messages that are sent while the balancer is down are lost. So ``on_start`` is called for each
+    new balancer process, and must send it everything that it needs to know.
 
-    The launcher keeps the ids of ``once`` requests that a balancer gave to workers, because the
-    next balancer must refuse them. The ids are lost when the launcher ends. Clients therefore learn
-    the id of this cluster run (``life``), and send no ``once`` request again to a cluster with
-    another id.
+    A ``once`` request must not run twice, even if its client sends it again after the balancer has
+    died. So the launcher keeps the ids of the ``once`` requests that were given to workers, and the
+    next balancer refuses them. These ids are lost when the launcher ends. Clients therefore learn
+    the id of this run of the cluster (``life``), and never resend a ``once`` request to a cluster
+    with another id.
     """
 
     name = "balancer"
     log_event = "balancer"
     module = "balancer.server"
     effect_of_restart = "the workers go on"
-    missed_pings_max = 5  # no turn of its loop is long, and every request waits for it
+    # Give up on the balancer early: its loop never has a reason to be busy for long, and all
+    # requests wait while it hangs.
+    missed_pings_max = 5
     backoff_max_s = 1.0
 
     def __init__(
@@ -42,7 +47,9 @@ class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
         self._on_start = on_start
         self._cluster_run_id = os.urandom(8).hex()
         self._once_ids: dict[str, None] = {}
-        """Ids of the latest ``once`` requests, oldest first."""
+        """The ids of the latest ``once`` requests, oldest first. The dict serves as an ordered
+        set.
+        """
         self._was_killed = False
         context.console.feed.on_watched = self._send_watch_state
 

@@ -1,4 +1,8 @@
-"""The launcher's side of the Dask process: send it commands, pass on its workers' addresses."""
+"""The launcher's side of the Dask process: send it commands, pass on its workers' addresses.
+
+A *slot* is a worker's place in its pool. In a pool with a range of workers (``-w 0..8``), a *spare*
+slot has no worker until the balancer asks for one.
+"""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -15,11 +19,15 @@ from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.net.keys.key_file import create_key_file
 
 STOP_MARGIN_S = 7.0
-"""The Dask process gives a silent machine up after 5 s. A busy one may need that to clean up."""
+"""How long the Dask process gets to end, in addition to the workers' ``stop_grace``. It waits up to
+5 s for a machine that is silent, because a busy machine may need that long to clean up.
+"""
 
 
 class DaskProcess(SupervisedProcess[DaskCommand, Message]):
-    """The supervised process that runs workers on a Dask cluster (``--on``). They end with it."""
+    """The supervised process that runs workers on a Dask cluster (``--on``). If this process ends,
+    all its workers end, too.
+    """
 
     name = "dask"
     module = "balancer.dask_engine.engine"
@@ -30,13 +38,17 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         self._supervisor = supervisor
         self._had_workers = False
         self._restart_errors: dict[float, str | None] = {}
-        """The result for each command that waits for a restart; None while it is under way."""
+        """The result of each restart or reload that a command waits for, by the command's
+        ``waiter`` id. It is None while the restart is under way, and then the error or "".
+        """
         self._spares = DaskSpares(context, supervisor)
         if self.is_wanted:
             self._spares.follow_config()
             key = Path(str(context.worker_key))
             create_key_file(str(key))
-            context.directory.write_secret(key.name, key.read_text().strip())  # to restore it
+            # Register the key with the runtime directory, so that the file is written again if the
+            # directory is removed.
+            context.directory.write_secret(key.name, key.read_text().strip())
 
     def scale(self) -> None:
         """Tell the Dask process the new numbers of workers in the latest configuration."""
@@ -66,17 +78,21 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
             self.send({"op": "restart", "worker": worker, "waiter": waiter})
 
     def poll_restart(self, worker: str | None, waiter: float) -> str | None:
-        """Start a restart of workers on Dask, or check on it if the command ``waiter`` has asked
-        before. Return None while it is under way, then its error or an empty text."""
+        """Start a restart of workers on Dask, or check on its progress. ``waiter`` identifies the
+        command that asks, and only its first call starts the restart. Return None while the restart
+        is under way, and afterwards its error, or "" if it has succeeded.
+        """
         if waiter not in self._restart_errors:
             self._restart_errors[waiter] = None
             self.restart(worker, waiter)
         return None if self._restart_errors[waiter] is None else self._restart_errors.pop(waiter)
 
     def poll_reload(self, waiter: float) -> str | None:
-        """Return None while the reload with this ``waiter`` is under way, then its error or an
-        empty text."""
-        # A new process of the engine has loaded the latest configuration.
+        """Return None while the reload with this ``waiter`` id is under way, and afterwards its
+        error, or "" if it has succeeded.
+        """
+        # The entry is missing if the Dask process was restarted meanwhile. That counts as success,
+        # because the new process has loaded the latest configuration.
         return self._restart_errors.get(waiter, "")
 
     def on_start_asked(self, slot: str) -> None:
@@ -95,7 +111,9 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         self._spares.tell_balancer()
 
     def _make_spare(self, slot: str) -> bool:
-        """Have the slot's worker stopped. Return False if the slot is spare already, or gone."""
+        """Make the slot spare, which stops its worker. Return False if the slot is spare already,
+        or is no longer configured.
+        """
         if not self._spares.stop(slot):
             return False
         self._place(self._context.endpoints.placed)
@@ -104,7 +122,9 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         return True
 
     def _give_up(self, slot: str) -> None:
-        """Stop trying to start a worker in this slot, unless its pool needs it at all times."""
+        """Stop trying to start a worker in this slot, and make it spare. Do nothing if the pool
+        would then be below the lower bound of its range.
+        """
         if self._spares.is_above_lower_bound(slot) and self._make_spare(slot):
             text = "cannot start; it is tried again when a request needs it"
             self._context.console.write(slot, text, "warning", event="failed", worker=slot)
@@ -113,8 +133,10 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         self.send({"op": "spare", "spare": sorted(self._spares.names)})
 
     def _place(self, addresses: Mapping[str, Sequence[str]]) -> bool:
-        """Record the workers' addresses by pool; return True if they have changed. A spare slot
-        gets none: the Dask process may not know yet that it is spare."""
+        """Record the workers' addresses by pool, and return True if they have changed. Drop the
+        address of a spare slot: the Dask process may have listed it before it learned that the slot
+        is spare.
+        """
         placed = {
             pool: [
                 "" if slot_name(pool, number) in self._spares.names else address
@@ -131,7 +153,9 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         self.ask_to_stop({"op": "stop"}, self._context.config.stop_grace_s + STOP_MARGIN_S)
 
     def _on_started(self) -> None:
-        self._restart_errors.clear()  # the new process is asked again
+        # The new process knows nothing of earlier restarts. A command that still waits for one
+        # starts it again with its next ``poll_restart``.
+        self._restart_errors.clear()
         self._spares.starting.clear()
         self._send_config("start")
 

@@ -1,4 +1,8 @@
-"""Keep track of the spare slots of pools on Dask, and tell the balancer of each change."""
+"""Keep track of the spare slots of pools on Dask, and tell the balancer of each change.
+
+A *slot* is a worker's place in its pool. In a pool with a range of workers (``-w 0..8``), a *spare*
+slot has no worker until the balancer asks for one.
+"""
 
 from collections.abc import Iterable
 
@@ -10,8 +14,8 @@ from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 class DaskSpares:
     """The slots on Dask that get a worker only on demand.
 
-    A slot that becomes spare is not free until the Dask process reports that its last process has
-    ended. Only a free slot starts a worker.
+    When a slot becomes spare, its worker may still be running. The slot is *free* once the Dask
+    process reports that this worker has ended. A new worker starts only in a free slot.
     """
 
     def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor) -> None:
@@ -19,14 +23,18 @@ class DaskSpares:
         self._supervisor = supervisor
         self.names = supervisor.spare_on_engine
         self.starting = supervisor.starting_on_engine
-        """The slots that were spare, until their worker is in use or has failed."""
+        """The slots that have just stopped being spare. A slot stays here until the balancer uses
+        its new worker, or that worker has failed.
+        """
         self._free: set[str] = set()
         self._pools: dict[str, PoolConfig] = {}
-        """By slot, spare or not."""
+        """The pool of every configured slot, by the slot's name."""
 
     def follow_config(self) -> None:
-        """Apply the latest numbers of workers. A new slot of a range is spare, unless it is one of
-        those with which the cluster starts."""
+        """Apply the numbers of workers in the latest configuration. In a pool with a range, each
+        new slot begins as a spare one, except for the first slots, whose workers start with the
+        cluster.
+        """
         pools = self._context.config.pools
         for pool in pools:
             if pool.workers_min is not None:
@@ -38,13 +46,15 @@ class DaskSpares:
         self._free &= self.names
 
     def tell_balancer(self) -> None:
-        """Name the spare slots to a balancer that has just got a configuration."""
+        """Tell the balancer which slots are spare. Call this after sending it a configuration."""
         for slot in self._pools:
             if slot in self.names:
                 self._tell(slot)
 
     def start(self, slot: str) -> bool:
-        """Let a free slot have a worker. Return False if it is not free."""
+        """If the slot is free, make it stop being spare and return True. Otherwise return False. In
+        both cases, tell the balancer the slot's state.
+        """
         is_free = slot in self._free
         if is_free:
             self._free.remove(slot)
@@ -63,7 +73,7 @@ class DaskSpares:
         return True
 
     def is_above_lower_bound(self, slot: str) -> bool:
-        """Return True if the slot's pool may have one worker less."""
+        """Return True if the slot's pool has more workers than the lower bound of its range."""
         pool = self._pools.get(slot)
         return pool is not None and self._number_now(pool) > pool.count.least
 

@@ -15,9 +15,13 @@ INTERVAL_S = 1.0
 
 
 CHANCE_MIN = 1e-7
-"""An address has left when random draws would miss it for so long with a smaller chance."""
+"""A known address is dropped when the probability is below this value that it still exists and
+random answers have merely missed it all this time.
+"""
 SHARE_MIN = 0.01
-"""Bounds the number of addresses if a name has new ones in every answer."""
+"""The lowest probability that we assume for an existing address to appear in an answer. Without
+this floor, the known addresses of a name with new ones in every answer would grow without limit.
+"""
 REPEATS_MIN = 5
 REPEATS_AFTER_SWAP = 10
 REPEATS_MAX = 120
@@ -26,19 +30,23 @@ REPEATS_MAX = 120
 class KnownAddresses:
     """The addresses of one DNS name, collected over answers that may each be partial.
 
-    Consul, for example, answers with three addresses that it draws at random. An address is added
-    at once. It is dropped when it is missing from too many different answers, or when one answer is
-    repeated so often that it must be complete.
+    Consul, for example, answers with three addresses that it draws at random. A new address is
+    added at once. An address is dropped when it has been missing from too many different answers,
+    or when an answer without it is repeated so often that this answer must be complete.
     """
 
     def __init__(self, found: Iterable[str] = ()) -> None:
         self._chances = dict.fromkeys(found, 1.0)
-        """By address: the chance that all draws since its last answer have missed it."""
+        """By address: the probability that random answers would have missed this address every time
+        since it last appeared, if it still exists.
+        """
         self._answer = set(self._chances)
         self._repeats = 0
         self._repeats_needed = REPEATS_MIN
         self._dropped: set[str] = set()
-        """The addresses that the latest repeated answer has removed."""
+        """The addresses that were dropped the last time that a repeated answer was taken as
+        complete.
+        """
 
     def update(self, addresses: Iterable[str]) -> list[str]:
         """Record the next DNS answer, and return the addresses that the name has now."""
@@ -54,8 +62,10 @@ class KnownAddresses:
     def _on_other_answer(self, answer: set[str]) -> None:
         added = answer - self._answer
         if added and self._answer - answer:
-            # If an address has returned, the previous answer was partial although it was repeated.
-            # A cache does that, and will do it again.
+            # The answer has swapped some addresses for others, so answers may be partial: require
+            # more repeats before one counts as complete. If an address that we knew has come back,
+            # the previous answer was partial however often it was repeated. A DNS cache causes that
+            # and will do so again, so require several times as many repeats.
             has_returned = any(one in self._chances or one in self._dropped for one in added)
             needed = REPEATS_AFTER_SWAP + 3 * self._repeats * has_returned
             self._repeats_needed = min(max(self._repeats_needed, needed), REPEATS_MAX)
@@ -73,7 +83,8 @@ def look_up(name: str) -> Message:
         records = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as error:
         return {"error": getattr(error, "strerror", None) or str(error)}
-    # A worker with addresses of both kinds must not count as two.
+    # Use the IPv6 addresses only if the name has no IPv4 address. Otherwise a worker that has both
+    # would count as two workers.
     hosts = {str(address[0]) for family, *_, address in records if family == socket.AF_INET}
     hosts = hosts or {f"[{address[0]}]" for *_, address in records}
     return {"addresses": [f"tcp://{one}" for one in sorted(hosts)]}
@@ -82,8 +93,10 @@ def look_up(name: str) -> Message:
 def follow(
     name: str, found: Iterable[str], must_stop: threading.Event, report: Callable[[Message], None]
 ) -> None:
-    """Look the name up every second until ``must_stop``, and report each changed result. ``found``
-    has the addresses that an earlier process has reported."""
+    """Look the name up every second until ``must_stop`` is set, and report each result that differs
+    from the previous one. ``found`` holds the addresses that an earlier DNS process has reported,
+    if this process replaces one.
+    """
     previous, known = None, KnownAddresses(found)
     while not must_stop.is_set():
         result = look_up(name)

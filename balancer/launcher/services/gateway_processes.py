@@ -1,4 +1,4 @@
-"""The launcher's side of the HTTP gateway, the dashboard and the gateway for CURVE clients."""
+"""The launcher's side of the HTTP gateway, the dashboard and the gateway for encrypted clients."""
 
 import contextlib
 import socket
@@ -15,19 +15,20 @@ from balancer.web.address import CannotBind, WebListener, send_listener
 TOKEN_FILE = "dashboard.token"
 HTTP_STOP_GRACE_S = 2.0
 CURVE_STOP_GRACE_S = 3.0
-"""Time that the gateway gets to send its last replies."""
+"""Time that the gateway for encrypted clients gets to send its last replies."""
 
 
 class WebProcess(SupervisedProcess[Message, Message]):
     """A supervised web server.
 
-    The launcher binds the address, so that connections wait while the process is replaced. Failures
-    of the server do not affect the cluster. Only if it cannot listen or serve when the cluster
-    starts, the cluster ends.
+    The launcher binds the address and passes the socket to the process, so that connections wait
+    instead of being refused while the process is replaced. If the server cannot listen or serve
+    when the cluster starts, the cluster ends. Later failures of the server do not affect the
+    cluster.
     """
 
     flag = ""
-    """The option that sets the address."""
+    """The command line option that sets this server's address, such as ``--http``."""
 
     def __init__(self, context: LauncherContext, address: str | socket.socket | None) -> None:
         """Prepare a server at ``address``. With None, no process is ever started."""
@@ -69,7 +70,8 @@ class WebProcess(SupervisedProcess[Message, Message]):
     def _on_started(self) -> None:
         assert self.process is not None
         assert self._listener is not None
-        with contextlib.suppress(OSError):  # it has ended already, and will be restarted
+        # If the process has ended already, ignore the error: it will be restarted.
+        with contextlib.suppress(OSError):
             send_listener(self.process.connection, self._listener.socket)
         config = self._context.config
         access = {
@@ -107,12 +109,14 @@ class HttpProcess(WebProcess):
         self._supervisor = supervisor
         self._drain_ends_at: float | None = None
         self._told: Message = {}
-        """The latest description of the cluster that was sent."""
+        """The description of the cluster that the gateway was last sent, to detect changes."""
 
     def configuration(self) -> Message:
         self._told = self._cluster()
         config = self._context.config
-        # An application checks host names itself, and a container is reached under any name.
+        # The gateway checks the Host header unless it serves an application, which checks host
+        # names itself, or plain HTTP is allowed, as in a container that is reached under any name.
+        # With ``allowed_hosts`` it always checks.
         checks_host = bool(config.allowed_hosts or not (config.app or config.allow_plain_http))
         return {
             "name": config.name,
@@ -135,12 +139,14 @@ class HttpProcess(WebProcess):
 
     def drain(self, timeout_s: float) -> None:
         """Tell the gateway to refuse new requests, because the cluster is about to stop. Its
-        clients get this long to read their responses."""
+        clients get ``timeout_s`` to read their responses.
+        """
         self._drain_ends_at = time.monotonic() + timeout_s
         if self.is_wanted:
             self.send({"op": "drain"})
         else:
-            self.stop()  # again, with less time
+            # It is stopping already. Ask again, to apply the new and shorter time limit.
+            self.stop()
 
     def stop_grace_s(self) -> float:
         return HTTP_STOP_GRACE_S + max(0.0, (self._drain_ends_at or 0.0) - time.monotonic())
@@ -190,7 +196,8 @@ class DashboardProcess(WebProcess):
         self._token: str | None = None
         """Token that authorizes changes to the cluster; None if the page is read-only."""
         if config.dashboard is not None and config.dashboard_admin:
-            import secrets  # Loads OpenSSL, which would delay the start of every cluster.
+            # Imported only here, because it loads OpenSSL, which would delay every cluster's start.
+            import secrets
 
             self._token = secrets.token_urlsafe(24)
 
@@ -205,13 +212,15 @@ class DashboardProcess(WebProcess):
 
 
 class CurveProcess(SupervisedProcess[Message, Message]):
-    """The supervised gateway process for encrypted client connections. If the cluster's address
-    needs the key, it listens there in place of the balancer."""
+    """The supervised gateway process for encrypted client connections. If clients need the key,
+    this gateway listens at the cluster's address in place of the balancer.
+    """
 
     name = "gateway"
     module = "balancer.remote.curve_gateway"
     effect_of_restart = "and its clients connect again"
-    missed_pings_max = 5  # it only copies bytes, so no turn of its loop is long
+    # Give up on the gateway early: it only copies bytes, so its loop is never busy for long.
+    missed_pings_max = 5
 
     def __init__(self, context: LauncherContext, on_listening: Callable[[], None]) -> None:
         super().__init__(context, is_wanted=context.config.clients_need_key)

@@ -14,18 +14,24 @@ from balancer.process.output_records import RECORDS_VARIABLE
 from balancer.text.units import format_duration_s
 
 STOP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
-"""Signal that tells a worker to stop. It is not SIGTERM, because a service manager sends that to
-workers, too, and they are needed until the balancer has answered everything. Hardly any library
-uses this one."""
+"""The signal that tells a worker to stop. It cannot be SIGTERM: a service manager sends SIGTERM to
+all processes at once, but the workers are needed until the balancer has answered every request.
+This signal was chosen because hardly any library uses it.
+"""
 _REMOVED = {"CLUSTER_HANDLERS", *(one.variable for one in OPTIONS if one.name != "config")}
 _ONE_THREAD = dict.fromkeys(THREAD_VARIABLES, "1") | {"TOKENIZERS_PARALLELISM": "false"}
 SET_AFTER_FORK = (*_ONE_THREAD, "WORKER_NUMBER")
-"""The variables in which a preloaded worker differs from its template."""
+"""The environment variables that a preloaded worker sets after it is forked, because their values
+differ from those in its template, the process that it is forked from.
+"""
 
 
 def what_to_load(config: Config, handler: str) -> str:
-    """Return the first argument of a worker. Only it has the arguments of an application's factory.
-    A pool's handler lacks them, because it is shown in the log."""
+    """Return a worker's first argument, which names the handler or the web application to load.
+
+    For an application this is ``config.app``, which includes the arguments of its factory. The
+    pool's ``handler`` lacks these arguments, because it is shown in the log.
+    """
     return config.app or handler
 
 
@@ -60,15 +66,16 @@ def common_arguments(config: Config, pool: PoolConfig) -> list[str]:
 
 
 def concurrency_arguments(concurrency: int) -> list[str]:
-    """Return the flag for a worker's concurrency. The default needs none, so an older worker on
-    another machine can still start."""
+    """Return the arguments that set a worker's concurrency. For the default of 1 there are none, so
+    that an older worker on another machine, which does not know the flag, can still start.
+    """
     return ["--concurrency", str(concurrency)] if concurrency > 1 else []
 
 
 def worker_environment(config: Config, pool: PoolConfig, number: int) -> dict[str, str]:
     """Return the environment of the pool's worker with this number, counted from 1."""
     inherited = {name: value for name, value in os.environ.items() if name not in _REMOVED}
-    # An inherited CLUSTER_NAME stays, because other tools use that variable, too.
+    # Do not overwrite an inherited CLUSTER_NAME, because other tools use that variable, too.
     chosen = {"CLUSTER_NAME": config.name} | inherited | _own_cluster(config)
     chosen |= pool.variables_of(number)
     chosen |= {"WORKER_NUMBER": str(number)} | log_variables(config)
@@ -86,7 +93,9 @@ def _own_cluster(config: Config) -> dict[str, str]:
 
 
 def _address_to_connect(bind: str) -> str:
-    """Return the address for a client on this machine. A worker may have another directory."""
+    """Return the address at which a client on this machine reaches the cluster. A relative ipc path
+    is made absolute, because a worker may have another working directory.
+    """
     path = bind.removeprefix("ipc://")
     if path == bind:
         return bind.replace("*", "127.0.0.1")
@@ -101,14 +110,17 @@ def log_variables(config: Config) -> dict[str, str]:
 
 
 def template_environment(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment of the template for a worker with this environment. It allows one
-    native thread, because a thread pool that has run does not survive a fork."""
+    """Return the environment for the template from which a worker with ``environment`` is forked.
+    It limits native libraries to one thread, because a thread pool that has run does not survive a
+    fork.
+    """
     return {n: value for n, value in environment.items() if n not in SET_AFTER_FORK} | _ONE_THREAD
 
 
 def why_not_preloaded(config: Config, pool: PoolConfig) -> str:
-    """Return why the pool's workers cannot have a template, whatever their handler does. Return an
-    empty text if they can."""
+    """Return the reason why the platform or the configuration rules out ``preload`` for this pool,
+    or "" if neither does. Whether the handler itself can be forked is not checked here.
+    """
     if sys.platform != "linux":
         return "preload needs Linux"
     if config.on is not None:

@@ -14,15 +14,21 @@ class DeathRecord:
         self.last_death = ""
         self.died_at = 0.0
         self.down_since = time.monotonic()
-        """When the last process ended that had been ready, or when the worker was added."""
+        """When the worker last lost a process that had been ready. Before the first such death, it
+        is the time at which the worker was added.
+        """
         self.restart_cause = RestartCause.STARTUP
         """Cause of the last death. Restarts are counted by cause."""
         self.stack = ""
-        """Stack of the last process if it hung; kept until another process is in rotation."""
+        """The stack of the last process, if it hung or passed its memory limit. The status shows it
+        until another process is ready for requests.
+        """
         self.policy = RestartPolicy()
         self.successor_policy = RestartPolicy()
-        """Kept separately, because a replacement that cannot start is no failure of the slot: its
-        current process keeps running."""
+        """The backoff for replacements that start beside a running process. It is separate from
+        ``policy``, because when such a replacement fails, the worker is not down: its current
+        process keeps serving.
+        """
         self._ready_for_s: float | None = None
         self._held_request = False
 
@@ -43,7 +49,9 @@ class DeathRecord:
             self._ready_for_s = READY_LONG_ENOUGH_S
 
     def record_start_error(self, trouble: str) -> None:
-        """Record a failed start that is known only by this text."""
+        """Record a failed start for which there is no process to inspect, only the error
+        ``trouble``.
+        """
         self.last_death = trouble
         self.restart_cause = RestartCause.STARTUP
         self.died_at = time.monotonic()
@@ -56,7 +64,7 @@ class DeathRecord:
         return self.policy.delay_s(self.died_at, self._ready_for_s, held_request=self._held_request)
 
     def forget_stack(self) -> None:
-        """Forget where the last process hung, because another one is in rotation."""
+        """Forget the stack of the last process, because a new process is ready for requests."""
         self.stack = ""
 
     def forget_failures(self) -> None:

@@ -1,4 +1,8 @@
-"""Have the balancer restart the workers at endpoints, once the local workers are replaced."""
+"""Have the balancer restart the workers at endpoints, once the local workers are replaced.
+
+An *endpoint* is the address of a worker that the launcher has not started. Only that worker's own
+supervisor can restart it, on an order that the balancer sends.
+"""
 
 from collections.abc import Callable
 from time import monotonic
@@ -18,16 +22,20 @@ def describe_failed_restart(trouble: str) -> str:
 
 
 class EndpointRestart:
-    """The latest restart of workers at endpoints. It takes in an earlier one that is under way."""
+    """The state of the latest restart of workers at endpoints. If a restart is requested while
+    another is under way, the two are merged.
+    """
 
     def __init__(self, context: LauncherContext, must_wait: Callable[[], object]) -> None:
         self.since = 0.0
         self.pending: list[str] = []
         self.failure = ""
         self.left_out: dict[str, str] = {}
-        """Why these workers are not restarted."""
+        """By worker name: the reason why that worker is left out of the restart."""
         self.why_no_orders: dict[str, str] = {}
-        """By slot: what the balancer has said of its latest worker."""
+        """By worker name: why the balancer cannot order a restart of that worker, or "" if it can.
+        The balancer reports this each time that a worker becomes ready.
+        """
         self._context = context
         self._must_wait = must_wait
         self._timer = ResettableTimer(context.loop)
@@ -39,11 +47,13 @@ class EndpointRestart:
 
     @property
     def note(self) -> str:
-        """The end of a command's reply, which names the workers that were left out."""
+        """A suffix for a command's reply that names the workers which were left out, and why."""
         return "".join(f"; left out {slot} ({why})" for slot, why in self.left_out.items())
 
     def request(self, slots: list[str]) -> int:
-        """Restart these workers. Return how many of them may have a supervisor that does so."""
+        """Begin to restart these workers. Leave out those that are known to take no restart order,
+        and return the number of the others.
+        """
         if self.pending and not slots:
             return 0
         why = (
@@ -61,7 +71,10 @@ class EndpointRestart:
             self.pending, self.failure = [], failure
 
     def _send(self) -> None:
-        """Send the command until it is answered, because a new balancer does not know it."""
+        """Send the balancer the restart command, unless it must still wait for the local workers.
+        Repeat this until the result arrives, because a balancer that is restarted meanwhile would
+        not know of the command.
+        """
         if self.pending:
             self._timer.set(REPEAT_S, self._send)
         if self.pending and not self._must_wait():

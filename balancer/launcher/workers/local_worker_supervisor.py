@@ -1,4 +1,9 @@
-"""Manage all local workers, pass them the balancer's messages, and detect a failed pool."""
+"""Manage all local workers, pass them the balancer's messages, and detect a failed pool.
+
+A *slot* is a worker's place in its pool, which lasts while the worker's processes come and go. A
+pool with a *range* (``-w 0..8``) has *spare* slots, which get a worker only on demand. A *template*
+is a process that has loaded a handler, and forks workers for ``--preload``.
+"""
 
 # mypy: enable-error-code="exhaustive-match"
 
@@ -45,30 +50,40 @@ class WorkerSupervisor:
         self._slots: dict[str, WorkerSlot] = {}
         self._slot_serials = count()
         self.is_stopping = False
-        """True once the workers were told to end with the cluster. No slot starts a process."""
+        """True once the workers were told to stop because the cluster is ending. From then on, no
+        slot starts a process.
+        """
         self.templates = Templates(context)
         self.rolling_restart = RollingRestart(context, self._slots, self._add, self.templates)
         self.scaling_log = ScalingLog(context)
         self.spare_on_engine: set[str] = set()
-        """The spare slots of the workers on Dask."""
+        """The names of the spare slots of the pools that run on Dask."""
         self.starting_on_engine: set[str] = set()
-        """The slots on Dask whose workers start on demand."""
+        """The names of the slots on Dask in which a worker is being started on demand."""
         self._tracebacks = LogThrottle()
         self._hints = LogThrottle()
         self._failing: set[str] = set()
-        """The workers that could not start while their pool had no ready one yet."""
+        """The names of the workers that could not start before their pool had its first ready
+        worker. If that is true of all workers of a pool, the cluster ends.
+        """
         self._routes: dict[str, tuple[str, ...]] = {}
-        """By pool: the routes that its workers' methods serve."""
+        """By pool: the routes that its workers have reported, which name the functions that
+        requests can call.
+        """
         self.descriptions: dict[str, str] = {}
         """By pool: the handler's docstrings and types, as JSON that only the HTTP gateway reads."""
         self._former_pools: dict[str, PoolConfig] = {}
-        """Pools of earlier configurations, without their workers. Some may still have workers, if a
-        reload goes on or has stopped."""
+        """The pools of earlier configurations, by name, each stored with zero workers. A removed
+        pool may still have running workers, if the reload is under way or has stopped. A new
+        balancer must then be told about that pool, too.
+        """
         self._starting_pools = {pool for _, pool, _ in context.config.worker_slots()}
         """The pools of the first configuration that have had no ready worker yet."""
         self._trusted = {(pool, handler) for _, pool, handler in context.config.worker_slots()}
-        """Pools with the handlers that have been ready in them. Those of the first configuration
-        count, too, because the cluster ends unless they get ready."""
+        """The pairs of pool and handler that are known to work, because a worker has started with
+        them. A slot with such a pair keeps trying after a failed start. The pairs of the first
+        configuration are included from the beginning, because the cluster ends if they do not work.
+        """
         self.restarts: Counter[str] = Counter()
         """Number of restarts by cause."""
         context.endpoints.configure(context.config)
@@ -80,7 +95,9 @@ class WorkerSupervisor:
         self._told_loading = self.loading_pools
 
     def __iter__(self) -> Iterator[WorkerSlot]:
-        """Iterate over the workers in the order of the configuration. Removed ones come last."""
+        """Iterate over the slots in the order of the configuration. Slots that it no longer lists
+        come last.
+        """
         wanted = [name for name, _, _ in self._context.config.worker_slots()]
         names = dict.fromkeys([*wanted, *self._slots])
         return iter([self._slots[name] for name in names if name in self._slots])
@@ -91,7 +108,9 @@ class WorkerSupervisor:
 
     @property
     def loading_pools(self) -> set[str]:
-        """The pools whose functions are not known yet, because their first worker still starts."""
+        """The pools whose functions are not known yet, because their first worker is still
+        starting.
+        """
         config = self._context.config
         unknown = {pool.name for pool in config.pools if pool.handler} - self._routes.keys()
         return {name for name in unknown if self._may_start(name)}
@@ -121,7 +140,8 @@ class WorkerSupervisor:
         for pool in self.config_with_routes().pools:
             former = replace(pool, handler=None, workers=0, endpoints=(), endpoint_names=None)
             self._former_pools[pool.name] = former
-        # A pool that returns after its removal may have other functions.
+        # Forget the routes of pools that are gone. If such a pool is configured again later, its
+        # handler may have other functions.
         present = {pool.name for pool in self.config_for_balancer().pools}
         self._routes = {name: self._routes[name] for name in present & self._routes.keys()}
         self.descriptions = {name: self.descriptions[name] for name in self._routes}
@@ -133,7 +153,9 @@ class WorkerSupervisor:
 
     def scale(self) -> None:
         """Apply the numbers of workers and the ranges of the latest configuration."""
-        self.reconfigure_balancer()  # first: it starts every spare slot of a pool without a range
+        # Send the configuration first. If the balancer learned of a new spare slot before it knew
+        # that the pool has a range, it would start a worker there at once.
+        self.reconfigure_balancer()
         self.rolling_restart.scale()
 
     def reload_code(self) -> None:
@@ -194,7 +216,9 @@ class WorkerSupervisor:
             self.reconfigure_balancer()
 
     def _suggest_preload(self, name: str, process: WorkerProcess) -> None:
-        """Log one line if the handler of a pool without a template is slow to load."""
+        """Suggest ``--preload`` in the log if this process was slow to load its handler, and the
+        pool could use that option but does not set it.
+        """
         config = self._context.config
         load_ms = process.boot.load_ms
         load_s = int(load_ms) / 1000 if re.fullmatch("[0-9]{1,9}", load_ms) else 0
@@ -206,7 +230,9 @@ class WorkerSupervisor:
                 )
 
     def suggest_stop_first(self) -> None:
-        """Name the option in the log, because a new process has failed beside a running one."""
+        """Suggest ``--stop-first`` in the log, after a new process has failed to start while the
+        old one was still running.
+        """
         if self._hints.allows("stop first", monotonic()):
             self._context.log(
                 "if the running worker holds what the new one needs, such as a GPU's memory, a "
@@ -227,11 +253,13 @@ class WorkerSupervisor:
     def config_with_routes(self) -> Config:
         """Return the latest configuration, with each pool's current routes and endpoints.
 
-        A pool without ``routes`` has those of its workers' functions. With HTTP, one without
-        functions that have names gets its own name.
+        A pool without configured ``routes`` gets the routes that its workers have reported for
+        their functions. If functions are served over HTTP, a pool that has no named function gets
+        its own name as its route.
         """
         config = self._context.config
-        # Only workers need the variables, which may be large or secret.
+        # Leave out the environment variables. Only workers need them, and they may be large or
+        # secret.
         bare = [replace(pool, env=(), worker=()) for pool in config.pools]
         pools = with_any_route(with_reported_routes(bare, self._routes), self.loading_pools)
         if config.http is not None and config.app is None:
@@ -254,22 +282,27 @@ class WorkerSupervisor:
     # --- the balancer -----------------------------------------------------------------------------
 
     def on_balancer_started(self) -> None:
-        """Tell a new balancer what it must know: the workers to connect to, and those that will not
-        return."""
+        """Tell a new balancer which workers to connect to, and in which slots to expect no
+        worker.
+        """
         known = {slot for slot, _, _ in self._context.config.worker_slots()}
         for slot in self:
             if slot.name not in known and slot.state is not SlotState.RETIRED:
                 self._context.send_to_balancer({"op": "add", "slot": slot.name, "pool": slot.pool})
             slot.on_balancer_started()
         if self._removed_pools():
-            self.reconfigure_balancer()  # it forgets these pools with their last workers
+            # The new balancer was started with the removed pools. Send it the configuration without
+            # them, so that it forgets each of these pools when its last worker has left.
+            self.reconfigure_balancer()
 
     def on_balancer_message(self, message: WorkerReport) -> None:
         """Pass the balancer's message about a worker process to that worker's ``WorkerSlot``."""
         slot = self._slots.get(message["slot"])
         process = slot.processes.find(message["incarnation"]) if slot is not None else None
         if slot is None and message["op"] == "lost" and message.get("is_over_memory", False):
-            self.on_restart(RestartCause.MEMORY)  # by its supervisor on another machine
+            # A remote worker has no slot here. Its own supervisor has killed it, so only count
+            # that.
+            self.on_restart(RestartCause.MEMORY)
         if slot is None or process is None:
             return
         match message["op"]:
@@ -316,7 +349,9 @@ class WorkerSupervisor:
 
     def on_boot_error(self, slot: WorkerSlot, process: WorkerProcess, report: Report) -> None:
         """Handle a handler that could not be set up, and log the worker's own error."""
-        # A slot that was added during the start may report the error before the first ones do.
+        # An unknown handler is a configuration error that ends the cluster, if the pool has never
+        # had a ready worker. That also applies if the first report comes from a slot that was added
+        # during the start, which has no current process.
         is_first = slot.pool in self._starting_pools and slot.processes.current in (None, process)
         if report["event"] == "unknown_handler" and is_first:
             self._context.fail(report["error"], BAD_CONFIGURATION)
@@ -328,7 +363,9 @@ class WorkerSupervisor:
 
     def is_new_error(self, traceback: str) -> bool:
         """Return True if no error from the same lines of code was logged in the last minute, and
-        count this one as logged. Its text may differ each time, as with an address in it."""
+        count this error as logged. Errors are compared by their files and line numbers, because the
+        message may differ each time, for example if it contains a memory address.
+        """
         places = re.findall(r'File ".*", line [0-9]+', traceback)
         return self._tracebacks.allows("".join(places) or traceback, monotonic())
 
@@ -337,7 +374,9 @@ class WorkerSupervisor:
         self._tracebacks = LogThrottle()
 
     def keeps_trying(self, slot: WorkerSlot) -> bool:
-        """Return True if a worker that was added is started again after its start has failed."""
+        """Return True if a newly added slot should keep trying after a failed start. It should if
+        restarts are on, and its handler is known to work in its pool.
+        """
         return self._context.config.restart and (slot.pool, slot.handler) in self._trusted
 
     def awaits_start(self, pool: str) -> bool:
@@ -345,9 +384,10 @@ class WorkerSupervisor:
         return any(slot.is_awaited for slot in self._slots.values() if slot.pool == pool)
 
     def on_failing(self, slot: WorkerSlot, error: str) -> None:
-        """Handle a worker that cannot start. End the cluster if that is true of all workers of a
-        pool that has never had a ready one. A pool that a reload has added only stops that
-        reload."""
+        """Handle a worker that cannot start. End the cluster if this is true of all workers of a
+        pool of the first configuration that has never had a ready worker. If a pool that a reload
+        has added cannot start, only that reload stops.
+        """
         if slot.pool not in self._starting_pools:
             return
         self._failing.add(slot.name)

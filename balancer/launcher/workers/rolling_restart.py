@@ -1,5 +1,10 @@
-"""Replace workers while the others serve: to recycle them, on request, or for a new
-configuration."""
+"""Replace workers while the others serve: to recycle them, on request, or for a new configuration.
+
+A *slot* is a worker's place in its pool. To *recycle* a worker is to replace it because it has
+reached a limit such as ``max_requests``. A *successor* is the new process that takes over a slot. A
+pool with a *range* (``-w 0..8``) has *spare* slots, which get a worker only on demand; any other
+pool is *fixed*. A *template* is the process from which a pool's preloaded workers are forked.
+"""
 
 from collections.abc import Callable, Container, Iterable, Iterator
 from time import monotonic
@@ -16,19 +21,22 @@ _LEFT_EMPTY = (SlotState.VACANT, SlotState.FAILED)
 
 
 class RollingRestart:
-    """Replace worker processes without an outage, one worker at a time in each pool.
+    """Replaces worker processes without an outage, one worker at a time in each pool.
 
-    With the option ``reload`` all slots of a fixed pool without ``stop_first`` begin at once, but
-    only if the configuration or the code has changed.
+    There is one exception. During a reload of a cluster that runs with ``--reload``, all workers of
+    a fixed pool are replaced at once, unless the pool has ``stop_first``.
 
-    A spare slot of a pool with a range gets no process, unless no other worker of the pool has got
-    one. That one proves the new code, and renews the pool's routes and template. The spare slot
-    still has its turn, because it may get a worker with the old code until then.
+    A reload or restart normally starts no process in a spare slot. It does so only if no other slot
+    of the pool has got a new process, because one worker must show that the new code starts, and
+    must renew the pool's routes and template. Spare slots still wait for their turn in the queue,
+    because until then the balancer may start a worker with the old code in them.
 
-    With ``stop_first``, code that cannot start takes a worker down. So that it takes only one,
-    workers that are down are replaced first, and no other worker of their pool is recycled.
+    With ``stop_first``, the old process ends before its successor starts, so code that cannot start
+    leaves a worker down. To lose at most one worker in this way, workers that are already down are
+    replaced first, and no other worker of their pool is recycled meanwhile.
 
-    ``slots`` is the supervisor's own table. ``add`` creates a slot in it, which has no process yet.
+    ``slots`` is the supervisor's own table of slots. ``add`` creates a slot in that table, without
+    starting a process.
     """
 
     def __init__(
@@ -39,16 +47,20 @@ class RollingRestart:
         templates: Templates,
     ) -> None:
         self.is_reloading = False
-        """True until every slot follows the new configuration, or the reload has stopped."""
+        """True from the start of a reload until every slot follows the new configuration, or until
+        the reload has failed.
+        """
         self.reload_failure = ""
-        """Why the latest reload has stopped, if it has."""
+        """The reason why the latest reload has stopped early, or ""."""
         self._context = context
         self._slots = slots
         self._add = add
         self._templates = templates
         self._queue = ReplacementQueue()
         self._pending_handlers: dict[str, str] = {}
-        """Handlers of the slots that must still get a new process, by the name of the slot."""
+        """The slots that still need a new process for a reload or for ``scale``: the handler that
+        each must run, by the slot's name.
+        """
         self._requested: set[str] = set()
         """Slots whose restart was requested by a user and has not begun."""
         self._by_request: set[str] = set()
@@ -56,14 +68,18 @@ class RollingRestart:
         self._by_reload: set[str] = set()
         """Slots whose replacement is under way for the reload."""
         self._unproven: set[str] = set()
-        """Pools in which no process has been started since the latest reload or restart."""
+        """The pools in which no process with the new code has been started since the latest reload
+        or restart. In these pools, even a spare slot gets a process.
+        """
         self._is_new_config = False
         """True if the latest reload changed the configuration, not only the code."""
         self._is_stopped = False
         self.endpoints = EndpointRestart(context, self._is_restarting)
 
     def _is_restarting(self) -> bool:
-        """Return True while a local worker must still show that the new code can start."""
+        """Return True while the restart of remote workers must wait: a local worker still has to
+        show that the new code can start, or the cluster is shutting down.
+        """
         starting = (self._slots[name].processes.awaits_successor for name in self._by_request)
         return self._is_stopped or self.is_reloading or bool(self._requested) or any(starting)
 
@@ -94,14 +110,18 @@ class RollingRestart:
             if self._slots[name].state is SlotState.DRAINED:
                 self._slots[name].use_at_next_start(self._pending_handlers.pop(name))
             elif self._slots[name].state is not SlotState.RETIRED:
-                self._queue.add(pool, name)  # a retired one is added again after its end
+                # A retired slot is not queued here. ``_forget`` adds it anew once its processes
+                # have ended.
+                self._queue.add(pool, name)
         self._retire_spare_slots({one.name for one in config.pools if one.workers_min is None})
         self._begin_next()
         self._end_reload_if_done()
 
     def _retire_spare_slots(self, fixed_pools: set[str]) -> None:
-        """Remove the spare slots that pools with a fixed number no longer list. The balancer would
-        fill them."""
+        """Remove the spare slots that the new configuration no longer lists, in pools that now have
+        a fixed number of workers. The balancer would otherwise start workers in them, as it does in
+        every spare slot of a fixed pool.
+        """
         for slot in self._slots.values():
             is_listed = slot.name in self._pending_handlers
             if slot.state is SlotState.SPARE and slot.pool in fixed_pools and not is_listed:
@@ -120,8 +140,9 @@ class RollingRestart:
         return len(added)
 
     def _turn(self, name: str) -> int:
-        """Sort first the workers that are down with ``stop_first``, and last the slots of a range
-        that need no process."""
+        """Return the sort key for the order of replacement. Workers that are down in a pool with
+        ``stop_first`` come first. New slots, and the empty slots of a pool with a range, come last.
+        """
         slot = self._slots.get(name)
         if slot is None or (slot.has_range and slot.state is not SlotState.SUPERVISED):
             return 2
@@ -138,7 +159,8 @@ class RollingRestart:
                 else:
                     slot.replace(handler, "scaled", has_new_code=True)
             elif self._slots[name].state is SlotState.RETIRED:
-                self._pending_handlers[name] = handler  # started after its last process has ended
+                # The slot is still being removed. It is added anew when its last process has ended.
+                self._pending_handlers[name] = handler
         names = {name for name, _, _ in wanted}
         self._pending_handlers = {
             name: handler for name, handler in self._pending_handlers.items() if name in names
@@ -148,13 +170,16 @@ class RollingRestart:
                 slot.retire()
 
     def on_not_replaced(self, slot: WorkerSlot, trouble: str) -> None:
-        """Handle a replacement that could not start: stop the reload, cancel the restarts that a
-        user has requested, or try again later."""
+        """Handle a replacement that could not start. If it was part of a reload, stop the reload.
+        If a user had requested it, cancel the remaining restarts. If it was for recycling, try
+        again later.
+        """
         if self._is_stopped:
             return
         if slot.name in self._by_reload:
             self._by_reload.discard(slot.name)
-            # Another slot may have stopped the reload, or a newer one replaces this process, too.
+            # Stop the reload, unless another slot has stopped it already, or a newer reload is
+            # going to replace this slot's process anyway.
             if self.is_reloading and slot.name not in self._pending_handlers:
                 self._stop_reload(slot, trouble)
             return
@@ -164,7 +189,7 @@ class RollingRestart:
             self.endpoints.cancel(f"{slot.name} {describe_failed_restart(trouble)}")
             return
         if slot.processes.current is None:
-            return  # the slot itself tries again
+            return  # the slot has no process, so its own restart takes over
         policy = slot.death_record.successor_policy
         delay_s = policy.delay_s(monotonic(), None)
         if policy.must_log:
@@ -173,14 +198,17 @@ class RollingRestart:
         self._context.loop.after(delay_s, lambda: self.on_recycle_requested(slot))
 
     def on_taken_over(self, slot: WorkerSlot) -> None:
-        """Handle a worker whose new process has taken over: queue it again if a newer reload came
-        meanwhile. Do not wait for the old process, which may be busy for long."""
+        """Handle a slot whose new process has taken over. If a newer reload has come meanwhile,
+        queue the slot again now, without waiting for its old process, which may be busy for long.
+        """
         if slot.name in self._pending_handlers and slot.state is not SlotState.RETIRED:
             self._queue.add(slot.pool, slot.name)
             self._begin_next()
 
     def on_settled(self, slot: WorkerSlot) -> None:
-        """Finish a worker's replacement, now that its old process has ended, and begin the next."""
+        """Finish a slot's replacement, now that it has neither a starting successor nor an old
+        process, and begin the next replacement.
+        """
         if self._is_stopped or not slot.processes.is_settled:
             return
         self._queue.end(slot.name)
@@ -188,22 +216,27 @@ class RollingRestart:
         self._by_request.discard(slot.name)
         is_due = slot.name in self._pending_handlers or slot.name in self._requested
         if is_due and slot.state is not SlotState.RETIRED:
-            self._queue.add(slot.pool, slot.name)  # a successor was starting at its turn
+            # The slot still needs a new process. Its turn was skipped, because another successor
+            # was starting then.
+            self._queue.add(slot.pool, slot.name)
         if slot.state is SlotState.RETIRED and self._slots.get(slot.name) is slot:
             self._forget(slot)
         self._begin_next()
         self._end_reload_if_done()
 
     def on_leaving_long(self, slot: WorkerSlot) -> None:
-        """Go on to replace the next worker, although this one's old process has not ended yet. One
-        that hangs may stay busy for as long as its client waits."""
+        """Begin the pool's next replacement, although the old process of this slot has not ended
+        yet. A process that hangs may stay busy for as long as its client waits, and must not hold
+        up the other workers.
+        """
         if not slot.processes.awaits_successor:
             self._queue.end(slot.name)
             self._begin_next()
 
     def _forget(self, slot: WorkerSlot) -> None:
-        """Forget a removed worker whose processes have ended. Add it anew if it is configured
-        again."""
+        """Forget a removed slot whose processes have ended. If the configuration lists it again by
+        now, add it as a new slot and queue it for a process.
+        """
         del self._slots[slot.name]
         if slot.name in self._pending_handlers:
             handler = self._pending_handlers[slot.name]
@@ -230,11 +263,14 @@ class RollingRestart:
         if slot is not None and slot.state is SlotState.RETIRED:
             return False
         if slot is not None and slot.processes.awaits_successor:
-            # A successor that is starting is as good as a restart. A slot of the reload is queued
-            # again after that.
+            # A successor is starting already, so no second one is started. For a reload, the slot
+            # is queued again when that successor has finished. For a requested restart, that
+            # successor normally serves as the restart.
             successor = slot.processes.successor
             if was_requested and (successor is None or successor.template is not None):
-                self._requested.add(name)  # its template may have the old code
+                # Keep the request: the successor has not started yet, or is forked from a template
+                # that may hold the old code.
+                self._requested.add(name)
             return False
         handler = self._pending_handlers.pop(name, None)
         if slot is None:
@@ -271,7 +307,9 @@ class RollingRestart:
         return True
 
     def _needs_no_process(self, slot: WorkerSlot) -> bool:
-        """Return True for an empty slot of a range in which another worker tries the new code."""
+        """Return True if this slot can stay empty during a reload or restart: its pool has a range,
+        and another worker of the pool is already trying the new code.
+        """
         is_empty = slot.state is not SlotState.SUPERVISED
         return is_empty and slot.has_range and slot.pool not in self._unproven
 
@@ -307,7 +345,9 @@ class RollingRestart:
         retired = f", {len(unwanted)} retired" if unwanted else ""
         spare = {name for name, slot in self._slots.items() if slot.state is SlotState.SPARE}
         done = f"the new code runs in {plural(len(wanted - spare), 'worker')}"
-        if self._is_new_config:  # a saved file changes no code on other machines
+        # Restart the remote workers only after a reload that has read the configuration. A file
+        # that was saved here changes no code on other machines.
+        if self._is_new_config:
             self.endpoints.request(self.endpoints.slots)
             done = f"{len(wanted - spare)} workers follow the new configuration"
             done = done if wanted - spare else "the new configuration applies"
@@ -319,17 +359,22 @@ class ReplacementQueue:
 
     def __init__(self) -> None:
         self._waiting: dict[str, dict[str, None]] = {}
-        """Slots by pool, the first one first."""
+        """By pool: the names of the waiting slots, oldest first. The inner dict is an ordered
+        set.
+        """
         self._in_progress: dict[str, str] = {}
-        """The slot of each pool that is being replaced."""
+        """By pool: the name of the slot whose process is being replaced."""
 
     def add(self, pool: str, slot: str) -> None:
-        """Queue a worker for replacement, even during one, unless it is waiting already."""
+        """Queue a slot for replacement, unless it is waiting already. A slot whose replacement is
+        under way can be queued for another one.
+        """
         self._waiting.setdefault(pool, {})[slot] = None
 
     def begin(self, *, all_at_once: Container[str] = ()) -> Iterator[str]:
-        """Yield the workers whose replacement begins now. Call ``end`` for each when it is
-        finished. In the pools ``all_at_once``, no worker waits for another."""
+        """Yield the slots whose replacement begins now. Call ``end`` for each when it is finished.
+        In the pools named in ``all_at_once``, all waiting slots begin together.
+        """
         for pool, waiting in self._waiting.items():
             while waiting and (pool in all_at_once or pool not in self._in_progress):
                 slot = next(iter(waiting))

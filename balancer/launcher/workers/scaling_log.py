@@ -1,4 +1,6 @@
-"""Count the starts and stops in pools with a range, and log one line for each burst of them."""
+"""Count the starts and stops in pools that grow and shrink on demand (``-w 0..8``), and log one
+line for each burst of them.
+"""
 
 from collections import Counter
 from dataclasses import dataclass
@@ -25,7 +27,7 @@ class _Burst:
 
 
 class ScalingLog:
-    """Logs how the pools with a range grow and shrink."""
+    """Logs how the pools with a range of workers grow and shrink."""
 
     def __init__(self, context: LauncherContext) -> None:
         self.starts: Counter[str] = Counter()
@@ -36,7 +38,9 @@ class ScalingLog:
         self._bursts: dict[str, _Burst] = {}
 
     def record(self, pool: str, step: int, workers: int) -> None:
-        """Record a start (+1) or a stop (-1), after which the pool has ``workers``."""
+        """Record a start (``step`` is +1) or a stop (-1). ``workers`` is the pool's size
+        afterwards.
+        """
         now = monotonic()
         if pool not in self._bursts:
             self._bursts[pool] = _Burst(now, ResettableTimer(self._context.loop), workers - step)

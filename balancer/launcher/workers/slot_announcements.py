@@ -1,15 +1,19 @@
-"""Tell the balancer whether to expect a worker in a slot, and remember what must be said again.
+"""Tell the balancer whether to expect a worker in a slot, and remember what a new balancer must be
+told again.
+
+A slot is a worker's place in its pool. These are the messages about it:
 
     message  the balancer then
     add      lets requests wait for the slot's worker
-    removed  lets none wait for it
+    removed  lets no request wait for the slot's worker
     retire   lets the worker finish its requests, and then removes the slot
     vacate   lets the worker finish its requests, and lets others wait for the next worker
     spare    asks for a worker when a request needs one
 
-A slot's state nearly always says which of these holds. The exception is a slot that is *removed
-until boot*: its state does not show that no worker is expected. That ends with ``add`` or
-``spare``. ``WorkerSlot`` decides when each message is sent.
+The slot's state nearly always shows which message applies. The exception is a slot that is *removed
+until boot*: the balancer expects no worker there until a process has loaded its handler, although
+the slot may keep starting processes. This class remembers that until it sends ``add`` or ``spare``.
+``WorkerSlot`` decides when each message is sent.
 """
 
 from balancer.launcher.context import LauncherContext
@@ -26,7 +30,9 @@ class SlotAnnouncements:
 
     @property
     def is_removed_until_boot(self) -> bool:
-        """True if the balancer must not wait for this worker until a process of it has booted."""
+        """True if the balancer must let no request wait for this slot until one of the slot's
+        processes has loaded its handler.
+        """
         return self._is_removed_until_boot
 
     def add(self) -> None:
@@ -38,13 +44,17 @@ class SlotAnnouncements:
         self._context.send_to_balancer({"op": "removed", "slot": self._slot.name})
 
     def remove_until_boot(self) -> None:
-        """Remove a slot that goes on starting processes, unless that was done already."""
+        """Tell the balancer to expect no worker, although the slot keeps trying to start one. Do
+        nothing if the balancer has been told already.
+        """
         if not self._is_removed_until_boot:
             self._is_removed_until_boot = True
             self.remove()
 
     def keep_removed(self) -> None:
-        """Remember for a new balancer that no worker is expected. The present one knows it."""
+        """Remember that no worker is expected in this slot, so that a new balancer can be told.
+        Send nothing, because the running balancer knows it already.
+        """
         self._is_removed_until_boot = True
 
     def retire(self) -> None:
@@ -56,7 +66,9 @@ class SlotAnnouncements:
         )
 
     def offer(self, *, is_free: bool) -> None:
-        """Say that the slot is spare. It is not free while its last process still exits."""
+        """Tell the balancer that the slot is spare, so that it asks for a worker when it needs one.
+        ``is_free`` is False while the slot's previous process is still exiting.
+        """
         self._is_removed_until_boot = False
         slot = self._slot
         self._context.send_to_balancer(

@@ -1,4 +1,9 @@
-"""The processes of one slot: start them, connect them to the balancer, and let them leave."""
+"""The processes of one slot: start them, connect them to the balancer, and let them leave.
+
+A *slot* is a worker's place in its pool, which lasts while processes come and go. A *link* is the
+balancer's connection to one process. The links of a slot are numbered, and that number is called
+the *incarnation*. A process is *in rotation* when its link is ready for requests.
+"""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -11,18 +16,22 @@ from balancer.launcher.workers.worker_process import ProcessObserver, WorkerProc
 
 
 class SlotIdentity(NamedTuple):
-    """Which worker a slot is."""
+    """The names and numbers that identify a slot."""
 
     name: str
     pool: str
     number: int
-    """Its place in the pool, counted from 1."""
+    """The slot's position in its pool, counted from 1."""
     serial: int
-    """No other slot of this launcher has had it. The paths of its sockets contain it."""
+    """A number that no other slot of this launcher has had, not even an earlier slot of the same
+    name. It makes the paths of the slot's sockets unique.
+    """
 
 
 class Order(NamedTuple):
-    """What a successor is to run."""
+    """What a slot's next process must run: the handler, and whether it must load the code on disk
+    instead of being forked from an older template.
+    """
 
     handler: str
     has_new_code: bool
@@ -39,36 +48,48 @@ class SlotProcesses:
     ) -> None:
         self.current: WorkerProcess | None = None
         self.successor: WorkerProcess | None = None
-        """Process that takes over from the current one as soon as it is in rotation."""
+        """The replacement that is starting. It takes over from the current process as soon as it is
+        ready for requests.
+        """
         self.postponed: Order | None = None
-        """With ``stop_first``: the successor that starts when no process is leaving any more."""
+        """With ``stop_first``: what the successor must run. The successor is not started until all
+        old processes have ended.
+        """
         self.leaving: list[WorkerProcess] = []
         """Processes that get no new requests, finish their current one, and stop."""
         self.unneeded: WorkerProcess | None = None
-        """The leaving process that was stopped for idleness. The slot is free when it has ended."""
+        """The leaving process that was stopped because it was idle. The balancer can ask for a new
+        worker in this slot only after that process has ended.
+        """
         self.incarnation = 0
-        """Number of the latest link. The balancer numbers links, not processes."""
+        """The number of the slot's latest link. A process that is connected again gets a new
+        number.
+        """
         self._slot = slot
         self._context = context
         self._observer = observer
         self._started = 0
         self._pools: dict[str | None, PoolConfig] = {}
-        """The slot's pool as it was last configured with each handler. A reload may change or
-        remove the pool while the slot still runs the old handler."""
+        """By handler: the latest configuration of the slot's pool that had this handler. It is kept
+        because a reload may change or remove the pool while the slot must still restart the old
+        handler.
+        """
 
     def __iter__(self) -> Iterator[WorkerProcess]:
-        """Iterate over the processes as they are now, the current one first."""
+        """Iterate over a snapshot of the slot's processes, the current one first."""
         candidates = (self.current, self.successor, *self.leaving)
         return iter([process for process in candidates if process is not None])
 
     @property
     def is_any_alive(self) -> bool:
-        """True while a process of the slot runs, or one of the programs that end with it."""
+        """True while a process of the slot runs, or a program that one of them has started and that
+        must end with it.
+        """
         return any(process.is_alive or not process.is_cleared for process in self)
 
     @property
     def awaits_successor(self) -> bool:
-        """True if a successor is starting, or waits for its turn to start."""
+        """True if a successor is starting, or is postponed until the old processes have ended."""
         return self.successor is not None or self.postponed is not None
 
     @property
@@ -78,7 +99,9 @@ class SlotProcesses:
 
     @property
     def recycle_reason(self) -> str:
-        """Why the worker's process asks to be replaced, such as a memory limit; else empty."""
+        """Why the current process should be replaced, such as a memory limit; "" if it need not
+        be.
+        """
         return self.current.end.recycle_reason if self.current is not None else ""
 
     def serves_since(self, instant: float) -> bool:
@@ -95,8 +118,11 @@ class SlotProcesses:
     def start(
         self, handler: str, templates: Templates, has_new_code: bool = False
     ) -> WorkerProcess:
-        """Start a worker process. Raise NoProcess if the system cannot create one. With
-        ``has_new_code`` it runs the code on disk even if its pool has an older template."""
+        """Start a worker process. Raise NoProcess if the system cannot create one.
+
+        A preloaded worker is normally forked from its pool's template, which may hold old code.
+        With ``has_new_code`` the process runs the code that is on disk instead.
+        """
         self._context.restore_directories()
         self._context.require_project()
         self._started += 1
@@ -128,7 +154,9 @@ class SlotProcesses:
         self.postponed = None
         if self.successor is not None:
             self.leaving.append(self.successor)
-            self.successor.stop()  # the balancer drops a link that is not ready yet
+            # A successor can be stopped at once. Its link is not ready yet, so it has no request,
+            # and the balancer drops such a link.
+            self.successor.stop()
             self.successor = None
         self.release_current()
 
@@ -139,12 +167,14 @@ class SlotProcesses:
             self.current = None
 
     def release_unneeded(self) -> None:
-        """Let the idle current process stop."""
+        """Let the current process stop because it is idle, and remember it as ``unneeded``."""
         self.unneeded = self.current or self.unneeded
         self.release_current()
 
     def _release(self, process: WorkerProcess) -> None:
-        """Stop a worker process gracefully: if the balancer is connected, after it disconnects."""
+        """Let a process leave. If the balancer has no link to it, stop it now. Otherwise it is
+        stopped when the balancer has closed the link.
+        """
         self.leaving.append(process)
         if not process.link.is_open:
             process.stop()
@@ -152,16 +182,18 @@ class SlotProcesses:
     # --- links to the balancer --------------------------------------------------------------------
 
     def connect(self, process: WorkerProcess) -> None:
-        """Have the balancer connect to the worker's process or its replacement, unless it has.
+        """Have the balancer connect to the current process or to its successor, unless the process
+        is connected already or has not loaded its handler yet.
 
-        The current process gets no link while its replacement has one, because a newer link ends
-        older ones.
+        The current process is not connected while its successor has a link, because the balancer
+        would close the successor's link in favour of the newer one.
         """
         if not process.is_booted or process.link.is_open:
             return
         if process is self.successor:
             self._dial(process)
-            process.limit_start()  # the process that it replaces must not wait for ever
+            # Limit the time until the link is ready, so that the replacement cannot stall for ever.
+            process.limit_start()
         elif self.successor is None or not self.successor.link.is_open:
             self._dial(process)
 
@@ -175,8 +207,9 @@ class SlotProcesses:
                 self._dial(candidate)
 
     def number_links_after(self, earlier: "SlotProcesses") -> None:
-        """Continue the link numbers of an earlier slot of this name. The balancer may still know
-        them."""
+        """Continue the link numbers of an earlier slot with the same name. The balancer may still
+        know that slot's numbers, so they must not be used again.
+        """
         self.incarnation = earlier.incarnation
 
     def _dial(self, process: WorkerProcess) -> None:

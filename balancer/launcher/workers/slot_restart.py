@@ -1,7 +1,8 @@
 """Start a slot's next process after a death: the delay, its timer, and the lines for the log.
 
-``WorkerSlot`` decides whether there is a restart, and changes its own state. The delay comes from
-the slot's ``DeathRecord``. It grows while processes keep failing, and most lines are then left out.
+A slot is a worker's place in its pool. ``WorkerSlot`` decides whether there is a restart, and
+changes its own state. The delay comes from the slot's ``DeathRecord``. While processes keep
+failing, the delay grows, and most of the deaths are no longer logged.
 """
 
 from collections.abc import Callable
@@ -35,8 +36,9 @@ class SlotRestart:
     def schedule(
         self, delay_s: float, *, at_once: Callable[[], None], later: Callable[[], None]
     ) -> str:
-        """Call ``later`` after the delay, or ``at_once`` if there is none. Return that as text for
-        the log."""
+        """Call ``later`` after the delay, or call ``at_once`` now if the delay is 0. Return a text
+        for the log, such as "restarting in 0.4 s".
+        """
         if delay_s == 0:
             at_once()
         else:
@@ -49,13 +51,17 @@ class SlotRestart:
     # --- how long the starts have failed ----------------------------------------------------------
 
     def has_used_up_grace(self) -> bool:
-        """Return True if requests have waited long enough for a worker that cannot start. A short
-        failure costs no request."""
+        """Return True if requests should stop waiting for this worker: at least two starts in a row
+        have failed, and it has been down for ``grace_s``. Until then requests wait, so that a short
+        failure does not make them fail.
+        """
         is_repeated = self._deaths.policy.failed_starts > 1
         return is_repeated and self._down_s() >= self._context.config.limits.grace_s
 
     def has_outlasted_demand(self) -> bool:
-        """Return True if the worker has been down for as long as an idle one of a range stays."""
+        """Return True if the worker has been down for ``scale_down_after_s``, the time after which
+        a pool that grows on demand would stop an idle worker.
+        """
         return self._down_s() >= self._context.config.limits.scale_down_after_s
 
     def _down_s(self) -> float:
@@ -64,15 +70,17 @@ class SlotRestart:
     # --- the log ----------------------------------------------------------------------------------
 
     def note_boot(self) -> None:
-        """Note that the handler has been loaded in this slot. From now on every death is news."""
+        """Record that a process in this slot has loaded its handler. From now on, ``log_death`` no
+        longer skips the first death after a failed load.
+        """
         self._has_ever_booted = True
 
     def log_death(self, process: WorkerProcess, next_step: str) -> None:
         deaths = self._deaths
         if deaths.stack:
             self._log.publish_stack(deaths.stack, process.end.held_request)
-        # The error of a handler that cannot start is in the log already. How its first process
-        # ended adds nothing.
+        # If the slot's very first process could not load the handler, its error is in the log
+        # already. A second line about the exit of that process would add nothing.
         is_news = self._has_ever_booted or not process.boot.error or deaths.restarts > 1
         if is_news and deaths.policy.must_log:
             self._log.write_death(process, next_step)

@@ -5,7 +5,7 @@ question: who starts its next process?
 
     SUPERVISED  The slot itself, whenever its process dies.
     VACANT      A reload or a command. The slot was just added, or --no-restart left it empty.
-    FAILED      A reload or a command. The last one that tried could not start a process.
+    FAILED      A reload or a command. The last one's process could not start.
     DRAINED     Only the command ``ready``. A user has emptied the slot.
     SPARE       The balancer, when a request waits. Only a pool with a range has such slots.
     RETIRED     Nobody. The slot has left its pool, and is forgotten when its processes have ended.
@@ -25,21 +25,22 @@ question: who starts its next process?
 
     SUPERVISED --UNNEEDED--> SPARE --NEEDED--> SUPERVISED
     VACANT     --UNNEEDED--> SPARE
-    the command ``drain`` moves each of these four to DRAINED
+    the command ``drain`` moves SUPERVISED, VACANT, FAILED and SPARE to DRAINED
     a configuration without the worker moves every state to RETIRED
 
 The commonest event changes no state: when its process dies, a slot stays SUPERVISED, waits for its
 delay and starts the next one. The *current* process is the one that gets the requests. A
-*successor* is one that starts beside it, or in an empty slot, and takes over when it is ready.
+*successor* is a process that starts beside the current one, or in an empty slot, and takes over
+when it is ready. A pool with a *range* (``-w 0..8``) grows and shrinks on demand.
 
 Rule 1: every change of a slot's state is a row of SLOT_TRANSITIONS; a missing row is our bug.
 Rule 2: only ``WorkerSlot`` changes its state. Others tell it what has happened.
-Rule 3: only a SUPERVISED slot has a current process. Any other gets one through a successor, so a
-slot stays VACANT or FAILED until that is ready.
+Rule 3: only a SUPERVISED slot has a current process. Any other slot gets one through a successor,
+so a slot stays VACANT or FAILED until its successor is ready.
 
 Two things are not states of a slot. What its process is doing, such as being busy, is known to the
 balancer (``core/pools/worker_states.py``). The end of the cluster concerns all slots at once, so
-the supervisor knows it; each slot keeps its state until then, and the status shows it.
+``WorkerSupervisor`` records it. Each slot keeps its state during the shutdown, for the status.
 """
 
 from enum import Enum, auto
@@ -58,19 +59,21 @@ class SlotSignal(Enum):
     TAKEN_OVER = auto()
     """A successor is ready, and has become the current process."""
     NOT_RESTARTED = auto()
-    """The process has died or could not start, and restarts are off."""
+    """The current process has died or could not start, and restarts are switched off."""
     RETRIED = auto()
     """A successor could not start. Its handler is known to work, so the slot tries again."""
     GIVEN_UP = auto()
-    """A successor could not start and is not tried again, or the reload stopped before it."""
+    """A successor could not start and is not tried again, or a reload has stopped before it reached
+    this slot.
+    """
     START_ASKED = auto()
-    """A user has asked for a process, with ``ready``."""
+    """A user has asked for a process in this slot, with the command ``ready``."""
     DRAINED = auto()
-    """A user has asked for no process, with ``drain``."""
+    """A user has asked to empty this slot, with the command ``drain``."""
     NEEDED = auto()
-    """The balancer has asked for a worker."""
+    """A spare slot gets a worker, normally because the balancer has asked for one."""
     UNNEEDED = auto()
-    """The pool has a range, and does without this worker for now."""
+    """The slot's pool grows and shrinks on demand, and does not need this worker for now."""
     RETIRED = auto()
     """The configuration no longer lists the worker."""
 
@@ -92,7 +95,8 @@ SLOT_TRANSITIONS: dict[tuple[SlotState, SlotSignal], SlotState] = {
     (SlotState.FAILED, SlotSignal.START_ASKED): SlotState.VACANT,
     (SlotState.FAILED, SlotSignal.DRAINED): SlotState.DRAINED,
     (SlotState.FAILED, SlotSignal.RETIRED): SlotState.RETIRED,
-    (SlotState.DRAINED, SlotSignal.GIVEN_UP): SlotState.DRAINED,  # a start from before the drain
+    # A start that had begun before the slot was drained can still fail afterwards.
+    (SlotState.DRAINED, SlotSignal.GIVEN_UP): SlotState.DRAINED,
     (SlotState.DRAINED, SlotSignal.START_ASKED): SlotState.VACANT,
     (SlotState.DRAINED, SlotSignal.RETIRED): SlotState.RETIRED,
     (SlotState.SUPERVISED, SlotSignal.UNNEEDED): SlotState.SPARE,
@@ -101,5 +105,6 @@ SLOT_TRANSITIONS: dict[tuple[SlotState, SlotSignal], SlotState] = {
     (SlotState.SPARE, SlotSignal.NEEDED): SlotState.SUPERVISED,
     (SlotState.SPARE, SlotSignal.DRAINED): SlotState.DRAINED,
     (SlotState.SPARE, SlotSignal.RETIRED): SlotState.RETIRED,
-    (SlotState.RETIRED, SlotSignal.RETIRED): SlotState.RETIRED,  # by a second reload
+    # A second reload can retire the slot again before its processes have ended.
+    (SlotState.RETIRED, SlotSignal.RETIRED): SlotState.RETIRED,
 }

@@ -1,4 +1,8 @@
-"""Supervise the template processes of ``preload``, and have workers forked from them."""
+"""Supervise the template processes of ``preload``, and have workers forked from them.
+
+A *template* is a process that loads a pool's handler once. Workers that are forked from it need not
+load the handler themselves.
+"""
 
 import signal
 import socket
@@ -25,13 +29,16 @@ from balancer.process.forked_process import ForkedProcess
 class TemplateProcess(SupervisedProcess[Message, Message]):
     """A process that has loaded the handler of one pool, and forks its workers.
 
-    Workers wait while it loads. If it turns out to be unusable, they start as new interpreters.
+    The start of a worker waits while the template is loading. If the template turns out to be
+    unusable, workers are started as new Python interpreters instead.
     """
 
     log_event = "template"
     effect_of_restart = "the workers go on"
     backoff_max_s = 0.5
-    """Short, because no dead worker is replaced meanwhile."""
+    """The longest delay before a dead template is restarted. It is short, because no dead worker
+    can be replaced until the template is back.
+    """
 
     def __init__(
         self, context: LauncherContext, pool: PoolConfig, environment: dict[str, str]
@@ -44,7 +51,9 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
         self.created_at = time.monotonic()
         self.is_loaded = False
         self.measures_memory = False
-        """True once a worker with a memory limit, to which its memory does not count, has asked."""
+        """True once a worker with a memory limit has used this template. The template's memory is
+        then measured at each fork, because inherited memory does not count towards the limit.
+        """
         self._was_ever_loaded = False
         self.waiting: list[ForkedProcess] = []
         if why := why_not_preloaded(context.config, pool):
@@ -61,15 +70,19 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
             self.waiting = [*(one for one in self.waiting if one.exit_code is None), worker]
 
     def try_again(self) -> None:
-        """Start a template again that was usable once and then failed, as in an outage."""
+        """Start the template again if it was given up although it had loaded the handler before.
+        Its failure may have been temporary, such as an outage of a service that the import needs.
+        """
         if self.why_unusable and self._was_ever_loaded:
             self.is_wanted = True
             self.why_unusable = ""
             self.start()
 
     def hand_over(self, newer: "TemplateProcess | None") -> None:
-        """End this process after the forks that it was asked for. Workers that wait for it go to
-        the newer template, if that loads the same."""
+        """Stop this template once it has done the forks that it was asked for. Workers that still
+        wait for it go to the template ``newer`` if that has the same handler and environment.
+        Otherwise they start as new interpreters.
+        """
         self.ask_to_stop({"op": "stop"}, END_GRACE_S)
         for worker in self._take_waiting():
             if newer is not None and newer.loads(self.handler, self.environment):
@@ -128,7 +141,8 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
                     self.start_worker(worker)
 
     def _on_ended(self, process: Process) -> None:
-        # Only a kill from outside says nothing about the handler.
+        # If the template dies while it loads, blame the handler's import and give the template up.
+        # The exception is SIGKILL, which comes from outside and says nothing about the handler.
         if self.is_wanted and not self.is_loaded and process.exit_code != -signal.SIGKILL:
             self._give_up(f"its import {process.exit_cause}")
         self.is_loaded = False
@@ -153,8 +167,9 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
 class Templates:
     """The templates of all pools.
 
-    A restart or a reload loads the code on disk into a candidate. That replaces the pool's template
-    only once a worker from it is ready, so broken code leaves the old one in use.
+    A restart or a reload loads the code on disk into a second template, the *candidate*. The
+    candidate replaces the pool's template only once a worker from it is ready. So if the new code
+    is broken, the old template stays in use.
     """
 
     def __init__(self, context: LauncherContext) -> None:
@@ -162,7 +177,9 @@ class Templates:
         self._in_use: dict[str, TemplateProcess] = {}
         self._candidates: dict[str, TemplateProcess] = {}
         self._outdated: set[str] = set()
-        """Pools whose next worker with new code needs a new candidate."""
+        """The pools whose templates may hold old code, because a restart or a reload has been
+        requested. The next worker that must run new code there causes a new candidate.
+        """
 
     def __iter__(self) -> Iterator[TemplateProcess]:
         return iter([*self._in_use.values(), *self._candidates.values()])
@@ -195,9 +212,13 @@ class Templates:
                 _replace(templates, name, None)
 
     def on_worker_started(self, template: TemplateProcess, *, is_ready: bool) -> None:
-        """Put a candidate into use after its first worker is ready, or end it after a failure."""
+        """Handle the result of a worker's start from this template. If the template is a candidate,
+        put it into use if the worker is ready. If the worker has failed, end the candidate, unless
+        other workers still wait for it.
+        """
         if is_ready and self._in_use.get(template.pool) is template:
-            template.try_again()  # the handler can be loaded
+            # A worker has loaded the handler, so a template that was given up may work now, too.
+            template.try_again()
         if self._candidates.get(template.pool) is not template:
             return
         if is_ready:

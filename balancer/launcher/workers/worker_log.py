@@ -33,8 +33,9 @@ class WorkerLog:
         self.write(f"{text} (pid {process.pid})", event="ready", pid=process.pid)
 
     def publish_on_demand(self, process: WorkerProcess) -> None:
-        """Publish as an event that a worker is ready which a request needs. The log has one line
-        for all workers of a burst."""
+        """Publish an event, but no log line, for a worker that was started on demand and is ready.
+        ``ScalingLog`` writes one line for all the workers of a burst.
+        """
         text = f"ready after {_ms_since(process.started_at)} ms (pid {process.pid})"
         self._console.publish(
             self._worker, text, worker=self._worker, event="ready", pid=process.pid
@@ -64,8 +65,9 @@ class WorkerLog:
         self.write(f"{_describe_end(process)}; it was leaving", "warning")
 
     def publish_stack(self, stack: str, request: str | None) -> None:
-        """Publish the stack of a hung process as an event. The log has it already, because the
-        process has printed it."""
+        """Publish the stack of a hung process as an event. It is not written to the log here,
+        because it has already been logged as output of that process.
+        """
         self._console.publish(
             self._worker, stack, "warning", worker=self._worker, event="stack", request=request
         )

@@ -1,4 +1,9 @@
-"""One worker process from start to exit: its reports, its connection, and how it is stopped."""
+"""One worker process from start to exit: its reports, its connection, and how it is stopped.
+
+A process has *booted* when it has loaded its handler and bound its socket. A *link* is the
+balancer's connection to the process, and the process is *in rotation* while that link is ready for
+requests. To *recycle* a process is to replace it although it has not crashed.
+"""
 
 import signal
 import time
@@ -20,20 +25,24 @@ from balancer.process.worker_reports import Report, read_reports
 from balancer.text.slow_requests import BLOCKED_LOOP, UNBLOCK_LOOP
 
 SIGTERM_TO_ALL_S = 0.5
-"""If all processes get a SIGTERM at once, the launcher may notice its own this much later than a
-worker. The worker is replaced only after this time, because a cluster that is stopping needs no new
-worker."""
+"""How long the launcher waits before it replaces a worker that reports a SIGTERM. A service manager
+sends SIGTERM to all processes at once, and the launcher may notice its own signal later than the
+worker does. Without the wait, it would start a new worker in a cluster that is stopping.
+"""
 HELD_REQUEST_TIMEOUT_S = 0.1
 """Time that the balancer gets to report which request a dead worker held."""
 LOST_LINK_GRACE_S = 0.1
-"""Time after a broken link in which the launcher may still learn that the worker is dead."""
+"""How long the launcher waits after the balancer has lost a link, before it treats the worker as
+alive. A worker's death breaks the link, too, and the launcher may learn of the death later.
+"""
 STACK_LINES_MAX = 200
 """Most lines of a hanging worker's stack that are kept for the status."""
 LINK_LONG_ENOUGH_S = 1.0
-"""A worker whose link was in rotation for this long can keep one. The count of lost links then
-starts again."""
+"""A link that was in rotation for this long shows that the worker can keep a connection. When such
+a link is lost, the count of lost links starts again.
+"""
 LINKS_LOST_MAX = 3
-"""A worker that loses this many links in a row, each too early, is killed."""
+"""A worker that loses this many links in quick succession (see LINK_LONG_ENOUGH_S) is killed."""
 
 
 class ProcessObserver(Protocol):
@@ -51,7 +60,9 @@ class Boot:
     """What a process has reported about the loading of its handler."""
 
     finished_at: float | None = None
-    """When it bound its socket. From then on the balancer may connect."""
+    """When the process reported that it has bound its socket; None before that. From then on the
+    balancer may connect.
+    """
     error: str = ""
     load_ms: str = ""
     routes: tuple[str, ...] = ()
@@ -71,7 +82,9 @@ class BalancerLink:
     """When the latest link became ready for requests."""
     was_ever_in_rotation: bool = False
     losses: int = 0
-    """Number of links in a row that were lost early."""
+    """How many links in a row were lost. The count starts again after a link that has lasted
+    long.
+    """
 
 
 @dataclass(slots=True)
@@ -79,16 +92,18 @@ class Ending:
     """Why a process is going to end, and how it has ended."""
 
     is_stopping: bool = False
-    """True if it was told to finish its request and exit."""
+    """True if the process was told to finish its request and exit."""
     recycle_reason: str = ""
-    """Why it asks to be recycled; empty if it does not."""
+    """The reason why the process should be replaced, or "" if there is none."""
     is_spoilt: bool = False
-    """True if it ends in order to be replaced, as at its handler's request."""
+    """True if the process exits so that a new one can take its place, for example because its
+    handler has asked for that. It is then restarted even with --no-restart.
+    """
     kill_reason: str = ""
     restart_cause: RestartCause = RestartCause.SIGNAL
-    """Cause of its end, once it has ended."""
+    """The cause under which the restart is counted. It is final once the process has ended."""
     stack: list[str] = field(default_factory=list)
-    """Where the user's code was, if it has hung or passed its memory limit."""
+    """The lines of the process's stack trace, if it has hung or passed its memory limit."""
     held_request: str | None = None
     died_at: float = 0.0
 
@@ -124,7 +139,9 @@ class WorkerProcess:
         self._context = context
         self._observer = observer
         self._timer = ResettableTimer(context.loop)
-        """One is enough, because the process waits for one thing at a time."""
+        """The timer for whatever the process is waiting for, such as its start or its stop. One
+        timer is enough, because the process waits for one thing at a time.
+        """
         self._stream_path = context.directory.stream_path(endpoint)
         self._memory_limit_bytes = context.config.for_pool(pool).memory_limit_bytes
         handover = new_handover(environment)
@@ -197,10 +214,12 @@ class WorkerProcess:
     # --- its reports and its link -----------------------------------------------------------------
 
     def dial(self, incarnation: int, *, beside: bool) -> None:
-        """Tell the balancer to connect to this worker process. With ``beside``, the connection to
-        the process that it replaces stays open."""
+        """Tell the balancer to connect to this worker process, with ``incarnation`` as the number
+        of the new link. With ``beside``, the link to the process that this one replaces stays open.
+        """
         if not self._context.directory.has(self.endpoint):
-            # Only the worker could bind its socket again.
+            # The worker's socket file was removed, so the balancer cannot connect. The launcher
+            # cannot bind that socket for the worker, so replace the process.
             self.end.is_spoilt = True
             self.end.recycle_reason = "its socket was removed"
             self.link.is_open = False
@@ -228,13 +247,16 @@ class WorkerProcess:
 
     def on_in_rotation(self) -> None:
         """Handle the balancer's report that this worker process is ready for requests."""
-        if not self.end.is_spoilt:  # else the alarm limits its end
+        # If the process is about to exit for its replacement, the timer limits that exit and must
+        # keep running.
+        if not self.end.is_spoilt:
             self._timer.cancel()
         self.link.was_ever_in_rotation = True
         self.link.in_rotation_at = time.monotonic()
 
     def _on_report(self, report: Report | None) -> None:
-        if report is None or report["event"] == "order":  # only a worker with a key gets orders
+        # An "order" is invalid here, because only a remote worker with a key receives orders.
+        if report is None or report["event"] == "order":
             self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
         elif report["event"] == "worn" and "ends" in report:
             self.end.is_spoilt = True
@@ -283,14 +305,16 @@ class WorkerProcess:
             return
         doing = f"request {request}" if request else "an earlier balancer's request"
         if not request and self.link.in_rotation_at is not None:
-            doing = "its background work"  # it was asked whether it is idle
+            # The balancer had asked this worker whether it is idle, and got no answer.
+            doing = "its background work"
         killed = "its stack follows, then it is killed"
         reason = f"hung in {doing}"
         if is_blocked:
             reason = BLOCKED_LOOP
             text = f"its event loop is still blocked: {killed}; {UNBLOCK_LOOP}"
         elif request and self._concurrency > 1:
-            text = f"cannot cancel {doing}: {killed}"  # the line of the cancellation has the fix
+            # Leave out ``fix``: the earlier log line about the cancellation has already shown it.
+            text = f"cannot cancel {doing}: {killed}"
         else:
             text = f"hangs in {doing}: {killed}; {fix}"
         self._context.console.write(
@@ -319,8 +343,12 @@ class WorkerProcess:
             self.kill(reason, RestartCause.RECYCLED)
 
     def _on_over_memory(self, reason: str) -> None:
-        """Report that the worker is about to be killed for its memory. The balancer must know that
-        before it sees the connection close, because it may refuse the request at once."""
+        """Tell the balancer and the log that the worker is about to be killed for exceeding its
+        memory limit.
+
+        The balancer must know the cause before it sees the connection close, because it may then
+        refuse the worker's request at once.
+        """
         if self.link.is_open:
             self._context.send_to_balancer(
                 {"op": "over_memory", "slot": self._name, "incarnation": self.link.incarnation}
@@ -350,7 +378,8 @@ class WorkerProcess:
         if self.link.losses >= LINKS_LOST_MAX or self._process.is_frozen:
             self.kill("it was frozen or its link broke", RestartCause.UNRESPONSIVE)
         else:
-            # The request was lost with the link, not because the worker died.
+            # The worker is alive, so only the link has failed. Forget the request, so that it is
+            # not blamed for a later death of this process.
             self.end.held_request = None
             self._observer.on_survived_loss(self)
 
@@ -359,18 +388,20 @@ class WorkerProcess:
     def stop(self) -> None:
         """Let the process finish its current request, and kill it if it does not stop in time."""
         if self.is_alive and not self.end.is_stopping:
-            # After a boot error it ends by itself. The signal would kill it before it has written
-            # its log.
+            # A process that could not load its handler exits by itself. Do not signal it, because
+            # the signal would kill it before it has written its log.
             if not self.boot.error:
                 self._containment.stop(STOP_SIGNAL)
-                self._process.signal(signal.SIGCONT)  # it may be frozen
+                self._process.signal(signal.SIGCONT)  # a frozen process could not stop
             grace_s = self._context.config.stop_grace_s
             reason = f"it did not stop within {grace_s:g} s (--stop-grace allows more)"
             self._timer.set(grace_s, lambda: self.kill(reason))
         self.end.is_stopping = True
 
     def kill(self, reason: str, restart_cause: RestartCause = RestartCause.BY_HAND) -> None:
-        """Kill the process with all processes that it started; ``on_ended`` follows."""
+        """Kill the process and all programs that it has started. The observer's ``on_ended`` is
+        called later, when they have ended.
+        """
         if self.is_alive:
             self.end.kill_reason = reason
             self.end.restart_cause = restart_cause
@@ -411,8 +442,12 @@ class WorkerProcess:
         return RestartCause.EXIT if (self._process.exit_code or 0) >= 0 else RestartCause.SIGNAL
 
     def _settle(self) -> None:
-        """Report the end of the worker process to its owner, without waiting for the balancer.
-        Its programs end first, because they may hold what the next process needs."""
+        """Tell the observer that the process has ended, without waiting any longer for the
+        balancer.
+
+        First wait until the programs that the process has started have ended, too, because they may
+        hold something that the next process needs.
+        """
         self._timer.cancel()
         if self._containment.clear():
             self._observer.on_ended(self)

@@ -1,18 +1,19 @@
 """Keep one worker of a pool running: decide when it gets a new process.
 
 A slot is a worker's place in its pool. Its state says who starts its next process. Only
-``_change_state`` changes it, by a row of the table in ``slot_states.py``:
+``_change_state`` changes the state, by a row of the table in ``slot_states.py``:
 
     SUPERVISED      the slot itself, whenever its process dies
-    VACANT, FAILED  a reload or a command; FAILED if the last one could not start a process
+    VACANT, FAILED  a reload or a command; FAILED if the last one's process could not start
     DRAINED         only the command ``ready``
-    SPARE           the balancer, when a request waits in a pool with a range
+    SPARE           the balancer, when a request waits in a pool with a range (-w 0..8)
     RETIRED         nobody: the slot has left its pool
 
 A process of a slot has one of three roles. At most one is *current*, and gets the requests; only a
-SUPERVISED slot has one. At most one is the *successor*, which starts beside it or in an empty slot.
-Any number are *leaving*: they finish their request and exit. A slot without a successor and without
-a leaving process is *settled*.
+SUPERVISED slot has one. At most one is the *successor*, which starts beside the current process or
+in an empty slot. Any number are *leaving*: they finish their request and exit. A slot without a
+successor and without a leaving process is *settled*. A *link* is the balancer's connection to one
+process.
 
 Every process reports the same steps. What follows depends on its role:
 
@@ -25,30 +26,31 @@ Every process reports the same steps. What follows depends on its role:
 
 **Restart.** A current process that dies is started again, after a delay that grows while processes
 keep failing. If a successor is on its way, the slot waits for that instead. With --no-restart it
-becomes VACANT, unless the process has ended because it was spoilt.
+becomes VACANT, unless the process has exited in order to be replaced.
 
-**Replacement.** The current process serves until its successor is ready, and goes on if that fails.
-Without a current process, a SUPERVISED slot then restarts, even with --no-restart. A VACANT or
-FAILED one does so if its handler is known to work, and else is FAILED. With
-``stop_first`` the current process leaves first, and the successor starts when it has ended.
+**Replacement.** The current process serves until its successor is ready, and keeps serving if the
+successor cannot start. If the successor fails and there is no current process, a SUPERVISED slot
+starts one, even with --no-restart. A VACANT or FAILED slot does so only if its handler is known to
+work, and otherwise becomes FAILED. With ``stop_first`` the current process leaves first, and the
+successor starts when the current process has ended.
 
 **The balancer** lets requests wait for a slot that is *added*, and not for one that is *removed*. A
-slot is removed while it waits for an order. It is also *removed until boot* when it has failed to
-start repeatedly for ``grace_s``: it keeps trying, and is added when a process has booted. In a pool
-with a range it stops trying after ``scale_down_after_s``, and becomes SPARE.
+slot is removed while it waits for a reload or a command. It is also *removed until boot* when its
+starts have failed repeatedly for ``grace_s``: it keeps trying, and is added when a process has
+booted. In a pool with a range it stops trying after ``scale_down_after_s``, and becomes SPARE.
 
 ``WorkerSlot`` has six parts, in this order: the orders that it takes, the steps of a process, the
 restart, the replacement, what the balancer is told, and the starts and stops of a range. It makes
-the decisions, and these keep the rest of its state:
+the decisions, and these classes keep the rest of its state:
 
     SlotProcesses      the processes in their roles, and their links to the balancer
     DeathRecord        the deaths so far, and the delay that follows from them
     SlotRestart        the timer of the next start, and which deaths are logged
     SlotAnnouncements  what the balancer was told
 
-It reports to two others. ``WorkerSupervisor`` learns what concerns the whole cluster, such as a
-handler that cannot start. ``RollingRestart`` waits until one slot is settled before it replaces the
-next.
+A slot reports to two objects. ``WorkerSupervisor`` learns what concerns the whole cluster, such as
+a handler that cannot start. ``RollingRestart`` waits until one slot is settled before it replaces
+the next.
 """
 
 from time import monotonic
@@ -101,9 +103,9 @@ class Replacement(NamedTuple):
     reason: str = ""
     started_at: float = 0.0
     trouble: str = ""
-    """Why the successor could not start, if it could not."""
+    """The reason why the successor could not start, or ""."""
     stopped: WorkerProcess | None = None
-    """With ``stop_first``: the process that has made room for the successor."""
+    """With ``stop_first``: the old process that was stopped before the successor started."""
 
 
 class WorkerSlot:
@@ -126,12 +128,15 @@ class WorkerSlot:
         self.death_record = DeathRecord()
         self.log = WorkerLog(self.name, context.console)
         self.status_note = "starting"
-        """For the status: why no process is in rotation. Empty if one is, or if the death record
-        says it all."""
+        """The status text that says why the slot has no process that takes requests. It is empty if
+        there is such a process, or if the last death in ``death_record`` is the whole reason.
+        """
         self.failed_replacement = Replacement()
         """The latest replacement that has failed."""
         self.code_from = 0.0
-        """When the code was loaded of its latest process that got ready."""
+        """The time at which the slot's newest ready process loaded its code. A restart compares
+        this with the time of its request, to see whether the slot runs new code.
+        """
         self._state = state
         self._context = context
         self._supervisor = supervisor
@@ -140,7 +145,9 @@ class WorkerSlot:
         self._announcements = SlotAnnouncements(identity, context)
         self._latest_replacement = Replacement()
         self._on_demand: WorkerProcess | None = None
-        """The process that the balancer has asked for, until it is ready."""
+        """The process that was started because the balancer asked for a worker; None once it is
+        ready.
+        """
 
     @property
     def state(self) -> SlotState:
@@ -153,13 +160,15 @@ class WorkerSlot:
 
     @property
     def has_range(self) -> bool:
-        """True if the slot's pool has as many workers as it needs."""
+        """True if the slot's pool grows and shrinks on demand, within a range such as ``-w
+        0..8``.
+        """
         pools = self._context.config.pools
         return any(pool.name == self.pool and pool.workers_min is not None for pool in pools)
 
     @property
     def stops_first(self) -> bool:
-        """True if the slot may have only one process at a time."""
+        """True if the slot's old process must end before a new one starts (``--stop-first``)."""
         config = self._context.config
         return any(pool.name == self.pool and config.stops_first(pool) for pool in config.pools)
 
@@ -172,7 +181,9 @@ class WorkerSlot:
 
     @property
     def is_starting_on_demand(self) -> bool:
-        """True while the first process that the balancer has asked for is on its way."""
+        """True while a process that was started on the balancer's demand is not ready yet. If that
+        process dies, its restart does not count as on demand.
+        """
         return self._on_demand is not None and self._on_demand is self.processes.current
 
     @property
@@ -181,8 +192,12 @@ class WorkerSlot:
         return self.is_down and not self._announcements.is_removed_until_boot
 
     def has_code_since(self, instant: float) -> bool:
-        """Return True if a process that loaded its code after this time is ready, or is already
-        being replaced in its turn. With ``stop_first``, one slot may be recycled at any moment."""
+        """Return True if the slot has had a ready process that loaded its code after ``instant``.
+
+        That process either still serves, or is already being replaced itself. The second case
+        matters with ``stop_first``, where a slot that is being recycled has no ready process for a
+        while.
+        """
         is_replaced = self.processes.awaits_successor and self.code_from > instant
         return is_replaced or self.processes.serves_since(instant)
 
@@ -195,7 +210,8 @@ class WorkerSlot:
         """Start the current process: the first one, or the next after a death."""
         self._restart.cancel()
         if self.processes.awaits_successor:
-            return  # it takes over, or its failure starts another process
+            # The successor will take over. If it fails instead, that starts another process.
+            return
         try:
             self.processes.current = self.processes.start(self.handler, self._supervisor.templates)
         except NoProcess as error:
@@ -208,7 +224,9 @@ class WorkerSlot:
         ``on_not_replaced`` comes first.
         """
         assert not self.processes.awaits_successor, "a successor is starting already"
-        self._restart.cancel()  # the successor takes over, or its failure starts a process
+        # A scheduled restart is no longer needed: the successor will take over, and if it fails,
+        # that starts another process.
+        self._restart.cancel()
         if self._state is SlotState.SPARE:
             self._change_state(SlotSignal.NEEDED)
             self._announcements.add()
@@ -223,22 +241,29 @@ class WorkerSlot:
             self._start_successor(Order(handler, has_new_code))
 
     def replace_busy(self, process: WorkerProcess, request: str | None) -> None:
-        """Replace a process that is busy for unusually long. It may still finish its request."""
+        """Replace a process that has been busy for unusually long. The old process keeps running,
+        and may still finish its request.
+        """
         if self._supervisor.is_stopping:
             return
         if process is self.processes.current and not self.processes.awaits_successor:
             why = f"{process.pid} is still busy with request {request}"
-            process.mark_for_recycling(why)  # so that a replacement that fails is tried again
+            # Mark the process, so that the replacement is tried again if the successor fails.
+            process.mark_for_recycling(why)
             self.replace(self.handler, why)
 
     def fill(self, handler: str, why: str) -> None:
-        """Start a process, with the code on disk, in a slot that starts none by itself."""
+        """Start a process with the code on disk, in a slot that is drained, failed or vacant, and
+        so would not start one by itself.
+        """
         self._change_state(SlotSignal.START_ASKED)
         self._supervisor.templates.renew([self.pool])
         self.replace(handler, why, has_new_code=True)
 
     def use_at_next_start(self, handler: str) -> None:
-        """Give a drained or spare slot the handler of a new configuration, but no process."""
+        """Set the handler that a drained or spare slot will run at its next start. Start no
+        process.
+        """
         self.handler = handler
 
     def drain(self) -> None:
@@ -251,18 +276,22 @@ class WorkerSlot:
         """Leave the pool, and let the processes finish their requests and exit.
         ``RollingRestart.on_settled`` follows when the last one has ended."""
         if self._state in (*_WAITS_FOR_ORDER, SlotState.SPARE):
-            self._announcements.keep_removed()  # RETIRED does not say that the slot was empty
+            # The slot is empty, which the state RETIRED will not show. Remember that a new balancer
+            # must expect no worker here.
+            self._announcements.keep_removed()
         self._change_state(SlotSignal.RETIRED)
         self._release_processes()
 
     def stop(self) -> None:
-        """End with the cluster: let the processes finish their requests, for a limited time."""
+        """Stop the slot's processes because the cluster is ending. They get a limited time to
+        finish their requests.
+        """
         self._restart.cancel()
         for process in self.processes:
             process.stop()
 
     def kill(self) -> None:
-        """End with the cluster, at once."""
+        """Kill the slot's processes at once, because the cluster is ending."""
         self._restart.cancel()
         for process in self.processes:
             process.kill("stopping")
@@ -286,14 +315,16 @@ class WorkerSlot:
         self.processes.connect(process)
 
     def on_boot_error(self, process: WorkerProcess, report: Report) -> None:
-        """Pass on that a process cannot load its handler, unless it is no longer wanted."""
+        """Tell the supervisor that a process cannot load its handler, unless that process is
+        leaving.
+        """
         if process not in self.processes.leaving:
             self._supervisor.on_boot_error(self, process, report)
 
     def on_ready(self, process: WorkerProcess) -> None:
         """Handle the balancer's report that a process is ready for requests."""
         if not process.is_alive or process.end.is_stopping or process.end.kill_reason:
-            return  # a balancer that was frozen reports too late
+            return  # The report is out of date, as when the balancer was frozen for a while.
         was_in_rotation = process.link.was_ever_in_rotation
         process.on_in_rotation()
         self.code_from = max(self.code_from, process.code_from)
@@ -309,21 +340,25 @@ class WorkerSlot:
                 self.log.write_ready(process, self.death_record, was_in_rotation=was_in_rotation)
 
     def on_recycle_requested(self, process: WorkerProcess) -> None:
-        """Queue the slot for a replacement, because a process has reached its limit of requests or
-        memory. A successor that asks for this takes over first."""
+        """Queue the slot for a replacement, because its current process has reached a limit of
+        requests or memory. If a successor asks for this, ``_take_over`` queues the slot later.
+        """
         if process is self.processes.current:
             self._rolling_restart.on_recycle_requested(self)
 
     def on_loss_reported(self, process: WorkerProcess, cause: str, request: str | None) -> None:
-        """Handle the balancer's report that it has lost its link to a process. If the process can
-        go on, ``on_survived_loss`` follows, and else ``on_ended``."""
+        """Handle the balancer's report that it has lost its link to a process. Later the process
+        calls ``on_survived_loss`` if it can go on, and ``on_ended`` if not.
+        """
         is_current = process is self.processes.current
         if process.is_alive and is_current and not self._supervisor.is_stopping:
             self.status_note = f"unresponsive: {cause}"
         process.on_lost(request)
 
     def on_survived_loss(self, process: WorkerProcess) -> None:
-        """Connect a process again that runs without a link, or stop it if it is leaving."""
+        """Handle a running process that has no link any more: have the balancer connect to it
+        again, or stop it if it is leaving.
+        """
         if process in self.processes.leaving:
             process.stop()  # it cannot receive requests any more
         else:
@@ -359,7 +394,9 @@ class WorkerSlot:
         self._restart.log_start_error(trouble, next_step)
 
     def _decide_after_death(self, *, is_asked_for: bool = False) -> str:
-        """Decide what follows the death that was just recorded. Return that as text for the log."""
+        """Decide what follows the death that was just recorded: wait for a successor, restart, or
+        leave the slot empty. Return a text for the log that says which.
+        """
         self.status_note = ""
         if self.processes.successor is not None:
             return "its successor is on its way"
@@ -372,7 +409,9 @@ class WorkerSlot:
         return f"not restarted (--no-restart): 'ready {self.name}' starts a new process"
 
     def _schedule_start(self) -> str:
-        """Start the next process, now or after a delay. Return that as text for the log."""
+        """Start the next process, now or after a delay. Return a text for the log that says
+        when.
+        """
         delay_s = self.death_record.delay_s()
         if self._restart.has_used_up_grace():
             self._announcements.remove_until_boot()
@@ -426,19 +465,24 @@ class WorkerSlot:
             self._rolling_restart.on_recycle_requested(self)
 
     def _on_successor_failed(self, trouble: str) -> None:
-        """Go on without a successor: with the current process, with a restart, or with none."""
+        """Handle a successor that could not start. Depending on the slot's state, keep the current
+        process, start another one, or leave the slot empty.
+        """
         if self._supervisor.is_stopping or self._state is SlotState.RETIRED:
             return
         if self.processes.current is not None:
-            # It goes on. If it has lost its link meanwhile, it got no new one beside the successor.
+            # The current process keeps serving. If it has lost its link meanwhile, it could not get
+            # a new one while the successor was connected, so connect it now.
             self.processes.connect(self.processes.current)
             self._supervisor.suggest_stop_first()
         elif self._state is SlotState.SUPERVISED:
-            # The current process has died or has made room, and no restart was scheduled.
+            # The current process has died, or was stopped for ``stop_first``. No restart was
+            # scheduled then, because the successor was expected to take over.
             self.status_note = ""
             self.start()
         elif self._state is not SlotState.DRAINED and self._supervisor.keeps_trying(self):
-            # The slot was empty, and its handler is known to work. It is restarted from now on.
+            # The slot was empty, but its handler is known to work. So supervise the slot from now
+            # on, and keep trying with a backoff.
             self._change_state(SlotSignal.RETRIED)
             self._restart_after_start_error(trouble)
         else:
@@ -452,7 +496,10 @@ class WorkerSlot:
         self._report_if_settled()
 
     def on_reload_stopped(self, failed_worker: str) -> None:
-        """Give up if the slot still waits for a successor, because the reload starts no more."""
+        """Handle a reload that has stopped early. If this slot is empty and was waiting for a
+        process from that reload, mark it as failed. In a pool with a range, make it spare instead,
+        if its handler is known to work.
+        """
         if self._state in (SlotState.VACANT, SlotState.FAILED) and self.processes.is_settled:
             if self.has_range and self._supervisor.keeps_trying(self):
                 self.make_spare()
@@ -500,8 +547,9 @@ class WorkerSlot:
     # --- 6. a pool with a range: the balancer starts and stops the worker -------------------------
 
     def start_on_demand(self) -> bool:
-        """Start the worker that the balancer asks for. Return False if the slot is not spare any
-        more; the balancer has been told that."""
+        """Start the worker that the balancer asks for, and return True. Return False if the slot is
+        no longer spare; the balancer has already been told of that change.
+        """
         if self._state is not SlotState.SPARE:
             return False
         self._change_state(SlotSignal.NEEDED)
@@ -513,8 +561,12 @@ class WorkerSlot:
         return True
 
     def stop_for_idleness(self) -> bool:
-        """Stop the idle worker that the balancer has given up. Return True if the slot is spare
-        now. A successor goes on, because a reload or a restart waits for it."""
+        """Stop the idle worker that the balancer no longer needs. Return True if the slot has
+        become spare.
+
+        If a successor is on its way, only the current process stops, and the slot does not become
+        spare, because a reload or a restart waits for that successor.
+        """
         if self.processes.awaits_successor:
             self.processes.release_unneeded()
             self._announcements.add()
@@ -531,11 +583,15 @@ class WorkerSlot:
         self._offer_to_balancer()
 
     def _start_or_give_up(self) -> None:
-        """Restart the worker, or make its slot spare if it has failed to start for long. Else one
-        burst could leave workers that load a model and run out of memory for ever.
+        """Restart the worker after its delay, or give up and make the slot spare.
 
-        Requests try each number of the pool in turn. None is offered again meanwhile, so that they
-        come to an end.
+        Only a slot of a pool with a range gives up, after its starts have failed for long.
+        Otherwise one burst of requests could leave behind workers that load a model and run out of
+        memory again and again, for ever.
+
+        The slot does not give up while requests may be waiting for another worker of its pool.
+        Waiting requests have the pool's spare slots started one after another. If failed slots
+        became spare again meanwhile, that search would never end.
         """
         is_removed = self._announcements.is_removed_until_boot
         has_failed = self.has_range and is_removed and self._restart.has_outlasted_demand()
