@@ -8,7 +8,7 @@
   ``overtime`` not before the client has stopped waiting.
 
 The ``try_timeout`` of a task brings all three forward. ``outcomes/timeouts.py`` acts on them, and
-``docs/guides/time-limits.md`` has the table for all kinds of attempts.
+``docs/reference/time-limits.md`` has the table for all kinds of attempts.
 """
 
 from dataclasses import dataclass

@@ -26,6 +26,7 @@ from tests.docs.pages import (
 )
 
 CONFIGURATION = page("balancer/docs/reference/configuration.md")
+INDEX = page("balancer/docs/README.md")
 REGENERATE = "run python -m tests.docs.generate"
 HOW_IT_WORKS = page("balancer/README.md")
 
@@ -95,9 +96,14 @@ def test_the_readme_has_at_most_200_lines() -> None:
     assert len(README.text.splitlines()) <= 200
 
 
-def test_the_readme_lists_every_page_of_the_manual() -> None:
-    listed = re.findall(r"^\| \[.*\]\((.*)\) \|", README.text, re.M)
-    assert sorted(listed) == [one.name for one in MANUAL]
+def test_the_index_lists_every_page_of_the_manual_once() -> None:
+    listed = re.findall(r"^\| \[.*?\]\((.*?)\) \|", INDEX.text, re.M)
+    pages = [INDEX.path.parent / name for name in listed]
+    assert sorted(pages) == [one.path for one in MANUAL if one != INDEX]
+
+
+def test_the_readme_links_to_the_index() -> None:
+    assert f"]({INDEX.name})" in README.text
 
 
 def test_the_loop_that_is_shown_is_a_balancer() -> None:
