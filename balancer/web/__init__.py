@@ -1,1 +1,2 @@
-"""What the web servers of a cluster share: their process, their address and their limits."""
+"""The code that the cluster's two web servers, the HTTP gateway and the dashboard, share: starting
+the process, binding the address, speaking HTTP and limiting clients."""

@@ -25,14 +25,15 @@ OLD = f"the token is old: {_HOW}"
 
 
 class WarningLog:
-    """Sends each kind of warning to the launcher at most once a minute."""
+    """Sends warnings to the launcher, which writes the log. Each cause is sent at most once a
+    minute, so that clients cannot flood the log."""
 
     def __init__(self, launcher: socket.socket) -> None:
         self._launcher = launcher
         self._throttle = LogThrottle()
 
     def refused(self, host: str, cause: str) -> None:
-        """Log a refused client. The cause must contain no text from the client."""
+        """Log that a client was refused. The cause must contain no text from the client."""
         self.warn(f"a client at {host} was refused", cause)
 
     def warn(self, event: str, cause: str) -> None:
@@ -41,21 +42,27 @@ class WarningLog:
             self.send({"op": "log", "text": f"{event}: {cause}"})
 
     def send(self, message: Message) -> bool:
-        """Send the launcher a short message. Return False if there is no room for it now."""
+        """Send the launcher a short message without blocking. Return False if that fails, for
+        example because the socket's buffer is full."""
         with suppress(OSError):
             return self._launcher.send(encode_message(message), socket.MSG_DONTWAIT) > 0
         return False
 
 
 class Tokens:
-    """The valid access tokens, read again when their file changes. Their digests are compared, so
-    that the time of a comparison does not show their length either."""
+    """The access tokens that the server accepts. They are read again when their file changes.
+
+    Tokens are compared by their SHA-256 digests. All digests have the same length, so the time that
+    a comparison takes does not reveal the length of a token.
+    """
 
     def __init__(self, path: str, log: WarningLog) -> None:
         """Read the token file. Raise ValueError if it cannot be used."""
         self._path = path
         self._log = log
         self._known: deque[bytes] = deque(maxlen=KNOWN_TOKENS_MAX)
+        """The digests of the current and of earlier tokens, to tell an old token from a wrong
+        one."""
         self._read()
 
     def refusal(self, token: bytes) -> str:
@@ -91,7 +98,9 @@ class Access:
         self.log = WarningLog(launcher)
         self.certificate = Certificate(*tls) if tls else None
         self.tokens = Tokens(token_file, self.log) if token_file else None
-        # A page that rebinds its name to this server has neither its certificate nor a token.
+        # The check of host names protects against DNS rebinding, in which a hostile web page points
+        # its own name at this server. With TLS and a token the check is not needed: the certificate
+        # does not match the page's name, and the page has no token.
         self.hosts = None if tls and token_file else hosts
 
 

@@ -1,5 +1,5 @@
-"""The address of a web server: parse and bind it, pass the socket on, and list the host
-names that it accepts."""
+"""Parse and bind the address of a web server, pass the listening socket from the launcher to the
+server's process, and list the host names that the server accepts."""
 
 import contextlib
 import errno
@@ -32,8 +32,11 @@ class WebListener:
     def __init__(
         self, address: str | socket.socket, flag: str, *, is_protected: bool, unix_mode: int
     ) -> None:
-        """Bind the address, unless it is a socket that listens already. Raise CannotBind, whose
-        text names the ``flag`` that sets it."""
+        """Bind ``address``, or take it over if it is a socket that is already listening.
+
+        ``is_protected`` allows an address beyond loopback. Raise CannotBind if binding fails; its
+        text names ``flag``, the command line option that sets the address.
+        """
         self._file: SocketFile | None = None
         if isinstance(address, socket.socket):
             self.socket = address
@@ -48,7 +51,7 @@ class WebListener:
             self.socket = listen(parse_address(address, is_protected=is_protected), flag)
 
     def url(self, scheme: str) -> str:
-        """Return where clients connect, for the log."""
+        """Return the URL at which clients connect, to be shown in the log."""
         if self._file is not None:
             return describe_address(scheme, f"unix:{self._file.path}")
         url = describe_address(scheme, address_of(self.socket))
@@ -58,7 +61,9 @@ class WebListener:
         """Close the socket, and remove its file."""
         if self._file is not None:
             self._file.remove()
-            self._file = None  # a later file may get the same inode
+            # Remove the file only once. Before a second call, another server may have created a
+            # file with the same path and the same inode number.
+            self._file = None
         self.socket.close()
 
 
@@ -71,7 +76,8 @@ def address_of(listener: socket.socket) -> str:
 
 
 def describe_address(scheme: str, address: str) -> str:
-    """Return the URL of HOST:PORT. A Unix socket has none, so return its address."""
+    """Return an address as the log shows it: a URL for HOST:PORT, and unix:PATH for a Unix socket,
+    which has no URL."""
     if not unix_path_of(address):
         return f"{scheme}://{address}"
     return f"{address} with TLS" if scheme == "https" else address
@@ -111,7 +117,8 @@ def listen(address: Address, flag: str) -> socket.socket:
 
 
 def send_listener(launcher: socket.socket, listener: socket.socket) -> None:
-    """Send the listening socket to a new process, before anything else."""
+    """Send the listening socket to a new web server process over ``launcher``, the connection
+    between the launcher and that process. This must be the first message on the connection."""
     socket.send_fds(launcher, [b"\n"], [listener.fileno()])
 
 
@@ -144,7 +151,8 @@ def is_local(listener: socket.socket) -> bool:
 
 
 def _is_loopback(host: str) -> bool:
-    import ipaddress  # The launcher of a cluster without web servers needs no such module.
+    # Imported here, so that the launcher of a cluster without web servers does not load it.
+    import ipaddress
 
     with contextlib.suppress(ValueError):
         return ipaddress.ip_address(host).is_loopback

@@ -22,16 +22,18 @@ from balancer.web.tls_acceptor import PAUSE_S, TlsAcceptor, until_readable
 
 CHECK_INTERVAL_S = 0.3
 LAST_REQUEST_S = 1.0
-"""How long a server that stops waits for a client that has nothing to read."""
+"""The time after which a stopping server closes the remaining connections. Connections whose
+clients are still reading a response stay open longer."""
 IDLE_BEFORE_EVICTION_S = 0.5
-"""A connection that has waited for its client for less than this is not closed for a newer one."""
+"""When the server is full, it closes idle connections to make room for new ones. A connection
+counts as idle once it has waited this long for its client."""
 ACCEPTED_PER_TURN = 64
 STOPPING = "the cluster is about to stop"
 _RETRY = {b"retry-after": b"1"}
 
 
 class HttpServer:
-    """An HTTP server for one handler."""
+    """An HTTP server that passes every request to one handler, and limits its connections."""
 
     def __init__(self, handler: Handler, protocol: "type[LimitedProtocol]") -> None:
         self.state = ServerState(handler)
@@ -40,13 +42,16 @@ class HttpServer:
         self._connecting: set[asyncio.Task[None]] = set()
         self._must_stop = asyncio.Event()
         self._must_not_accept = asyncio.Event()
-        # A third is for connections, one for handshakes, and one for files and the cluster.
+        # A third of the process's file descriptors is for connections, a third for TLS handshakes,
+        # and a third for files and for the connections to the cluster.
         self._fd_share = raise_descriptor_limit() // 3
         self._connections_max = min(protocol.connections_max, self._fd_share)
 
     async def serve_at(self, listener: socket.socket, access: Access) -> None:
-        """Serve the clients of this socket, with TLS if there is a certificate. After ``stop``,
-        return when they have read their responses."""
+        """Serve the clients that connect to ``listener``, with TLS if there is a certificate.
+
+        Return after ``stop`` was called and the clients have read their responses.
+        """
         async with asyncio.TaskGroup() as group:
             checking = group.create_task(self._check_periodically())
             accepting = group.create_task(self._accept(listener, access))
@@ -68,7 +73,8 @@ class HttpServer:
         self._must_stop.set()
 
     def check_limits(self) -> None:
-        """End the connections that are above a limit."""
+        """End the connections that have passed a time limit, and idle ones if there are too
+        many."""
         now = monotonic()
         for connection in list(self._connections):
             connection.check_limits(now)
@@ -104,7 +110,8 @@ class HttpServer:
             try:
                 connection, peer = listener.accept()
             except BlockingIOError:
-                await until_readable(listener)  # asyncio's sock_accept fails if it is cancelled
+                # asyncio's sock_accept is not used, because it fails if it is cancelled.
+                await until_readable(listener)
                 continue
             except OSError as error:
                 warnings.warn("cannot accept a client", str(error))
@@ -121,7 +128,11 @@ class HttpServer:
         await asyncio.get_running_loop().connect_accepted_socket(self._new_protocol, connection)
 
     async def _wait_for_room(self) -> None:
-        """Allow a quarter more connections than the limit, so that they can get their 503."""
+        """Wait until another connection may be accepted.
+
+        The server accepts a quarter more connections than its limit, so that it can answer the
+        extra clients with a 503.
+        """
         if len(self._connecting) >= ACCEPTED_PER_TURN:
             await asyncio.wait(self._connecting)
         while len(self._connections) + len(self._connecting) > self._connections_max * 1.25:
@@ -137,8 +148,8 @@ class HttpServer:
             protocol.refuse_request(self._full_text())
 
     def _evict_excess(self) -> bool:
-        """Above the limit, close the connections that have waited longest for their clients.
-        Return False if too few have waited long enough."""
+        """If there are too many connections, close those that have waited longest for their
+        clients. Return False if too few are idle to get back to the limit."""
         excess = len(self._connections) - self._connections_max
         if excess <= 0:
             return True
@@ -160,13 +171,15 @@ class LimitedProtocol(HttpProtocol):
 
     connections_max = 200
     request_timeout_s = 5.0
-    """Limit for receiving the head of a request, and then each KiB of its body."""
+    """How long a client may take to send the head of a request, and then each KiB of its body."""
     stalled_reader_timeout_s = 5.0
-    """A connection is closed if its client reads less than a KiB in this time while data waits."""
+    """A connection is closed if response data is waiting for its client, and the client reads less
+    than a KiB in this time."""
     keep_alive_s = 5.0
     closing_silence_s = 5.0
     closing_timeout_s = 30.0
-    """A connection that is closing waits until its client is silent, but no longer than this."""
+    """A closing connection discards what its client still sends. It ends when the client has sent
+    nothing for ``closing_silence_s``, and after ``closing_timeout_s`` at the latest."""
 
     on_connected: "Callable[[LimitedProtocol], None] | None" = None
 
@@ -178,7 +191,7 @@ class LimitedProtocol(HttpProtocol):
             self.on_connected(self)
 
     def refuse_request(self, error: str) -> None:
-        """Answer the first request with a 503."""
+        """Make this new connection answer its first request with a 503, and then close."""
         self._answer = self.refusal(503, error, _RETRY | {b"connection": b"close"})
 
     def refusal_at_stop(self) -> Response:
@@ -186,15 +199,17 @@ class LimitedProtocol(HttpProtocol):
         return self.refusal(503, STOPPING, _RETRY)
 
     def is_idle_since(self, time: float) -> bool:
-        """Return True if the server has only waited for the client since this time."""
+        """Return True if the connection is waiting for its client to send something, and the client
+        has made no progress since ``time``."""
         return self.waiting_since <= time and self._is_clients_turn()
 
     def evict(self, error: str) -> None:
-        """Close the connection for a newer one. Unless it was answered, it gets a 503."""
+        """Close the connection to make room for a newer one. The client gets a 503 if it is in the
+        middle of a request, or has not sent any request yet."""
         self.state.connections.discard(self)
         if self._closing_since is None and (self._last is None or self._is_in_request()):
             self._refuse(503, error, _RETRY)
-        self.loop.call_soon(self.drop)  # after the refusal is written
+        self.loop.call_soon(self.drop)  # in the next turn, after the refusal is written
 
     def is_downloading(self) -> bool:
         """Return True if the client has not read all that the application has sent."""
@@ -207,7 +222,9 @@ class LimitedProtocol(HttpProtocol):
         is_idle = not self._unanswered and not self.is_downloading()
         super().shutdown()
         if is_idle:
-            self.drop()  # TLS would wait for the close of a client that is not reading
+            # A normal close of a TLS connection waits for the client to confirm it. An idle client
+            # is not reading, so it would hold up the server's stop.
+            self.drop()
 
     def check_limits(self, now: float) -> None:
         """End the connection if it is above one of its time limits."""
@@ -217,7 +234,9 @@ class LimitedProtocol(HttpProtocol):
                 return self.abort_response()
             is_quiet = not (first.held_head or self._is_half_closed)
             if is_quiet and first.is_received and self.delivered_bytes == self._written_bytes:
-                return  # a thousand silent streams must cost little
+                # The client has read everything and is waiting for the handler, so no limit
+                # applies. Returning early keeps the check cheap for thousands of silent streams.
+                return
             first.flush_head()
         if self._is_half_closed:
             self._end_if_gone()
@@ -255,11 +274,14 @@ class LimitedProtocol(HttpProtocol):
         return f"less than 1 KiB of the body arrived in {limit}: send it without long pauses"
 
     def _check_reader(self, now: float) -> bool:
-        """Close the connection if its client has stopped reading. Return True if data waits."""
+        """Close the connection if its client has stopped reading. Return True if some of the
+        written data has not been delivered to the client yet."""
         unsent_bytes = self._transport.get_write_buffer_size()
         if self._file_sender is not None:
             unsent_bytes += self._file_sender.unsent_bytes
-        # What a Unix socket has taken is delivered. Its count only shows a slow reader's progress.
+        # Over TCP, data in the kernel's send queue has not reached the client. Data that a Unix
+        # socket has accepted counts as delivered, so its queue is added only while we have more to
+        # write, to see whether a slow reader makes progress.
         if unsent_bytes or self._socket.family != socket.AF_UNIX:
             unsent_bytes += _unsent_bytes(self._socket)
         delivered_bytes = self._written_bytes - unsent_bytes
@@ -279,7 +301,8 @@ class LimitedProtocol(HttpProtocol):
 
 
 def _unsent_bytes(connection: socket.socket) -> int:
-    """Return what the kernel still has to deliver, or 0 if it does not tell. Linux does."""
+    """Return the number of bytes in the kernel's send queue for this connection, or 0 on a system
+    that does not report it. Linux reports it."""
     try:
         answer = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
     except (OSError, ValueError):

@@ -1,4 +1,7 @@
-"""Let the kernel send a file to a client. A thread asks for that, because a disk may be slow."""
+"""Send a file to an HTTP client with the system call ``sendfile``.
+
+The calls are made in a thread, because a slow disk would otherwise block the event loop.
+"""
 
 import asyncio
 import os
@@ -9,15 +12,17 @@ from io import FileIO
 
 CHECK_INTERVAL_MS = 100
 _CALL_BYTES_MAX = 4 << 20
-"""Progress is seen, and a stop is noticed, only between two calls."""
+"""The most bytes that one call of ``sendfile`` sends. Progress is recorded, and a request to stop
+is noticed, only between two calls."""
 _READ_BYTES_MAX = 256 << 10
-"""How much memory a download takes if the kernel does not send its file."""
+"""The most bytes that are read into memory at once if ``sendfile`` cannot be used."""
 _threads = ThreadPoolExecutor(4096)
-"""Each download needs its own. It also holds a thread of a worker, which bounds their number."""
+"""The threads that send files, one for each running download. Each download also occupies a thread
+in a worker, so the workers limit how many run at once."""
 
 
 class FileSender:
-    """Sends some bytes of a file, except for the last one, which the event loop must write.
+    """Sends a range of a file, except for its last byte, which the event loop must write.
 
     A client may close as soon as it has the last byte. If the thread sent that byte, the loop could
     see the close before the thread's result, and would take the download for abandoned.
@@ -26,7 +31,7 @@ class FileSender:
     def __init__(self, file: int, start: int, size_bytes: int) -> None:
         self.unsent_bytes = size_bytes - 1
         self.last_byte = b""
-        """Empty until all other bytes are sent."""
+        """The last byte of the range, for the caller to write. Empty until all others are sent."""
         self._file = file
         self._end = start + self.unsent_bytes
         self._is_stopped = False
@@ -34,8 +39,11 @@ class FileSender:
         self._unwritten = memoryview(b"")
 
     async def send(self, connection: int) -> None:
-        """Return when all is sent, or the client has left. Raise OSError for a bad file."""
-        copies = [FileIO(os.dup(one)) for one in (connection, self._file)]  # they may outlive these
+        """Send the bytes to the socket with the descriptor ``connection``. Return when they are
+        sent or the client has left. Raise OSError if the file cannot be read."""
+        # The thread gets its own descriptors. If this coroutine is cancelled, the originals may be
+        # closed while the thread is still running.
+        copies = [FileIO(os.dup(one)) for one in (connection, self._file)]
         try:
             await asyncio.shield(asyncio.wrap_future(_threads.submit(self._send, *copies)))
         finally:
@@ -58,7 +66,8 @@ class FileSender:
         """Send the next bytes, and return their number.
 
         Some file systems and sandboxes refuse ``sendfile``, with various errors. So after any
-        failure the file is read and written. A bad file or connection then fails again.
+        failure of ``sendfile``, the rest is sent with plain reads and writes. If the real cause was
+        a bad file or connection, those calls fail too and raise the error.
         """
         start, size_bytes = self._end - self.unsent_bytes, min(self.unsent_bytes, _CALL_BYTES_MAX)
         if self._uses_sendfile:

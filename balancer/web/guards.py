@@ -1,6 +1,7 @@
-"""Refuse requests without the token, and those of other web pages.
+"""Refuse HTTP requests that lack the access token, or that a foreign web page has sent.
 
-The token comes as a bearer token, or as the password that a browser sends.
+A client sends the token as a bearer token, or as the password of basic authentication, which is
+what a browser asks its user for.
 
 A browser lets every page send requests to every address that the browser can reach, also to this
 one. Therefore:
@@ -61,18 +62,21 @@ class Guard:
     refuse: Callable[[int, str, RawHeaders | None], Response] = refuse_in_plain_text
     """Returns the response for a status, an error text and further headers."""
     probes: Collection[str] = ()
-    """The URL paths that need no token."""
+    """The URL paths of health probes, which need no token."""
     is_for_app: bool = False
-    """True if a web application decides about methods, origins and response headers."""
+    """True if the server passes requests on to a user's web application. The application then
+    decides which methods and origins are allowed, and sets the response headers."""
 
     def refusal(self, exchange: HttpExchange) -> Response | None:
-        """Return the response to a request that is not allowed, or None."""
+        """Return the error response if the request is not allowed, or None if it is allowed."""
         refusal = self._refusal_of_sender(exchange)
         if (tokens := self.access.tokens) is not None:
             is_probe = exchange.path in self.probes
             if not (refusal or is_probe):
                 refusal = self._refusal_of_token(exchange, tokens)
-            if refusal or is_probe:  # a client without a token does not keep its connection
+            if refusal or is_probe:
+                # Close after the response, so that clients without a token cannot keep connections
+                # open.
                 exchange.keeps_alive = False
         return refusal
 
@@ -120,7 +124,8 @@ def _is_ours(host: str, exchange: HttpExchange) -> bool:
 def is_sent_by_our_page(headers: Headers) -> bool:
     """Return True if the server's own page sent the request.
 
-    Requests that change something need this stricter check: a missing origin is not enough.
+    Requests that change something need this check. It is stricter than ``_is_ours``, which also
+    accepts a request without the headers ``Origin`` and ``Sec-Fetch-Site``.
     """
     host = headers.get("host", "").lower()
     sites = headers.getlist("sec-fetch-site")

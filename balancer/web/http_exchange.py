@@ -15,9 +15,11 @@ from balancer.web.request_parser import RawHeaders as RawHeaders
 from balancer.wire.http_messages import HttpRequest
 
 PIECE_BYTES = 64 * 1024
-"""A request's body is read ahead by this much. A response waits while more than this is unsent."""
+"""The buffer limit of a connection. Reading pauses while more than this of a request's body waits
+for the handler. Writing pauses while more than this of a response is unsent."""
 WRITE_BYTES = 256 * 1024
-"""A response is written in pieces of this size. What the kernel does not take of one is copied."""
+"""A large response is written in pieces of this size, because asyncio copies whatever part of a
+write the kernel does not accept at once."""
 
 _PHRASES = {status.value: status.phrase.encode() for status in HTTPStatus}
 _STATUS_LINES = {n: b"HTTP/1.1 %d %b\r\n" % (n, _PHRASES.get(n, b"")) for n in range(100, 1000)}
@@ -34,7 +36,8 @@ class ResponseAborted(Exception):
 
 @dataclass(slots=True)
 class Response:
-    """A whole response. Its ``headers`` lack the length."""
+    """A complete HTTP response. ``headers`` has no Content-Length, which is added when the response
+    is sent."""
 
     status: int
     body: bytes
@@ -47,8 +50,9 @@ def text_response(status: int, text: str, headers: Mapping[bytes, bytes] | None 
 
 
 Handler = Callable[["HttpExchange"], Response | Awaitable[Response | None]]
-"""Returns the response, or what an ``InlineTask`` awaits for it. That gives None if it has written
-the response itself."""
+"""A function that answers one request. It returns the response, or an awaitable that is run in an
+``InlineTask``. The awaitable returns the response, or None if it has written the response to the
+exchange itself."""
 
 
 @dataclass
@@ -58,11 +62,11 @@ class ServerState:
     handler: Handler
     connections: set[Any] = field(default_factory=set)
     date_line: bytes = b""
-    """The header Date. The server renews it."""
+    """The encoded Date header for responses. The server updates it several times a second."""
 
 
 class ExchangeConnection(Protocol):
-    """What an exchange needs of its connection."""
+    """The part of an HTTP connection that an ``HttpExchange`` uses."""
 
     state: ServerState
     writable: asyncio.Event | None
@@ -78,7 +82,8 @@ class ExchangeConnection(Protocol):
 
 
 class HttpExchange:
-    """Runs the handler for one request, gives it the body, and frames its response."""
+    """One HTTP request and its response. It runs the handler, passes the request's body to the
+    handler, and encodes the response for the connection."""
 
     def __init__(
         self,
@@ -98,30 +103,39 @@ class HttpExchange:
         self.expects_continue = expects and request["http_version"] == "1.1"
         self.task: InlineTask | None = None
         self.added_lines = b""
-        """Header lines that any response to this request gets."""
+        """Encoded header lines that are added to the response, whatever its status."""
         self.is_revoked: Callable[[], object] | None = None
-        """Tells whether a response that is under way must end."""
+        """If set, a function that returns a true value once the client's token is no longer valid.
+        The connection calls it periodically, and then aborts a response that is under way."""
         self.is_received = False
-        """The whole request has arrived."""
+        """True once the whole request has arrived, including its body."""
         self.unread = bytearray()
         """The bytes of the body that have arrived, and that the handler has not taken."""
         self.is_started = False
-        """The handler has given the status."""
+        """True once the handler has begun the response by calling ``start``."""
         self.is_over = False
-        """The response is complete, or nothing more of it can be sent."""
+        """True if the response is complete, or if nothing more of it can be sent."""
         self.has_more_pieces = False
-        """A part of the body that the handler has given is not written yet."""
+        """True while the handler has more of the body ready that is not written yet. A stopping
+        server waits for such a response."""
         self.is_chunked = False
         self.needs_reset = False
-        """Only a reset can mark the response as incomplete, for example if it has no framing."""
+        """True if the connection must end with a TCP reset unless the response is completed. For
+        example, if a body has neither a length nor chunks, a normal close would look like its
+        end."""
         self.held_head = b""
-        """The head of the response, while it waits to be written together with the body."""
+        """The encoded status line and headers, while they are held back to be sent in one write
+        with the start of the body."""
         self._has_body = True
         self._missing_bytes: int | None = None
         self._changed: asyncio.Event | None = None
 
     async def run(self, answer: Handler | Response) -> None:
-        """Send the answer. If the handler fails, send a 500 or leave the response incomplete."""
+        """Run the handler and send its response, or send ``answer`` if it is a response already.
+
+        If the handler fails before its response has begun, send a 500. If it fails later, end the
+        connection so that the client sees an incomplete response.
+        """
         try:
             result = answer if isinstance(answer, Response) else answer(self)
             response = result if isinstance(result, Response) else await result
@@ -167,8 +181,11 @@ class HttpExchange:
             self._changed.set()
 
     async def receive(self) -> bytearray:
-        """Return the next part of the body; the last one if ``is_received`` is True afterwards. If
-        the client hangs up, the handler is cancelled."""
+        """Wait for the next part of the request's body, and return it.
+
+        The part is the last one if ``is_received`` is True afterwards. If the client hangs up in
+        the meantime, the handler is cancelled.
+        """
         if self.expects_continue and not self.is_started and not self.is_over:
             self.expects_continue = False
             self.connection.write(b"HTTP/1.1 100 Continue\r\n\r\n")
@@ -189,7 +206,8 @@ class HttpExchange:
         length: int | None = None,
         text: object = None,
     ) -> None:
-        """Begin the response. ``length`` adds a Content-Length, and ``text`` follows the status."""
+        """Begin the response with its status and headers. ``length`` adds a Content-Length header.
+        ``text`` replaces the standard phrase after the status code, such as "OK"."""
         if self.is_over:
             return
         lines = [_STATUS_LINES[status]]
@@ -215,18 +233,22 @@ class HttpExchange:
         if self._missing_bytes is None:
             if self._has_body and not self.is_chunked:
                 self.reset_unless_completed()
-            self.flush_head()  # the first chunk of a stream may take long
+            # Send the head now, because the first chunk of a stream may take a long time.
+            self.flush_head()
 
     async def write(
         self, body: bytes | memoryview, *, has_more: bool = False, has_more_pieces: bool = False
     ) -> None:
-        """Write a part of the body. Wait while the client has too much unread. With
-        ``has_more_pieces``, the handler has more at hand, for which a server that stops waits."""
+        """Write a part of the response's body. Wait first if the client is too far behind.
+
+        Without ``has_more``, this part completes the response. ``has_more_pieces`` says that the
+        caller already has the next part ready, so that a stopping server waits for it.
+        """
         connection = self.connection
         if not self._has_body:
             body = b""
         while len(body) > WRITE_BYTES and not self.is_over:
-            body = memoryview(body)  # its slices are not copied
+            body = memoryview(body)  # slicing a memoryview does not copy the bytes
             await self.write(body[:WRITE_BYTES], has_more=True, has_more_pieces=True)
             body = body[WRITE_BYTES:]
         if connection.writable is not None:
@@ -235,7 +257,9 @@ class HttpExchange:
             return
         self.has_more_pieces = has_more_pieces
         if self._missing_bytes is not None:
-            body = body[: self._missing_bytes]  # the rest would be read as the next response
+            # Drop anything beyond the Content-Length. The client would take it for the start of the
+            # next response.
+            body = body[: self._missing_bytes]
             self._missing_bytes -= len(body)
         elif self.is_chunked:
             end = b"" if has_more else b"0\r\n\r\n"
@@ -243,7 +267,8 @@ class HttpExchange:
         connection.write(self.held_head + body if self.held_head else body)
         self.held_head = b""
         if has_more:
-            await asyncio.sleep(0)  # asyncio reports a failed write only in a later turn
+            # Let the event loop run: asyncio reports a failed write only in a later turn.
+            await asyncio.sleep(0)
         else:
             self.is_over = True
             if self._has_body and self._missing_bytes:
@@ -253,7 +278,8 @@ class HttpExchange:
             connection.finish_response()
 
     async def write_file(self, file: int, start: int, size_bytes: int) -> None:
-        """Send a large part of a file that fits into the body. Raise OSError for a bad file."""
+        """Send ``size_bytes`` of a file as the next part of the body. They must not exceed the
+        response's Content-Length. Raise OSError if the file cannot be read."""
         self.flush_head()
         sender = FileSender(file, start, size_bytes)
         kernel_bytes = sender.unsent_bytes
@@ -268,7 +294,8 @@ class HttpExchange:
 
     @property
     def needs_no_more_bytes(self) -> bool:
-        """True if all that the client will get is written, though the handler may go on."""
+        """True if the client's response is completely written: it has no body, or its body has
+        reached the Content-Length. The handler may still be running."""
         is_written = not self._has_body or self._missing_bytes == 0
         return self.is_started and not self.held_head and is_written
 
@@ -282,7 +309,8 @@ class HttpExchange:
             self.held_head = b""
 
     def _choose_framing(self, status: int, length: int | None) -> bytes:
-        """Decide how the body and the connection end. Return the end of the head, which says so."""
+        """Decide whether the body is sent in chunks, and whether the connection stays open after
+        it. Return the header lines that say so, with the empty line that ends the head."""
         self._missing_bytes = length
         self._has_body = status not in _WITHOUT_BODY and self.method != "HEAD"
         if length is None:
@@ -295,8 +323,8 @@ class HttpExchange:
         return b"transfer-encoding: chunked\r\n" + end if self.is_chunked else end
 
     def _is_rest_small(self) -> bool:
-        """Return True if the rest of the request will come, and is worth reading for the sake of
-        the connection."""
+        """Return True if the client is going to send the rest of its request, and the body is
+        small. Reading and discarding the rest is then worthwhile, to keep the connection open."""
         length = self.headers.get(b"content-length", b"inf")
         return float(length) <= PIECE_BYTES and not self.expects_continue
 

@@ -3,12 +3,15 @@
 uvicorn's protocol class is not used, because it resets a client that still sends after its
 refusal, sends chunks to HTTP/1.0 clients, and has no limits for heads and slow clients.
 
-A client that still sends can read its refusal: the rest of its request is dropped for up to 30 s,
-and then the connection is closed.
+If a request is refused while its client is still sending, closing at once could make the client
+lose the refusal. So the rest of the request is read and discarded for up to 30 s, and only then is
+the connection closed.
 
-A client that closes only its sending half gets its response. Inside a body with a
-``Content-Length``, only a write tells that from a full close. The application then learns of the
-close after its next part, or after about a minute.
+A client may close only its sending direction and still wait for its response. To the server this
+looks the same as a client that has left, until a write fails. So the server writes a few bytes of
+the response early. That is impossible in the middle of a body with a ``Content-Length``: the
+application then learns that the client has left after it sends its next part, or after about a
+minute.
 """
 
 import asyncio
@@ -39,40 +42,46 @@ from balancer.wire.http_messages import HttpRequest
 
 SEND_BUFFER_BYTES = 256 * 1024
 PROGRESS_BYTES = 1024
-"""Less than this does not count as progress, so that a byte now and then gains no time."""
+"""A client must send or read this many bytes for that to count as progress. Otherwise it could keep
+a connection open for ever with a single byte now and then."""
 _RESPONSE_PREFIX = b"HTTP/1.1 "
 
 
 class HttpProtocol(asyncio.Protocol):
-    """An HTTP connection of a web server. It has no timers, and only notes times.
+    """An HTTP connection of a web server. It sets no timers: it only records when its client made
+    progress, and the subclass ``LimitedProtocol`` enforces the time limits.
 
     If the client hangs up, the task of its request is cancelled.
     """
 
     refusal = staticmethod(refuse_in_plain_text)
-    """Returns the response for an error of the connection."""
+    """The function that builds the response for an error that the connection itself detects, such
+    as invalid HTTP."""
 
     def __init__(self, state: ServerState) -> None:
         self.loop = asyncio.get_running_loop()
         self.state = state
         self.writable: asyncio.Event | None = None
-        """An event to wait for while the client has too much unread."""
+        """None while writing is allowed. While too much data is waiting for the client, an event
+        that is set when writing may go on."""
         self.waiting_since = monotonic()
         """When the client last made progress with a request, or got its last response."""
         self._answer: Handler | Response = state.handler
         self._unanswered: deque[HttpExchange] = deque()
-        """The requests whose heads have arrived. Only the first of them is being answered."""
+        """The requests whose heads have arrived and whose responses are not complete, oldest first.
+        Only the first is being answered."""
         self._last: HttpExchange | None = None
-        """The latest request. It may still arrive although its response is complete."""
+        """The latest request. Its body may still be arriving although its response is complete."""
         self._last_refusal: Response | None = None
-        """The response to ``_last``, if the connection itself has refused it."""
+        """The error response for ``_last``, if the connection itself has refused that request."""
         self._file_sender: FileSender | None = None
         self._closing_since: float | None = None
         self._needs_reset = False
-        """A response is incomplete, and a normal close would make it look complete."""
+        """True if a response was cut off, and a normal close would make it look complete. The
+        connection must then end with a TCP reset."""
         self._is_paused = self._is_half_closed = False
         self.delivered_bytes = 0
-        """How much the client had read at the last check of the limits."""
+        """How many bytes had been delivered to the client at the last check of the time limits."""
         self._written_bytes = self._written_ahead_bytes = 0
         self._body_bytes = self._pipelined_bytes = 0
 
@@ -81,7 +90,7 @@ class HttpProtocol(asyncio.Protocol):
         self._socket: socket.socket = transport.get_extra_info("socket")
         self.is_tls = transport.get_extra_info("sslcontext") is not None
         transport.set_write_buffer_limits(PIECE_BYTES)
-        with suppress(OSError):  # macOS refuses options after a reset
+        with suppress(OSError):  # macOS refuses to set options after a reset by the client
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         name = transport.get_extra_info("sockname")
@@ -123,7 +132,9 @@ class HttpProtocol(asyncio.Protocol):
             self._note_body(self._last, len(data))
         if len(self._unanswered) > 1:
             self._pipelined_bytes += len(data)
-            if self._pipelined_bytes > PIECE_BYTES:  # no sooner, because a pause hides a hang-up
+            # The client sends further requests before it has its response. Pause only when they
+            # pile up, because a paused connection does not notice that its client hangs up.
+            if self._pipelined_bytes > PIECE_BYTES:
                 self._pause_reading()
         else:
             self._pipelined_bytes = 0
@@ -155,10 +166,12 @@ class HttpProtocol(asyncio.Protocol):
             self._transport.resume_reading()
 
     def eof_received(self) -> bool:
-        """Keep the connection if the client may still wait for a response, as ``nc -N`` does.
+        """Handle the end of the client's data. Return True to keep the connection open.
 
-        Only a write shows whether it has closed one direction or both."""
-        if self.is_tls or not self._unanswered:  # asyncio cannot keep half of a TLS connection
+        The client may have left. But it may also have closed only its sending direction and still
+        wait for a response, as ``nc -N`` does. Only a write shows which of the two has happened.
+        """
+        if self.is_tls or not self._unanswered:  # asyncio has no half-closed TLS connections
             return False
         if self._is_in_request() and not self._parser.is_done:
             self._refuse(400, "the connection ended in the middle of the request")
@@ -166,23 +179,29 @@ class HttpProtocol(asyncio.Protocol):
         if len(self._unanswered) == 1 and self._unanswered[0].needs_no_more_bytes:
             return False  # asyncio sends what was written, and closes the connection
         if self._unanswered:
-            if self._socket.family != socket.AF_UNIX:  # there, an empty write is enough
+            # Over TCP, real bytes must be sent to find out whether the client has left. On a Unix
+            # socket, the empty write in ``_end_if_gone`` is enough.
+            if self._socket.family != socket.AF_UNIX:
                 self._write_ahead(self._unanswered[0])
             self._end_if_gone()
         return bool(self._unanswered)
 
     def _write_ahead(self, exchange: HttpExchange) -> None:
-        """Write bytes that come next in any case. A client that has left answers with a reset."""
+        """Test whether the client is still there, by writing bytes early that the response would
+        have next in any case. If the client has left, its system answers with a TCP reset."""
         if not exchange.is_started:
             self.write(_RESPONSE_PREFIX)
             self._written_ahead_bytes = len(_RESPONSE_PREFIX)
         elif exchange.is_chunked and self._file_sender is None:
-            # The size of a chunk may have leading zeros. But some clients take a zero before a
-            # normal close for the last chunk.
+            # The size of the next chunk may have leading zeros, so a zero can be sent now. But if a
+            # normal close followed it, some clients would take it for the last chunk. So an
+            # incomplete response must end with a reset.
             exchange.reset_unless_completed()
             self.write(b"0")
         exchange.flush_head()
-        with suppress(OSError):  # for when there is nothing to write, or the client leaves later
+        # TCP keepalive covers the cases in which there was nothing to write, or in which the client
+        # leaves only later.
+        with suppress(OSError):
             set_keepalive(self._socket)
 
     def _is_in_request(self) -> bool:
@@ -200,7 +219,8 @@ class HttpProtocol(asyncio.Protocol):
         self._refuse_with(self.refusal(status, error, headers))
 
     def _refuse_with(self, refusal: Response) -> None:
-        """Answer the request that is arriving with an error, after those before it. Then close."""
+        """Answer the request that is still arriving with an error, once the earlier requests are
+        answered. Then close the connection."""
         self._parser.is_done = True
         request = self._template
         if (last := self._last) is not None and not last.is_received:
@@ -244,23 +264,27 @@ class HttpProtocol(asyncio.Protocol):
             self.writable = None
 
     def finish_response(self) -> None:
-        """Go on to the next request, or close."""
+        """After a complete response, begin the next request, or close the connection if it is not
+        to be kept."""
         self.waiting_since = monotonic()
         if not self._unanswered.popleft().keeps_alive:
             self._close()
         elif self._unanswered:
-            self.loop.call_soon(self._begin_first)  # other connections get their turn
+            self.loop.call_soon(self._begin_first)  # not at once: other connections come first
         elif self._is_half_closed:
             self._close()
         self.resume_reading()
 
     def abort_response(self) -> None:
-        """Send what was written, and end the connection so that the response is incomplete."""
+        """Send what was written so far, and end the connection in a way that shows the client that
+        the response is incomplete."""
         if self._unanswered:
             first = self._unanswered[0]
             first.flush_head()
             if first.is_chunked and first.needs_reset:
-                self.write(b"1")  # the zero is not the last chunk, even if a tunnel hides the reset
+                # ``_write_ahead`` has sent a "0", which alone could mean the last chunk. Make it
+                # "01", so that the response is incomplete even if a tunnel hides the reset.
+                self.write(b"1")
         self._close()
 
     # --- closing --------------------------------------------------------------------------------
@@ -273,13 +297,15 @@ class HttpProtocol(asyncio.Protocol):
             self._close_transport()
 
     def set_reset_on_close(self, resets: bool) -> None:
-        """Choose how the kernel ends the connection. That also holds if this process is killed."""
+        """Choose whether closing the socket sends a TCP reset or a normal end. The kernel applies
+        this choice even if this process is killed."""
         with suppress(OSError):
             linger = struct.pack("ii", resets, 0)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
 
     def _close(self) -> None:
-        """Close once the client has stopped sending, and drop what it sends until then.
+        """Close the connection once the client has stopped sending. Discard what it sends until
+        then.
 
         A socket that is closed with unread data resets its connection, and the client may then
         lose the response (RFC 9112, 9.6).
@@ -298,11 +324,13 @@ class HttpProtocol(asyncio.Protocol):
                 self._transport.write_eof()
 
     def _close_transport(self) -> None:
-        if not self._transport.is_closing():  # asyncio cannot abort TLS after a second close
+        # Never close twice: after a second close, asyncio cannot abort a TLS connection.
+        if not self._transport.is_closing():
             self._transport.close()
 
     def _end_if_gone(self) -> None:
-        """End the connection if the kernel knows that the client reads no more."""
+        """End the connection if the kernel knows that the client has left. An empty write fails in
+        that case."""
         try:
             os.write(self._socket.fileno(), b"")
         except BlockingIOError:
@@ -314,7 +342,8 @@ class HttpProtocol(asyncio.Protocol):
         """End the connection at once."""
         self.state.connections.discard(self)
         self._cancel_requests()
-        if self._transport.get_write_buffer_size():  # the end of a response is lost
+        if self._transport.get_write_buffer_size():
+            # The end of a response is unsent and will be lost. A reset tells the client so.
             self.set_reset_on_close(True)
         self._transport.abort()
 

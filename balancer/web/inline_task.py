@@ -1,9 +1,12 @@
-"""Run a coroutine without the turns of the event loop that a task of asyncio needs.
+"""Run a coroutine with less delay than an asyncio task has.
 
-A task of asyncio starts in a later turn, and so does each step after a future. Here both happen at
-once. The coroutine may await the futures of asyncio, too. It cannot use ``asyncio.timeout`` or a
-``TaskGroup``, and it must not await anything once it is cancelled. No other coroutine may await the
-same future.
+An asyncio task starts only in a later turn of the event loop, and needs another turn to continue
+after each future that it awaits. An ``InlineTask`` starts at once, and continues at once when a
+``Wakeup`` that it awaits is called.
+
+The coroutine may also await asyncio's futures, if no other coroutine awaits the same future. It
+cannot use ``asyncio.timeout`` or a ``TaskGroup``, and it must not await anything once it is
+cancelled.
 """
 
 import asyncio
@@ -23,7 +26,8 @@ with (
 
 
 class Wakeup:
-    """A callback that resumes the ``InlineTask`` that awaits it, if there is one."""
+    """An awaitable that is also a callback. Calling it resumes the ``InlineTask`` that awaits it at
+    once, and does nothing if no task awaits it."""
 
     _resume: Callable[[], None] | None = None
 
@@ -43,7 +47,8 @@ class Wakeup:
 
 
 class InlineTask:
-    """A coroutine that ``step`` starts. It must handle its own exceptions."""
+    """Runs a coroutine, beginning with the first call of ``step``. The coroutine must handle its
+    own exceptions."""
 
     def __init__(self, coroutine: Coroutine[Any, Any, None]) -> None:
         self._coroutine: Any = coroutine
@@ -58,19 +63,21 @@ class InlineTask:
         except (StopIteration, asyncio.CancelledError):
             self._coroutine = self._awaited = None
             return
-        if self._awaited is None:  # ``asyncio.sleep(0)``
+        if self._awaited is None:  # the coroutine awaits ``asyncio.sleep(0)``
             asyncio.get_running_loop().call_soon(self.step)
         else:
             self._awaited.add_done_callback(self.step)
 
     def cancel(self) -> None:
-        """Raise CancelledError in the coroutine. That waits a turn, because it may be running."""
+        """Raise CancelledError in the coroutine, in the next turn of the event loop. It cannot be
+        raised at once, because the coroutine may be running right now."""
         if self._coroutine is not None:
             asyncio.get_running_loop().call_soon(self._interrupt, self._coroutine)
             self._coroutine = None
 
     def _interrupt(self, coroutine: Any) -> None:
-        awaited, self._awaited = self._awaited, None  # it may refer to a large response
+        # Drop the reference to the awaited object, which may keep a large response in memory.
+        awaited, self._awaited = self._awaited, None
         if awaited is not None:
             awaited.cancel()
         if coroutine.cr_frame is not None:
@@ -79,7 +86,8 @@ class InlineTask:
 
 
 async def is_set_before(event: asyncio.Event, deadline: float) -> bool:
-    """Wait for the event, but not beyond this time of the loop. Return True if it was set."""
+    """Wait for the event until ``deadline``, a time on the event loop's clock. Return True if the
+    event was set in time."""
     loop = asyncio.get_running_loop()
     waiting = loop.create_task(event.wait())
     try:

@@ -16,11 +16,12 @@ _ASCII = bytes(range(128))
 _LIST_HEADERS = (b"accept", b"tracestate", b"content-encoding", b"transfer-encoding")
 
 RawHeaders = dict[bytes, bytes]
-"""By their names in lower case."""
+"""HTTP headers as a map from the name, in lower case, to the value."""
 
 
 class InvalidHttp(Exception):
-    """The client has sent something that ends its connection."""
+    """Raised if the client has sent invalid HTTP or too large a head. The client gets an error with
+    ``status``, and its connection is closed."""
 
     def __init__(self, status: int, error: str) -> None:
         super().__init__(error)
@@ -28,17 +29,19 @@ class InvalidHttp(Exception):
 
 
 class Body(Protocol):
-    """Takes the body of one request."""
+    """The receiver of one request's body."""
 
     def add_body(self, data: bytes) -> None: ...
     def end_body(self) -> None: ...
 
 
 class RequestParser:
-    """Calls ``on_request`` for each head, and passes the body to what that returns.
+    """Parses the requests of one connection.
 
-    Its arguments are the request, its headers by name, and whether the client keeps the connection.
-    The methods named ``on_...`` are the callbacks of httptools.
+    When the head of a request is complete, the parser calls ``on_request`` with the request, its
+    headers by name, and whether the client wants to keep the connection. It passes the request's
+    body to the object that this call returns. The methods named ``on_...`` are the callbacks of
+    httptools.
     """
 
     _body: Body
@@ -46,10 +49,11 @@ class RequestParser:
     def __init__(
         self, template: HttpRequest, on_request: Callable[[HttpRequest, RawHeaders, bool], Body]
     ) -> None:
-        """``template`` has the entries that all requests of the connection share."""
+        """Create a parser. Each request starts as a copy of ``template``, which has the fields that
+        are the same for the whole connection, such as the client's address."""
         self.is_in_head = False
         self.is_done = False
-        """The client has sent its last request. Further bytes are dropped."""
+        """True once the connection takes no more requests. Further bytes are dropped."""
         self._template = template
         self._on_request = on_request
         self._parser = httptools.HttpRequestParser(self)
@@ -57,7 +61,8 @@ class RequestParser:
         self._is_resuming = False
         self._is_between_requests, self._is_in_first_line = True, False
         self._bytes_without_result = 0
-        """What has arrived since the last complete head or part of a body."""
+        """The number of bytes received since the last complete head or part of a body. It is
+        limited, so that an endless head cannot fill the memory."""
         self._target = b""
 
     def feed(self, data: bytes) -> None:
@@ -87,8 +92,9 @@ class RequestParser:
     def _resume_after_offer(self) -> bytes:
         """Ignore an offer to upgrade to another protocol, such as HTTP/2.
 
-        httptools ends such a request after its head. So start a new parser, and return a head that
-        makes it read the body.
+        httptools takes such a request to end after its head, and does not parse its body. So start
+        a new parser, and return a made-up head with the request's own Content-Length or
+        Transfer-Encoding. Fed with that head, the new parser reads the body.
         """
         self._parser = httptools.HttpRequestParser(self)
         self._is_resuming = True
@@ -103,7 +109,7 @@ class RequestParser:
 
     def on_message_begin(self) -> None:
         if self.is_done:
-            raise EOFError  # only an exception stops httptools
+            raise EOFError  # raising is the only way to stop httptools from a callback
         self.is_in_head, self._is_between_requests = True, False
         self._target = b""
         self._headers: list[tuple[bytes, bytes]] = []
@@ -113,7 +119,7 @@ class RequestParser:
         self._target += part
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        if self.is_in_head:  # else it follows a body in chunks
+        if self.is_in_head:  # otherwise it is a trailer after a chunked body, which is ignored
             self._headers.append((name.lower(), value.rstrip(b" \t")))
             self._head_bytes += len(name) + len(value) + 4
 
@@ -132,7 +138,7 @@ class RequestParser:
         if len(headers.get(b"content-length", b"")) > _LENGTH_DIGITS_MAX:
             raise InvalidHttp(400, f"Content-Length may have {_LENGTH_DIGITS_MAX} digits")
         if not target.isascii():
-            raise InvalidHttp(400, _INVALID_URL)  # older versions of httptools let it pass
+            raise InvalidHttp(400, _INVALID_URL)  # older versions of httptools accept such a URL
         if target[:1] != b"/" and method != "CONNECT":
             target = _as_path(request, headers, target)
         request["raw_path"], _, request["query_string"] = target.partition(b"#")[0].partition(b"?")
@@ -156,13 +162,15 @@ class RequestParser:
 
 
 def _escape_first_line(data: bytes) -> bytes:
-    """Percent-encode bytes outside ASCII. curl sends them in a query, but httptools refuses."""
+    """Percent-encode the non-ASCII bytes in the request line. curl sends such bytes unencoded in a
+    query, and httptools would refuse the request."""
     line, end, rest = data.partition(b"\n")
     return data if line.isascii() else quote_from_bytes(line, _ASCII).encode() + end + rest
 
 
 def _with_repeated(pairs: list[tuple[bytes, bytes]]) -> RawHeaders:
-    """Return the headers by name. Of repeated ones the first counts, but lists are joined."""
+    """Return the headers by name, for a request that repeats a header. The values of a header in
+    ``_LIST_HEADERS`` are joined with commas. For any other, the first value counts."""
     if sum(name == b"host" for name, _ in pairs) > 1:
         raise InvalidHttp(400, "the request has several Host headers: send one")
     headers = dict(reversed(pairs))
@@ -172,7 +180,8 @@ def _with_repeated(pairs: list[tuple[bytes, bytes]]) -> RawHeaders:
 
 
 def _as_path(request: HttpRequest, headers: RawHeaders, target: bytes) -> bytes:
-    """Return the path and query of a whole URL. Its host replaces the Host header (RFC 9112)."""
+    """Return the path and the query of a request whose target is an absolute URL. The host in that
+    URL replaces the request's Host header (RFC 9112)."""
     if target == b"*" and request["method"] == "OPTIONS":
         return target
     try:

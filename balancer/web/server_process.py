@@ -1,7 +1,8 @@
 """The process of a web server: get its socket and its configuration from the launcher, and serve.
 
-The launcher binds the address and keeps it. While this process starts, or is replaced after its
-death, the kernel queues new connections.
+The launcher, the process that supervises the cluster, binds the address and keeps the listening
+socket open. So while this process starts, or is replaced after its death, the kernel queues new
+connections and no client is refused.
 """
 
 import asyncio
@@ -29,7 +30,8 @@ from balancer.web.address import known_hosts, receive_listener
 EXIT_CANNOT_SERVE = 3
 
 Commands = AsyncIterator[Message]
-"""The launcher's messages. The server must keep reading them, because that answers the pings."""
+"""The commands that the launcher sends. The server must keep iterating over them, because the
+launcher's health checks are answered during the iteration."""
 Serve = Callable[[Message, Access, socket.socket, Commands], Coroutine[Any, Any, None]]
 """A function that serves requests. It takes the configuration, the rules for access, the
 listening socket and the launcher's commands."""
@@ -38,12 +40,15 @@ listening socket and the launcher's commands."""
 def run(flag: str, load: Callable[[], Serve]) -> int:
     """Run the server until it ends; return the exit code.
 
-    ``load`` imports the server. Only then are its packages needed, so that a missing one can be
-    reported in one line instead of a traceback. ``flag`` is the option that sets the address.
+    ``load`` imports the server and returns its ``serve`` function. The import is delayed until
+    here, so that a missing optional package can be reported in one line instead of a traceback.
+    ``flag`` is the command line option that turned this server on, for that message.
     """
     launcher = attach_to_launcher()
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the launcher handles Ctrl-C
-    keep_freed_memory()  # asyncio allocates 256 KiB for each read
+    # asyncio allocates 256 KiB for each read. Let the allocator keep that memory for the next read
+    # instead of returning it to the system each time.
+    keep_freed_memory()
     listener = receive_listener(launcher)
     configuration = read_first_message(launcher)
     hosts = known_hosts(listener, configuration["hosts"])
@@ -54,7 +59,9 @@ def run(flag: str, load: Callable[[], Serve]) -> int:
     except ValueError as error:
         text = str(error)
     else:
-        gc.freeze()  # what is loaded lives as long as the process
+        # Everything loaded so far lives as long as the process, so the garbage collector need not
+        # scan it.
+        gc.freeze()
         asyncio.run(serve(configuration, access, listener, _commands(launcher)))
         return 0
     launcher.sendall(encode_message({"op": "cannot_serve", "error": text}))
@@ -62,7 +69,8 @@ def run(flag: str, load: Callable[[], Serve]) -> int:
 
 
 async def _commands(launcher: socket.socket) -> Commands:
-    """Yield the launcher's commands and answer its pings. End the process when it is gone."""
+    """Yield the launcher's commands, and answer its health checks ("pulse"). End this process when
+    the launcher is gone."""
     reader, writer = await asyncio.open_unix_connection(sock=launcher, limit=LINE_BYTES_MAX)
     with contextlib.closing(writer), contextlib.suppress(OSError):
         while message := decode_message(await reader.readline()):

@@ -1,8 +1,9 @@
 """Run the TLS handshakes of new connections, with limits for their number and duration.
 
-The server sees a connection only after its handshake, so its limits do not cover these. At most
-HANDSHAKES_MAX are open, or a third of the limit of open files if that is less. Beyond that, the
-host with the most loses its oldest one after AGE_BEFORE_EVICTION_S. New clients wait until then.
+The HTTP server sees a connection only after its handshake, so the server's limits do not cover
+unfinished handshakes. At most HANDSHAKES_MAX of them are open at once, or a third of the limit of
+open files if that is less. When that many are open, the oldest handshake of the host with the most
+is ended, as soon as it is AGE_BEFORE_EVICTION_S old. New clients wait until then.
 """
 
 import asyncio
@@ -20,7 +21,8 @@ from balancer.web.access import WarningLog
 HANDSHAKES_MAX = 4000
 HANDSHAKE_TIMEOUT_S = 30.0
 AGE_BEFORE_EVICTION_S = 5.0
-"""A younger handshake is not ended for a new one, so that a burst of clients only has to wait."""
+"""A handshake must be this old before it is ended to make room for a new one. So in a burst of
+clients, the later ones only wait and none is disconnected."""
 PAUSE_S = 0.02
 
 TOO_SLOW = f"it did not complete its TLS handshake within {HANDSHAKE_TIMEOUT_S:g} s"
@@ -35,7 +37,8 @@ _HANDSHAKE_RECORD = b"\x16"
 _READ_BYTES = 64 * 1024
 _TLS_BUFFER_BYTES = 32 * 1024
 _CLOSE_TIMEOUT_S = 24 * 3600.0
-"""asyncio's limit would cut off the end of a slow download. The protocol has its own limits."""
+"""How long asyncio waits for a TLS connection to close. Its default would cut off the end of a slow
+download, so this is practically unlimited. ``LimitedProtocol`` ends stalled connections."""
 
 
 @dataclass
@@ -52,7 +55,8 @@ class TlsAcceptor:
         self._handshakes = HandshakeLimit[asyncio.Task[None]](
             min(HANDSHAKES_MAX, self.descriptors_max)
         )
-        # asyncio would fill a buffer of 256 KiB for each connection, a GiB for a large burst.
+        # By default asyncio gives each TLS connection a buffer of 256 KiB, which adds up to a GiB
+        # in a burst of 4000 clients.
         sslproto.SSLProtocol.max_size = _TLS_BUFFER_BYTES
 
     async def add(self, connection: socket.socket, host: str) -> None:
@@ -64,7 +68,8 @@ class TlsAcceptor:
         task.add_done_callback(self._handshakes.remove)
 
     async def _make_room(self) -> None:
-        """End the oldest handshake of the host with the most, or wait if that one is young."""
+        """End the oldest handshake of the host that has the most, if it is old enough. Then wait
+        briefly for it to finish."""
         oldest = self._handshakes.next_to_evict()
         if oldest in self._handshakes.older_than(AGE_BEFORE_EVICTION_S, self._loop.time()):
             self.warnings.refused(self._handshakes.remove(oldest), TOO_MANY)
@@ -93,8 +98,8 @@ class TlsAcceptor:
         return connection.recv(1, socket.MSG_PEEK)
 
     async def _shake_hands(self, connection: socket.socket) -> None:
-        """Let asyncio run the TLS handshake with the current certificate. It owns the connection
-        from then on."""
+        """Let asyncio run the TLS handshake with the current certificate. From then on, asyncio
+        owns the connection."""
         try:
             self.certificate.refresh()
         except ValueError as error:

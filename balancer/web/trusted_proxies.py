@@ -1,4 +1,5 @@
-"""Take the client, the scheme and the prefix of a request from the headers of a proxy."""
+"""Take a request's client address, scheme and path prefix from the headers that a trusted reverse
+proxy has added."""
 
 from typing import Any
 from urllib.parse import unquote_to_bytes
@@ -8,11 +9,13 @@ from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 from balancer.wire.http_messages import HttpRequest
 
 _UNIX_PEER = ("127.0.0.1", 0)
-"""The peer of a Unix socket has no address. It is trusted if this one is."""
+"""The address that stands in for the client of a Unix socket, which has none. So a proxy on a Unix
+socket is trusted if 127.0.0.1 is trusted."""
 
 
 class TrustedProxies:
-    """Applies X-Forwarded-For, X-Forwarded-Proto and SCRIPT_NAME if the peer is in ``networks``."""
+    """Applies the headers X-Forwarded-For, X-Forwarded-Proto and SCRIPT_NAME to a request, if the
+    request comes from an address in ``networks``."""
 
     def __init__(self, networks: str) -> None:
         self._middleware: Any = ProxyHeadersMiddleware(_do_nothing, networks)
@@ -22,7 +25,7 @@ class TrustedProxies:
         if scope["client"][0] in self._middleware.trusted_hosts:
             if prefix := _prefix(dict(scope["headers"]).get(b"script_name", b"")):
                 request["root_path"] = prefix
-            await self._middleware(scope, None, None)  # it changes the scope
+            await self._middleware(scope, None, None)  # updates the scope's client and scheme
             request["scheme"] = scope["scheme"]
             request["client"] = None if scope["client"] is _UNIX_PEER else scope["client"]
 
@@ -32,6 +35,7 @@ async def _do_nothing(*_: object) -> None:
 
 
 def _prefix(header: bytes) -> str:
-    """Decode the header like the path of a request. Return an empty text if it is no path."""
+    """Return the path prefix in a SCRIPT_NAME header, percent-decoded like the path of a request.
+    Return "" if the header is not a path."""
     prefix = unquote_to_bytes(header).decode(errors="replace").rstrip("/")
     return prefix if prefix.startswith("/") else ""

@@ -1,5 +1,6 @@
 """The dashboard process: serves a web page about the cluster, and metrics for Prometheus.
 
-Without TLS and a token it refuses unknown host names. It refuses all requests from other origins,
-cannot be framed, and runs no scripts but its own. The log marks its actions with ``by dashboard``.
+Unless it has both TLS and a token, the dashboard refuses requests for unknown host names. It
+refuses all requests from other web pages. Its page cannot be shown in a frame, and runs only its
+own scripts. The log marks the actions that a user takes on the page with ``by dashboard``.
 """

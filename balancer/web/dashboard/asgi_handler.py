@@ -7,11 +7,13 @@ from starlette.types import ASGIApp, Message
 from balancer.web.http_exchange import HttpExchange, ResponseAborted
 
 _tasks: set[asyncio.Task[None]] = set()
-"""An event loop keeps only weak references to tasks."""
+"""The running tasks. An event loop keeps only weak references to tasks, so without this set they
+could be garbage-collected."""
 
 
 async def answer_with(app: ASGIApp, exchange: HttpExchange) -> None:
-    """Run the application in a task of asyncio, which Starlette needs."""
+    """Let the ASGI application answer the request. It runs in a real asyncio task, because
+    Starlette does not work in the ``InlineTask`` that runs our handlers."""
     _tasks.add(task := asyncio.create_task(_run(app, exchange)))
     task.add_done_callback(_tasks.discard)
     await task

@@ -1,7 +1,7 @@
 """Poll the status of the cluster and follow its events, over its control socket.
 
-The cluster is polled once, however many viewers the page has. If it stops or does not respond, the
-watcher reconnects until it responds again.
+There is only one poll for all viewers of the dashboard's page. If the cluster stops or does not
+respond, the watcher keeps reconnecting until it responds again.
 """
 
 import asyncio
@@ -14,10 +14,11 @@ from balancer.control.queries import NotRunning, connect
 
 POLL_INTERVAL_S = 1.0
 POLL_INTERVAL_MIN_S = 0.2
-"""An event about a worker triggers the next poll early, but not earlier than this after the last
-one."""
+"""The shortest time between two polls. An event about a worker triggers the next poll early, but
+not sooner than this after the previous poll."""
 REPLY_TIMEOUT_S = 3.0
-"""The launcher replies within one second, even while its balancer does not respond."""
+"""How long a poll waits for the status. The launcher replies within one second, even while its
+balancer does not respond."""
 RECONNECT_DELAY_S = 0.5
 ACTION_TIMEOUT_S = 10.0
 PAST_EVENTS_MAX = 1000
@@ -45,7 +46,8 @@ class Watcher:
         """Watch the cluster until the task is cancelled, and reconnect after each failure."""
         while True:
             try:
-                async with asyncio.TaskGroup() as group:  # one is useless without the other
+                # If either task fails, the group cancels the other, and both start again.
+                async with asyncio.TaskGroup() as group:
                     group.create_task(self._poll_status())
                     group.create_task(self._follow_events())
             except* NotRunning:
@@ -106,7 +108,7 @@ class _Connection:
         self.writer.write(encode_message(message))
 
     async def receive(self, timeout_s: float | None) -> Message:
-        with contextlib.suppress(OSError, ValueError):  # a timeout is an OSError
+        with contextlib.suppress(OSError, ValueError):  # TimeoutError is an OSError, too
             async with asyncio.timeout(timeout_s):
                 if (message := decode_message(await self.reader.readline())) is not None:
                     return message

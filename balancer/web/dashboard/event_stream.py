@@ -14,7 +14,8 @@ from balancer.web.dashboard.recent_history import FEED_MAX, RecentHistory
 
 VIEWERS_MAX = 24
 BACKLOG_MAX = 64
-"""Most unread messages of one viewer: about ten seconds' worth under the heaviest load."""
+"""The most unread messages that a viewer may have before it is disconnected. Under the heaviest
+load, that many arrive in about ten seconds."""
 RECONNECT_AFTER_MS = 1000
 EVENT_BATCH_S = 0.05
 """Events are collected for this long and sent together, so that a burst becomes one message."""
@@ -25,7 +26,8 @@ class TooManyViewers(Exception):
 
 
 def encode(name: str, data: Message) -> bytes:
-    """Encode one server-sent event. Line feeds end a field, but encoded JSON contains none."""
+    """Encode one server-sent event. The data fits into a single ``data:`` line, because encoded
+    JSON contains no line feeds."""
     return f"event: {name}\ndata: {json.dumps(data, separators=(',', ':'))}\n\n".encode()
 
 
@@ -48,8 +50,8 @@ class Viewers:
             viewer.put_nowait(data)
 
     def add(self, first: Iterable[bytes]) -> Viewer:
-        """Register a browser for live updates and return it. It gets the messages in ``first``
-        first.
+        """Register a browser for live updates, and return its queue. The queue begins with the
+        messages in ``first``.
 
         Raises TooManyViewers if VIEWERS_MAX are connected.
         """
@@ -91,11 +93,13 @@ class LiveState:
         self._events: list[Message] = []
 
     def add_viewer(self) -> Viewer:
-        """Register a browser and return it. Its first message has the last minutes' history.
+        """Register a browser and return its queue, which begins with the recent history and the
+        current state.
 
         Raises TooManyViewers if the limit is reached.
         """
-        # Pending events go to the present viewers only: the first message contains them already.
+        # Send the pending events to the existing viewers first. The new viewer gets them as part of
+        # the history, and must not get them twice.
         self._send_events()
         past = {"points": self.history.points, "events": list(self.history.feed)}
         return self.viewers.add([encode("past", past), self._state(None)])
@@ -118,7 +122,7 @@ class LiveState:
 
     def _send_events(self) -> None:
         if self._events:
-            # The page shows at most as many events as the feed holds.
+            # Send only the newest events of a burst, because the page shows no more than FEED_MAX.
             self.viewers.publish(encode("event", event) for event in self._events[-FEED_MAX:])
             self._events.clear()
 

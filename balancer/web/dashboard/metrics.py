@@ -1,6 +1,7 @@
 """Export the last status as Prometheus metrics. The table METRICS defines all of them.
 
-Label values come from bounded sets only: the pools, their workers, and the constants below.
+Label values come only from the names of pools and workers and from the constants below, so the
+number of time series stays bounded.
 """
 
 from collections import Counter, defaultdict
@@ -24,16 +25,18 @@ BUCKETS = tuple(
     for number, limit in enumerate(LIMITS_S)
     if f"{limit:e}".startswith(("1.00", "2.50", "5"))
 )
-"""The classes of a Histogram that end at 1, 2.5 or 5 times a power of ten. Finer buckets would only
-add time series."""
+"""The indexes of the cluster's histogram buckets that are exported: those whose limit is 1, 2.5 or
+5 times a power of ten. Exporting the finer buckets would only add time series."""
 LAST_BUCKET_MIN_S = 250.0
 
 Status = Mapping[str, Any]
 Reading = tuple[Any, ...]
-"""The label values, and then the metric's value, or the buckets and the sum of a histogram."""
+"""One sample of a metric: a tuple of its label values, followed by its value. For a histogram, the
+label values are followed by the buckets and the sum."""
 Reader = Callable[[Status], Iterable[Reading]]
 NONE = "none"
-"""The pool of a request that was sent to no worker, and the reason of a successful answer."""
+"""The label value for "no pool", if a request was sent to no worker, and for "no reason", as for a
+successful answer."""
 STATES = (
     *("starting", "connecting", "idle", "busy", "overdue", "ejected", "draining", "drained"),
     *("stopping", "down", "failed", "unknown"),
@@ -45,11 +48,13 @@ REASONS = {
     "handler_error": 500,
     **{reason.value: status for reason, status in STATUS.items()},
 }
-"""Reasons and their status. An error that a worker returns has one of the reasons of its status."""
+"""The status code that belongs to each reason for an error. An error that a worker returns is
+counted under one of the reasons that have its status code."""
 STATUSES = tuple(sorted({200, *REASONS.values()}))
 APP_STATUSES = (500, 502, 503, 504)
-"""The errors of a web application whose series exist from the start. Prometheus sees no increase in
-the first value of a series."""
+"""The error codes of a web application that are exported from the start, with the value 0.
+Otherwise Prometheus would miss the first error, because it sees no increase in a series' first
+value."""
 GATEWAY_STATUSES = (
     *(400, 401, 403, 404, 405, 408, 413, 414, 415, 421, 431),
     *(500, 501, 502, 503, 504, 507),
@@ -57,18 +62,19 @@ GATEWAY_STATUSES = (
 
 
 def requests(status: Status) -> Iterator[Reading]:
-    """Yield the number of answered requests for each status and reason.
+    """Yield the number of answered requests for each pair of status code and reason.
 
-    The status contains two separate counts, by status and by reason. Answers of a status that none
-    of its reasons accounts for get the reason NONE, or ``app_error`` if they are errors of a web
-    application.
+    The cluster counts answers by status code and, separately, by reason. So the count of each code
+    is divided among the reasons that have this code. What remains gets the reason NONE, or
+    ``app_error`` if it is a server error of a web application.
     """
     totals = status["totals"]
     if not totals:
         return
     by_status, by_reason = totals["by_status"], totals["by_reason"]
     is_app = "app_error" in by_reason
-    for code in sorted({*STATUSES, *map(int, by_status)}):  # a web application may have any
+    # A web application may answer with any status code, so add the codes that have occurred.
+    for code in sorted({*STATUSES, *map(int, by_status)}):
         rest = by_status.get(str(code), 0)
         for reason in (reason for reason, status_code in REASONS.items() if status_code == code):
             count = min(rest, by_reason.get(reason, 0))
@@ -120,7 +126,8 @@ def durations_of(which: str) -> Reader:
         counts: dict[str, Counter[int]] = {}
         sums_s: defaultdict[str, float] = defaultdict(float)
         for pool in status["pools"]:
-            name = pool["name"] or NONE  # a configured pool may have this name, too
+            # A real pool may be named "none", too. The two are then added up.
+            name = pool["name"] or NONE
             counts.setdefault(name, Counter()).update(from_json(pool[which]["counts"]))
             sums_s[name] += pool[which]["sum_s"]
         deadline_max_s = status["cluster"].get("deadline_max_ms", 0) / 1000
@@ -170,7 +177,8 @@ def worker_restarts(status: Status) -> Iterator[Reading]:
 def queue_of(field: str) -> Reader:
     """Return a function that reads one number about the request queue from the cluster's status.
 
-    Only the balancer knows the queue's length. The limits are known even if it does not respond.
+    Only the balancer knows the queue's length and size, so they are left out while it does not
+    respond. The limits are always known.
     """
 
     def read(status: Status) -> Iterator[Reading]:
@@ -410,8 +418,9 @@ class StatusCollector(Collector):
 
 
 def _buckets(counts: Mapping[int, int], deadline_max_s: float) -> list[tuple[str, float]]:
-    """Return the buckets of a Prometheus histogram, up to the first that holds the longest
-    deadline. Each counts all durations up to its limit."""
+    """Return the cumulative buckets of a Prometheus histogram: each counts all durations up to its
+    limit. The last finite bucket is the first whose limit reaches both LAST_BUCKET_MIN_S and the
+    cluster's longest deadline."""
     buckets = []
     for last in BUCKETS:
         buckets.append(

@@ -11,7 +11,7 @@ from balancer.control.channel import Message
 from balancer.text.printable_text import printable_block
 
 TEXT_CHARACTERS_MAX = 16 * 1024
-"""Twice the length of a stack trace with eight threads."""
+"""Longer texts are cut off. This is twice the length of a stack trace with eight threads."""
 
 _CLUSTER = (
     *("name", "bind", "launcher_pid", "balancer_pid", "balancer_restarts", "started_at"),

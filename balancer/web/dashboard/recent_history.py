@@ -13,12 +13,13 @@ FEED_MAX = 500
 EVENTS_OF_WORKER_MAX = 50
 REPLAYED_MAX = 1000
 WORKERS_MAX = 5000
-"""More than a cluster can have. The oldest entry, usually of a removed worker, is dropped first."""
+"""The most workers whose history is kept, which is more than a cluster can have at once. Beyond
+that, the oldest entry is dropped, which usually belongs to a removed worker."""
 POINT_EVERY_S = 0.9
-"""Points are a second apart, however often the status is polled. The difference to one second
-allows for jitter."""
+"""The shortest time between two chart points. Points should be a second apart however often the
+status is polled; the limit is a little less because the time of a poll varies."""
 FRESH_S = 3.0
-"""An older status counts as outdated."""
+"""A status that is older than this counts as outdated."""
 
 
 class RecentHistory:
@@ -47,7 +48,7 @@ class RecentHistory:
 
     @property
     def answers(self) -> bool:
-        """True if the launcher responds. Its balancer may still be down."""
+        """True if the launcher has recently answered a poll. Its balancer may be down anyway."""
         return not self._is_silent and self._clock() - self._answered_at < FRESH_S
 
     @property
@@ -79,8 +80,11 @@ class RecentHistory:
         self._replayed = frozenset(self._keys)
 
     def record_event(self, record: Mapping[str, Any]) -> Message | None:
-        """Store a cluster event and return the fields that the dashboard may show. Return None for
-        a duplicate, or for the same event about a further request of a batch."""
+        """Store a cluster event, and return the fields of it that the dashboard may show.
+
+        Return None if the event is stored already, or if it only repeats an event for another
+        request of the same batch.
+        """
         event = public_event(record)
         key = (str(event.get("time")), str(event.get("source")), str(event.get("text")))
         if key in self._replayed or record.get("is_repeat"):

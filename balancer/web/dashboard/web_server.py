@@ -102,7 +102,7 @@ class Application:
             viewer = self._state.add_viewer()
         except TooManyViewers:
             return PlainTextResponse("too many viewers are connected\n", 503)
-        headers = {"x-accel-buffering": "no"}  # or NGINX holds the events back
+        headers = {"x-accel-buffering": "no"}  # or NGINX would buffer the events
         return StreamingResponse(self._state.viewers.read(viewer), 200, headers, media_type)
 
 
@@ -132,16 +132,20 @@ async def serve(
     application = Application(state, token)
     if is_local(listener) or (access.certificate and access.tokens):
         app = application.asgi
-    else:  # --allow-plain-http. A proxy can make any client look local, so none gets the page.
+    else:
+        # The server listens beyond loopback without both TLS and a token, which --allow-plain-http
+        # permits. Nobody gets the page then, not even local clients, because a proxy can make any
+        # client look local.
         app = application.asgi_without_page
         warnings = access.log
         warnings.warn(_ONLY_METRICS, _PAGE_NEEDS)
         if not configuration["hosts"]:
-            access.hosts = None  # a container is reached under any name
+            access.hosts = None  # a container may be reached under any host name
     guard = Guard(access, probes=("/healthz", "/readyz"))
     server = HttpServer(lambda one: guard.refusal(one) or answer_with(app, one), LimitedProtocol)
     async with asyncio.TaskGroup() as group:
         group.create_task(state.watcher.run())
         group.create_task(server.serve_at(listener, access))
         async for _ in commands:
-            pass  # none is meant for the dashboard, but reading them answers the pings
+            # The dashboard has no commands, but reading them answers the launcher's health checks.
+            pass

@@ -34,8 +34,8 @@ def _check_permission(request: Request, token: str) -> None:
 
 
 def _token_of(request: Request) -> str:
-    """Return the token. The page sends it in a header of its own, because the password of a proxy
-    occupies ``Authorization``."""
+    """Return the admin token of a request, from ``X-Admin-Token`` or else as a bearer token. The
+    page uses the separate header, because ``Authorization`` may hold the password for a proxy."""
     scheme, _, token = request.headers.get("authorization", "").partition(" ")
     return request.headers.get("x-admin-token", token if scheme.lower() == "bearer" else "")
 

@@ -1,1 +1,2 @@
-"""The HTTP gateway process: passes JSON requests on to the balancer, and describes the handlers."""
+"""The HTTP gateway process: it passes HTTP requests on to the balancer, for functions or for a web
+application, and serves pages that describe the functions."""

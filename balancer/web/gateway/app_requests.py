@@ -1,4 +1,10 @@
-"""Pass each HTTP request to a worker of the web application, and its response back unchanged."""
+"""Pass each HTTP request to a worker that runs the user's web application, and pass its response
+back unchanged.
+
+Every request is sent to the balancer as a stream. The first reply is either the whole response
+(status ONE) or its first chunk (status CHUNK). Its body is a list of the HTTP status, the headers
+and the content, with up to two more items that ``wire/http_messages.py`` describes.
+"""
 
 import asyncio
 import os
@@ -33,12 +39,14 @@ from balancer.wire.http_messages import FILE_OF_APP, VERSION
 from balancer.wire.reply import Reply
 
 SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
-"""A request with one of these changes no data (RFC 9110, 9.2.1)."""
+"""The HTTP methods whose requests change no data (RFC 9110, 9.2.1)."""
 IDEMPOTENT_METHODS = SAFE_METHODS | {"PUT", "DELETE"}
-"""A request with one of these may run twice (RFC 9110, 9.2.2)."""
+"""The HTTP methods whose requests may safely run twice (RFC 9110, 9.2.2), and so may fail over to
+another worker."""
 NO_WEBSOCKETS = "WebSockets are not supported: serve them with uvicorn"
 APP_FAILED = "Internal Server Error"
-"""The text of the exception is only in the log, because it may tell secrets."""
+"""The body of the 500 response if the application raises an exception. The exception's text goes
+only to the log, because it may contain secrets."""
 ALL_BUSY = (
     "no worker was free: if they hold open streams, add workers or raise --concurrency; "
     "else see in the log what held them"
@@ -77,7 +85,8 @@ class AppRequests:
         self._unsent = UnsentBodies(self._files, log)
 
     async def answer(self, exchange: HttpExchange) -> Response | None:
-        """Send the application's response. Return one of the gateway if there is none to send."""
+        """Answer a request. Return None if the application's response has been sent. Otherwise
+        return the gateway's own response, usually an error, for the caller to send."""
         if b"sec-websocket-key" in exchange.headers:
             self._log.warn("a request was refused", NO_WEBSOCKETS)
             own_errors.count(501)
@@ -114,7 +123,8 @@ class AppRequests:
     async def _ask(
         self, exchange: HttpExchange, files: RequestFiles
     ) -> tuple[GatewayStream, Reply]:
-        """Send the request. Return its stream, which the caller closes, and the first reply."""
+        """Read the request's body and send the request to the balancer. Return the stream of
+        replies, which the caller must close, and the first reply."""
         paths, request = self._paths, exchange.request
         body = await read_upload(exchange, paths.max_body_bytes, self._files)
         request["version"] = VERSION
@@ -133,8 +143,11 @@ class AppRequests:
     async def _ask_in_turn(
         self, exchange: HttpExchange, body: BodyFile
     ) -> tuple[GatewayStream, Reply]:
-        """Send an upload within the message, because a worker on another machine may get it."""
-        check_size(body.size_bytes, self._paths.max_body_bytes)  # a reload may have lowered it
+        """Send a request whose large body has to travel inside the message, because a worker on
+        another machine may get it and cannot read our temporary file. The request first waits for
+        its turn among such uploads."""
+        # Check the size again, because a reload may have lowered the limit during the upload.
+        check_size(body.size_bytes, self._paths.max_body_bytes)
         clock = asyncio.get_running_loop().time
         deadline = clock() + self._paths.deadline_s
         try:
@@ -154,7 +167,7 @@ class AppRequests:
         exclusive = self._paths.keeps_slow_workers and method not in SAFE_METHODS
         packed = GatewayRequest(encode_payload(request), timeout_s, once, exclusive=exclusive)
         packed.extra = read_caller(exchange.headers, with_trace=self._paths.passes_traces)
-        request.pop("body", None)  # the packed request has a copy
+        request.pop("body", None)  # frees memory: the packed request has a copy
         stream = self._clients.stream(packed, exchange.connection)
         try:
             return stream, await stream.next_reply(_may_be_silent)
@@ -165,8 +178,11 @@ class AppRequests:
     async def _send_response(
         self, first: Reply, stream: GatewayStream, files: RequestFiles, exchange: HttpExchange
     ) -> None:
-        """Send a whole response, or its chunks as fast as the client reads them."""
-        content: Any = first.body.pop(2)  # only ``UnsentBodies`` may keep large bytes
+        """Send the application's response to the client: all at once if it is small, otherwise in
+        parts as fast as the client reads them."""
+        # Take the content out of the reply. ``UnsentBodies`` may move a large body to a file, and
+        # that frees its memory only if nothing else refers to it.
+        content: Any = first.body.pop(2)
         status, headers, *more = first.body
         exchange.start(status, headers, text=(more[0] or None) if more else None)
         if first.status == ONE and files.upload is not None:
@@ -175,11 +191,12 @@ class AppRequests:
             return await exchange.write(content)
         has_ended = first.status == ONE or more[1:] == [True]
         if has_ended or not isinstance(content, bytes):
-            # The body is complete, so its worker need not wait for the client.
+            # The worker has delivered the whole body. If its stream is still open, read that to its
+            # end while sending, so that the worker does not have to wait for a slow client.
             sending = self._unsent.send(files.part_of(content), exchange, is_last=has_ended)
             content = None
             await (sending if first.status == ONE else _read_beside(stream, sending))
-            return await exchange.write(b"")  # ignored if it has ended
+            return await exchange.write(b"")  # ends the response, unless it has ended already
         status = CHUNK
         while status == CHUNK and content is not None:
             if isinstance(content, list) and content[0] == FILE_OF_APP and files.of_app is not None:
@@ -200,7 +217,8 @@ class AppRequests:
             await _read_to_end(stream)
 
     def _error_response(self, reply: Reply, method: str) -> Response:
-        """Return the response for an error of the cluster, with advice for HTTP."""
+        """Return the HTTP response for an error reply of the balancer. Where it helps, add advice
+        for users of a web application to the error text."""
         log_if_too_large(self._log, reply.status, self._paths.max_body_bytes)
         if reply.reason == "handler_error":
             return text_response(500, APP_FAILED, {b"x-request-id": reply.request.encode()})
@@ -214,20 +232,24 @@ class AppRequests:
 
 
 def _may_be_silent(first_chunk: Any) -> bool:
+    """Return True if the first chunk of a response says that long pauses may come between its
+    further chunks."""
     return type(first_chunk) is list and first_chunk[4:] == [False]
 
 
 async def _read_beside(stream: GatewayStream, sending: Coroutine[Any, Any, None]) -> None:
+    """Run ``sending``, and meanwhile read the rest of the stream. Return when both are done."""
     task = asyncio.create_task(sending)
     try:
         await _read_to_end(stream)
         await task
     finally:
         if not task.cancel():
-            task.exception()  # or asyncio would log it
+            task.exception()  # retrieve the exception, or asyncio would log it
 
 
 async def _read_to_end(stream: GatewayStream) -> None:
-    """Wait for an application that goes on after its complete body. Its worker is still busy."""
+    """Read and discard the rest of the stream. An application may go on working after it has sent
+    its complete body, and its worker is busy until then."""
     while (await stream.next_reply()).status == CHUNK:
         pass

@@ -1,4 +1,8 @@
-"""Derive the HTTP paths of a cluster from its pools and their routes."""
+"""Derive the URL paths that the HTTP gateway serves from the cluster's pools and their routes.
+
+A pool is the group of workers that run one handler. A route is a name, possibly with a ``*``, by
+which a request selects a pool.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -12,7 +16,8 @@ from balancer.web.gateway.http_response import RETRY_SOON, Refusal, draining
 from balancer.web.inline_task import is_set_before
 
 TIMEOUT_MIN_S = 0.001
-"""The header of a request has whole milliseconds."""
+"""The shortest timeout that a request is sent with. The balancer gets timeouts in whole
+milliseconds."""
 
 
 @dataclass(frozen=True)
@@ -21,10 +26,11 @@ class ReportedPool:
 
     name: str
     descriptions: str
-    """What its newest worker has reported of the handler, in JSON; empty before the first one."""
+    """The descriptions of the handler's functions as JSON, as the pool's newest worker has reported
+    them. Empty until the first worker has reported."""
     routes: Sequence[str]
     is_ready: bool
-    """False while the first worker starts. The routes may not be known before."""
+    """False while the pool's first worker is starting. Until then its routes may be unknown."""
 
 
 class ClusterPaths:
@@ -77,8 +83,9 @@ class ClusterPaths:
             raise draining()
 
     async def wait_for(self, path: str, timeout_s: float) -> float:
-        """Wait until a pool that is starting serves this path, and return the time that is left.
-        Raise Refusal if none does."""
+        """Wait until some pool serves this path, since a pool that is still starting may turn out
+        to have it. Return what is left of ``timeout_s``. Raise Refusal if no pool serves the
+        path."""
         clock = asyncio.get_running_loop().time
         ends_at = clock() + timeout_s
         while not self.has(path) and self._starting() and not self.is_draining:
@@ -89,8 +96,9 @@ class ClusterPaths:
         return max(ends_at - clock(), TIMEOUT_MIN_S)
 
     async def wait_for_description(self, path: str, timeout_s: float) -> float:
-        """Wait until a pool of this path has had a worker, which describes the handler. Return the
-        time that is left."""
+        """Wait until a pool that serves this path has started its first worker, because only a
+        worker can describe the handler. Return what is left of ``timeout_s``. Raise Refusal if the
+        time runs out or the cluster stops."""
         clock = asyncio.get_running_loop().time
         ends_at = clock() + timeout_s
         while (pools := self.serving(path)) and not any(pool.is_ready for pool in pools):
@@ -123,7 +131,7 @@ class ClusterPaths:
         return Refusal(503, error, "no_workers", headers=RETRY_SOON)
 
     def _starting(self) -> list[str]:
-        """Return the pools that are still starting, so that their URL paths are not known yet."""
+        """Return the names of the pools that are still starting and have no known routes yet."""
         return [pool.name for pool in self.pools if not pool.is_ready and not pool.routes]
 
     def not_found(self, path: str) -> Refusal:

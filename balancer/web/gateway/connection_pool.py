@@ -1,8 +1,9 @@
 """The HTTP gateway's connections to the balancer.
 
-Requests share a connection, so that one write or read carries several of them. A further
-connection opens only if the others have ``client_limit`` open requests each. Only an
-``InlineTask`` can wait for a reply.
+HTTP requests share a connection, so that one write or read can carry several of them. The balancer
+allows ``client_limit`` open requests on each connection, so a further connection is opened when all
+others have that many. The coroutines here wait for replies with a ``Wakeup``, so they must run in
+an ``InlineTask``.
 """
 
 import asyncio
@@ -21,12 +22,17 @@ KEEPS_PER_IDLE_TIME = 10
 
 
 class GatewayRequest(PackedRequest):
-    """A request of an HTTP client. Its result has only plain msgpack values. If the client hangs
-    up, the request leaves the queue, but no worker is killed for it."""
+    """A request that the gateway sends to the balancer for an HTTP client.
+
+    Its result has only plain msgpack values, without Python types. If the HTTP client hangs up, the
+    request is removed from the balancer's queue, but a worker that already runs it is not killed.
+    """
 
     __slots__ = ()
     wants_types = False
-    waits_for_next_cluster = False  # reconnecting would end the streams of other requests
+    # If the cluster is stopping, do not wait for the cluster that replaces it. That needs a new
+    # connection, and would end the streams of the other requests on this one.
+    waits_for_next_cluster = False
     cancel_field = "withdraw"
 
 
@@ -48,7 +54,8 @@ class ConnectionPool:
         self.is_closed = False
 
     async def send(self, request: PackedRequest) -> Reply:
-        """Return the reply to a request. If the task is cancelled, the request is withdrawn."""
+        """Send a request and return its reply. If the awaiting task is cancelled, withdraw the
+        request from the balancer."""
         connection = self._take_place()
         try:
             call = self.submit(connection, request)
@@ -66,7 +73,8 @@ class ConnectionPool:
         return GatewayStream(self, self._take_place(), request, client)
 
     def submit(self, connection: LoopConnection, request: PackedRequest) -> AsyncCall:
-        """Send a message. If other requests are open, it may share its write with theirs."""
+        """Send a request on this connection and return its call; await ``call.owner`` for the
+        reply. If other requests are open, it may be sent in one write together with others."""
         return connection.submit(request, Wakeup())
 
     def close(self) -> None:
@@ -76,7 +84,8 @@ class ConnectionPool:
             connection.close()
 
     def draining_if_stopped(self, reply: Reply) -> Reply:
-        """Return the reply, or the gateway's 503 ``draining`` if a stop kept it from running."""
+        """Return ``reply``, or the gateway's own 503 ``draining`` in its place if the request did
+        not run because the cluster is stopping."""
         is_lost = self.is_closed and reply.reason == "connection_lost"
         is_stopped = is_lost or reply.reason == "draining"
         return DRAINING if is_stopped and not reply.may_have_run else reply
@@ -86,8 +95,8 @@ class ConnectionPool:
         self._open_requests[connection] -= 1
 
     def _take_place(self) -> LoopConnection:
-        """Return a connection that may have one more open request, and count that request. Raise
-        Refusal if the pool is closed."""
+        """Return a connection that has room for one more open request, and count the request on it.
+        Open a new connection if all are full. Raise Refusal if the pool is closed."""
         if self.is_closed:
             raise draining()
         limit = self.limits.client_limit
@@ -101,7 +110,8 @@ class ConnectionPool:
 
 
 class GatewayStream:
-    """The replies to a streamed request. The next chunk is asked for as soon as one has arrived."""
+    """The replies to a request whose result may come in chunks. As soon as one chunk is passed on,
+    the next is requested, so that the worker works while the client reads."""
 
     def __init__(
         self,
@@ -122,8 +132,11 @@ class GatewayStream:
         self._timer: asyncio.TimerHandle | None = None
 
     async def next_reply(self, allows_silence: Callable[[Any], bool] | None = None) -> Reply:
-        """Return the next chunk, the whole result, the end or an error. ``allows_silence`` gets the
-        chunk, and tells whether the later ones may take as long as the cluster allows."""
+        """Wait for the next reply and return it: a chunk, the whole result, the end or an error.
+
+        If the reply is a chunk, ``allows_silence`` is called with its body. If that returns True,
+        each later chunk may take as long as the cluster's longest deadline.
+        """
         if self._call is None:
             return self._steps.explained(DRAINING)
         if self._call.answer is None:
@@ -133,7 +146,7 @@ class GatewayStream:
         reply = self._call.reply()
         self._steps.record(reply)
         if self._steps.is_over:
-            self._call = None  # it keeps the request and the reply, which may be large
+            self._call = None  # frees the request and the reply, which may be large
         if reply.status == CHUNK:
             if allows_silence is not None and allows_silence(reply.body):
                 self._steps.allow_silence(self._pool.limits.deadline_max_s)
@@ -145,7 +158,8 @@ class GatewayStream:
         return self._steps.explained(self._pool.draining_if_stopped(reply))
 
     def close(self, *, is_delivered: bool = False) -> None:
-        """End the stream in the cluster, too. After an error it may still be open there.
+        """Close the stream, and tell the balancer to end it if it has not ended there. After an
+        error, the balancer may still have it open.
 
         A client that has its whole response may leave before the application has ended. With
         ``is_delivered``, the balancer reports the request as answered, and not as cancelled.
@@ -158,7 +172,11 @@ class GatewayStream:
         self._pool.give_back(self._connection)
 
     def _keep_open(self, before_bytes: int) -> None:
-        """Keep the stream from ending as idle while a slow HTTP client reads one chunk."""
+        """Tell the balancer periodically that the stream is in use while a slow HTTP client is
+        still reading one chunk. Otherwise the balancer would end the stream as idle.
+
+        ``before_bytes`` is how many bytes the client had read at the previous call.
+        """
         self._timer = None
         if self._is_waiting:
             return

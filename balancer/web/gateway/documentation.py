@@ -1,4 +1,5 @@
-"""Answer GET requests: the overview of the paths, as HTML or text, and the OpenAPI document."""
+"""Answer GET requests to a cluster of functions with its documentation: an overview of the paths,
+as HTML or text, and the OpenAPI document."""
 
 import json
 import shlex
@@ -25,7 +26,7 @@ _EXAMPLES = {
     "array": [],
     "object": {},
 }
-"""A value for each type of a JSON schema."""
+"""An example value for each type of a JSON schema, for the curl commands in the overview."""
 
 
 @dataclass(frozen=True)
@@ -66,7 +67,7 @@ def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str
 
 
 def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: bool) -> str:
-    """Return the overview as an HTML page. All text of users is escaped."""
+    """Return the overview as an HTML page. All text that comes from users' code is escaped."""
     sections = "".join(
         f"<section><h2>{escape(one.path)}</h2><p class=text>{escape(_text(one))}</p>"
         f"<pre>{escape(_command(url, one, needs_token))}</pre></section>"
@@ -99,7 +100,8 @@ def _command(url: str, operation: Operation, needs_token: bool) -> str:
 
 
 def _form_example(whole: Schema) -> str:
-    """Return curl's options for a form with the required fields, and at least one file."""
+    """Return the ``-F`` options for a curl command that sends a form of this schema. They cover the
+    required fields, and at least one file."""
     files, required = file_fields(whole), whole.get("required", [])
     options = []
     for name in [*required, *(files[:1] if {*files}.isdisjoint(required) else ())]:

@@ -1,7 +1,11 @@
-"""Make the payload for a function from a form: its only file, or a map of its parts by name.
+"""Turn a multipart form into the payload for a function: the bytes of the form's only file, or a
+map from the name of each part to its value.
 
-A form cannot say that a single part is a list of one, or that a text is JSON. So the schema of the
-function's request decides that. Without a schema, only a repeated name makes a list.
+A form cannot express that a single part is a list with one item, or that a text is JSON. So the
+JSON schema of the function's argument decides that. Without a schema, only a name that occurs
+several times becomes a list.
+
+``whole`` always means the schema of the whole argument, as opposed to that of one field.
 """
 
 import re
@@ -23,13 +27,14 @@ from balancer.web.gateway.request_schemas import (
 from balancer.web.gateway.upload import Form, Part, damaged
 
 _CHARSETS = re.compile(r"utf-?(8|16(be|le)?)|(us-)?ascii|iso-8859-\d\d?|windows-125\d", re.I)
-"""Python has more codecs, but some are no character sets, and take quadratic time."""
+"""The character sets that a text in a form may have. Python knows more codecs, but some of them are
+not character sets and take quadratic time, which a client could abuse."""
 _SEND_A_FILE = "send one file alone, as with curl -F file=@FILE"
 
 
 def payload_of(form: Form, request: Schema) -> Any:
-    """Return the payload for a function whose request has this schema. Raise Refusal if the form
-    cannot be one."""
+    """Return the payload that this form gives a function whose argument has the schema ``request``.
+    Raise Refusal if the form does not fit the function."""
     whole, parts = sole_choice(request), form.parts
     if len(parts) == 1 and _has_file(parts[0]) and not _fills_request(parts[0], whole):
         return parts[0].content
@@ -44,13 +49,15 @@ def payload_of(form: Form, request: Schema) -> Any:
 
 
 def _has_file(part: Part) -> bool:
-    if part.filename is None:  # some clients send a buffer with its type, but without a name
+    if part.filename is None:
+        # Some clients send binary data with its content type, but without a file name.
         return not part.media_type.startswith("text/")
     return bool(part.filename or part.content)
 
 
 def _fills_request(part: Part, whole: Schema) -> bool:
-    """Return True if the request has a field for a file of this name, and requires no other."""
+    """Return True if the function's argument has a file field with the name of this part, and
+    requires no other field."""
     return part.name in file_fields(whole) and {*whole.get("required", ())} <= {part.name}
 
 
@@ -69,8 +76,9 @@ def _fields(parts: list[Part], whole: Schema) -> dict[str, Any]:
 
 
 def _is_left_empty(part: Part, choices: list[Schema]) -> bool:
-    """Return True for an input in which nothing was chosen or typed, unless "" is a value for it. A
-    browser sends these, too."""
+    """Return True if the part stands for a form input that the user left empty, and should be
+    ignored. Browsers send a part even for such an input. An empty text is not ignored if "" is a
+    valid value for its field."""
     if part.content or part.filename:
         return False
     return part.filename == "" or not (_is_bytes(part) or any(map(_allows_empty_text, choices)))
@@ -86,7 +94,8 @@ def _is_bytes(part: Part) -> bool:
 
 
 def _value(part: Part, choices: list[Schema]) -> Any:
-    """Return the content of a part as JSON if its field needs that, else as bytes or text."""
+    """Return the value of a part: decoded JSON if its field is an object or an array, bytes if it
+    is a file, and otherwise text. ``choices`` are the schemas that the field allows."""
     if choices and all(one.get("type") in ("object", "array") for one in choices):
         return decode_json(part.content, f"the field {quoted(part.name)}")
     if _is_bytes(part) or (choices and all(map(is_file, choices))):

@@ -1,4 +1,5 @@
-"""Serve plain functions over HTTP: a POST goes to the workers, a GET describes them."""
+"""Serve plain functions over HTTP: a POST calls a function in a worker, and a GET returns the
+documentation of the functions."""
 
 from contextlib import closing
 from functools import partial
@@ -39,7 +40,8 @@ class FunctionRequests:
         self._memory = BodyMemory(paths)
 
     async def answer(self, exchange: HttpExchange) -> Response | None:
-        """Return the response, or None after a streamed one."""
+        """Answer a request. Return the response for the caller to send, or None if a streamed
+        response has already been sent."""
         try:
             if exchange.method != "POST":
                 response = self._documentation.respond(exchange)
@@ -58,7 +60,8 @@ class FunctionRequests:
         return response
 
     async def _call(self, exchange: HttpExchange) -> Reply | None:
-        """Call the function, and return its reply. Return None after a streamed response."""
+        """Call the function in a worker and return the reply. Return None if the result has already
+        been streamed to the client."""
         paths, path, headers = self._paths, exchange.path, exchange.headers
         paths.refuse_if_draining()
         options = read_options(headers, max_s=paths.deadline_max_s)
@@ -70,21 +73,21 @@ class FunctionRequests:
             timeout_s = await paths.wait_for_description(path, timeout_s)
             payload = payload_of(payload, form_schema(paths, path))
         packed = _pack(payload, path[1:], timeout_s, options)
-        del payload  # it may be large, and the call long
+        del payload  # it may be large, so do not keep it in memory during the call
         if options or paths.passes_traces:
             packed.extra = read_caller(headers, with_trace=paths.passes_traces)
         format = accepted_format(headers.get(b"accept", b""))
         if format is None:
             return await self._clients.send(packed)
         with closing(self._clients.stream(packed, exchange.connection)) as stream:
-            del packed  # it may be large, and the stream long
+            del packed  # it may be large, so do not keep it in memory during the stream
             release = partial(self._memory.release, exchange)
             return await send_stream(stream, format, exchange, on_begun=release)
 
 
 def _pack(payload: Any, route: str, timeout_s: float, options: dict[str, Any]) -> PackedRequest:
     try:
-        if not options:  # there is nothing to check
+        if not options:  # a shortcut: ``pack`` is only needed to check the options
             return GatewayRequest(pack_value(payload), timeout_s, route=route or None)
         return GatewayRequest.pack(payload, timeout_s=timeout_s, route=route or None, **options)
     except Unsendable as error:

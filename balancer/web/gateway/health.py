@@ -1,4 +1,5 @@
-"""Answer health probes on the gateway's own port, without a worker."""
+"""Answer the health probes /healthz and /readyz on the gateway's own port, without involving a
+worker."""
 
 import asyncio
 from time import monotonic
@@ -10,9 +11,11 @@ from balancer.web.http_exchange import HttpExchange, Response, text_response
 
 SHORT_PATHS = ("/healthz", "/readyz")
 RESERVED_PATHS = tuple(f"/.well-known/failover-cluster{path}" for path in SHORT_PATHS)
-"""No application has these (RFC 8615)."""
+"""Further paths of the two probes. They lie under /.well-known (RFC 8615), so they cannot collide
+with the paths of a web application."""
 STATUS_AGE_MAX_S = 0.25
-"""Probes need no token, so many of them must not keep the launcher busy."""
+"""How long the launcher's answer about readiness is reused. Probes need no token, so without this
+anyone could keep the launcher busy by sending many of them."""
 
 
 def is_probe(exchange: HttpExchange, probe_paths: tuple[str, ...]) -> bool:
@@ -20,7 +23,8 @@ def is_probe(exchange: HttpExchange, probe_paths: tuple[str, ...]) -> bool:
 
 
 class Health:
-    """Tells whether the gateway lives, and whether the cluster can answer requests."""
+    """Answers the probes: /healthz says that the gateway is running, and /readyz whether the
+    cluster can answer requests."""
 
     def __init__(self, cluster_name: str, paths: ClusterPaths) -> None:
         self._cluster_name = cluster_name

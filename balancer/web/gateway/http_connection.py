@@ -10,15 +10,15 @@ def refuse(status: int, error: str, headers: RawHeaders | None) -> Response:
 
 
 class GatewayProtocol(LimitedProtocol):
-    """An HTTP connection of the gateway. Its limits allow more clients, and large bodies on slow
-    lines."""
+    """An HTTP connection of the gateway. Compared with the defaults, its limits allow more clients,
+    and give slow clients more time for large bodies."""
 
     connections_max = 4000
     request_timeout_s = 60.0
     stalled_reader_timeout_s = 60.0
     keep_alive_s = 75.0
-    """A client that reuses a connection just as it is closed loses its request, so this is longer
-    than what most clients keep one for."""
+    """How long an idle connection stays open. If a client reuses a connection just as we close it,
+    its request is lost. So this is longer than most clients keep an idle connection."""
 
     refusal = staticmethod(refuse)
 

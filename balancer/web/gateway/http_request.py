@@ -23,12 +23,14 @@ BINARY = "application/octet-stream"
 FORM = "multipart/form-data"
 _BYTES_TYPES = re.compile(rf"{BINARY}|application/pdf|(image|audio|video)/(?!.*json).*")
 _JSON_TYPES = re.compile(r"|.*json.*|text/plain|application/x-www-form-urlencoded")
-"""With the types that curl, urllib and fetch() send if the caller names none."""
+"""The content types whose body is expected to be JSON. They include no type at all, and the types
+that curl, urllib and fetch() send if the caller names none."""
 _QUALITY = re.compile(rb";\s*q\s*=\s*([01](?:\.\d*)?|\.\d+)")
 UNPACK_STEP_BYTES = 1 << 20
 _CODING_HEADERS = (b"content-encoding", b"transfer-encoding")
 _NO_COMPRESSION = ("", "identity", "chunked", "utf-8", "utf8")
-"""The parser has already joined the chunks. Some clients name their character set as a coding."""
+"""The values of Content-Encoding and Transfer-Encoding that need no decoding here. The HTTP parser
+has already undone "chunked", and some clients wrongly send their character set."""
 
 PRIORITIES = {"0": 0, "1": 1, "2": 2}
 SWITCH = {"true": True, "1": True, "false": False, "0": False}
@@ -87,7 +89,10 @@ def read_caller(headers: RawHeaders, *, with_trace: bool) -> dict[str, str] | No
 
 
 def _text(headers: RawHeaders, name: str) -> str | None:
-    """Return the value of a header, or None. curl sends UTF-8, Python and browsers Latin-1."""
+    """Return the value of a header as text, or None if it is missing or empty.
+
+    UTF-8 is tried first, which curl sends, and then Latin-1, which Python and browsers send.
+    """
     value = headers.get(name.lower().encode())
     if not value:
         return None
@@ -129,7 +134,9 @@ async def read_payload(exchange: HttpExchange, memory: BodyMemory) -> Any:
     if is_gzip:
         body = await _unpacked(body, partial(memory.reserve, exchange))
     content_type = headers.get(b"content-type", b"")
-    try:  # clients send JSON under all kinds of types
+    # Clients send JSON under all kinds of content types. So try JSON first, unless the type clearly
+    # stands for binary data.
+    try:
         return bytes(body) if _is_for_bytes(content_type) else decode_json(body)
     except Refusal as refusal:
         if _media_type(content_type) != FORM:
@@ -143,7 +150,8 @@ def _is_for_bytes(content_type: bytes) -> bool:
 
 
 def _as_file(body: bytearray, content_type: bytes, not_json: Refusal) -> bytes:
-    """Return the file in a body that is no JSON. Raise Refusal if its type is that of JSON."""
+    """Return a body that is not valid JSON as plain bytes. Raise Refusal if its content type is one
+    under which JSON is expected."""
     media_type = _media_type(content_type)
     if not _JSON_TYPES.fullmatch(media_type):
         return bytes(body)
@@ -180,7 +188,12 @@ def _is_gzip(headers: RawHeaders) -> bool:
 
 
 async def _unpacked(packed: bytearray, reserve: Callable[[int], None]) -> bytearray:
-    """Unpack gzip in steps, so that the limits hold, and in a thread, so that others are served."""
+    """Return the decompressed gzip body.
+
+    It is decompressed in steps, and ``reserve`` checks the size limits after each step, so that a
+    small body cannot expand to fill the memory. The steps run in a thread, so that other requests
+    are served meanwhile.
+    """
     body = bytearray()
     file = gzip.GzipFile(fileobj=io.BytesIO(packed))
     try:
@@ -198,5 +211,6 @@ def _refuse_constant(name: str) -> NoReturn:
 
 
 _DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
-"""``json.loads`` with an option would make a new one for each request."""
+"""A JSON decoder that refuses NaN and Infinity. It is shared, because ``json.loads`` with an option
+would build a new decoder for each request."""
 _encoding_of = lru_cache(maxsize=32)(json.detect_encoding)

@@ -15,7 +15,7 @@ from balancer.wire.reply import Reply
 from balancer.wire.value_paths import find_problem
 
 NOT_JSON = (TypeError, ValueError, RecursionError)
-"""What ``encode_json`` raises if the value has something that JSON lacks."""
+"""The exceptions that ``encode_json`` raises for a value that JSON cannot represent."""
 USE_AN_APP = "for queries or URL-encoded forms, serve a web application with --app"
 DRAINING = Reply(503, error=STOPPING, reason="draining", retry_after_ms=1000)
 _JSON = {b"content-type": b"application/json"}
@@ -60,7 +60,8 @@ def to_response(reply: Reply) -> Response:
     """Convert a reply of the cluster, a result or an error, into an HTTP response."""
     headers = reply_headers(reply)
     if reply.status != 200:
-        if not reply.request:  # the balancer has counted the errors that have an id
+        # An error with a request id comes from the balancer, which has counted it already.
+        if not reply.request:
             own_errors.count(reply.status)
         return json_response(error_fields(reply), reply.status, headers)
     if isinstance(reply.body, bytes):
@@ -108,7 +109,8 @@ def reply_headers(reply: Reply) -> RawHeaders:
 
 
 def repeat_request_id(request: RawHeaders, response: RawHeaders) -> None:
-    """Put the caller's id, if it has sent one, into the headers of the response."""
+    """Copy the caller's X-Request-Id, or else its Idempotency-Key, into the response's X-Request-Id
+    header. Do nothing if the caller has sent neither."""
     if request_id := request.get(b"x-request-id") or request.get(b"idempotency-key"):
         response[b"x-request-id"] = request_id
 
@@ -130,15 +132,17 @@ def error_fields(reply: Reply) -> dict[str, object]:
 
 
 def encode_json(value: Any) -> bytes:
-    """Return the value as JSON without line ends, and with bytes as base64. Raise one of NOT_JSON
-    if it has something else that JSON lacks."""
+    """Return the value as a single line of JSON, with bytes as base64. Raise one of NOT_JSON if it
+    contains anything else that JSON cannot represent."""
     text = "".join(_encode_in_parts(value, 0))
     if not text.isascii():
-        for line_end in "\x85\u2028\u2029":  # clients that use str.splitlines end a chunk there
+        # Escape Unicode's other line breaks. A client that reads a stream with str.splitlines would
+        # split a chunk at them.
+        for line_end in "\x85\u2028\u2029":
             text = text.replace(line_end, f"\\u{ord(line_end):04x}")
     try:
         return text.encode()
-    except UnicodeEncodeError:  # a lone surrogate, which JSON can only escape
+    except UnicodeEncodeError:  # a lone surrogate, which JSON can hold only as an escape
         return _ASCII_ENCODER.encode(value).encode()
 
 
@@ -158,7 +162,8 @@ def _is_refused(value: Any) -> bool:
 
 _ASCII_ENCODER = json.JSONEncoder(allow_nan=False, default=_base64)
 with assumption("json.encoder.c_make_encoder takes other arguments") as check:
-    # ``JSONEncoder(ensure_ascii=False, allow_nan=False)`` would make this anew for each value.
+    # This is the C encoder of ``JSONEncoder(ensure_ascii=False, allow_nan=False)``. It is built
+    # once here, because ``JSONEncoder`` would build it again for each value.
     _encode_in_parts = json.encoder.c_make_encoder(  # type: ignore[attr-defined]
         None, _base64, json.encoder.encode_basestring, None, ": ", ", ", False, False, False
     )

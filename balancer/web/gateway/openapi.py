@@ -1,8 +1,9 @@
 """Describe the paths of the cluster as an OpenAPI document.
 
-It has the built-in types, unions, ``Literal``, ``bytes``, dataclasses, ``TypedDict`` and pydantic
-models. Any other type allows any value. Like the overview at ``/``, it lists the parameters of a
-function that has several, and shows how to send the token.
+The document has schemas for the built-in types, unions, ``Literal``, ``bytes``, dataclasses,
+``TypedDict`` and pydantic models. An argument or result of any other type is described as any
+value. Like the overview page at ``/``, the document lists the parameters of a function that has
+several, and shows how to send the access token.
 """
 
 import json
@@ -24,7 +25,7 @@ from balancer.web.gateway.request_schemas import (
 from balancer.web.gateway.streamed_response import CHUNK_FORMATS
 
 ANY_TEXT = "text"
-"""The name of the parameter that stands for the ``*`` of a route."""
+"""The name of the OpenAPI path parameter that stands for the ``*`` in a route."""
 
 _ERRORS = {
     "400": "The request cannot be read.",
@@ -50,16 +51,17 @@ class Description(NamedTuple):
     has_chunks: bool = False
     """True if the handler uses ``yield``. The answer is then a list."""
     form: Schema = ANY_VALUE
-    """The parameters by name, if a form fills them although ``request`` is no object."""
+    """The schema of the function's parameters as an object, if a form can fill them by name
+    although ``request`` does not describe an object."""
 
 
 class Operation(NamedTuple):
     """One path of the HTTP gateway, with the description of its handler."""
 
     path: str
-    """It may have a ``*`` for any text."""
+    """The URL path. A ``*`` in it matches any text."""
     pools: str
-    """The names of the pools that serve it."""
+    """The names of the pools that serve this path, joined with commas."""
     handler: Description
 
 
@@ -70,7 +72,8 @@ def operations(paths: ClusterPaths) -> Iterator[Operation]:
 
 
 def form_schema(paths: ClusterPaths, path: str) -> Schema:
-    """Return the schema that a form for this path fills, or ANY_VALUE if its handlers differ."""
+    """Return the schema of the value that a form sent to this path must provide. Return ANY_VALUE
+    if the path has several handlers with different schemas."""
     handlers = [_described(one, path) for one in paths.serving(path) if one.descriptions]
     schemas = [handler.form or handler.request for handler in handlers]
     return schemas[0] if schemas and all(one == schemas[0] for one in schemas) else ANY_VALUE
@@ -154,8 +157,11 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
 
 
 def request_content(schema: Schema) -> dict[str, Any]:
-    """Return the media types of a request with their schemas. Tools offer the first one, so that is
-    a form if the request has files among its fields."""
+    """Return the media types in which a request of this schema can be sent, each with its schema.
+
+    Tools such as Swagger UI offer the first media type by default. So the multipart form comes
+    first if some fields of the request are files.
+    """
     content, whole = _content(schema), sole_choice(schema)
     if BINARY in content:
         return content | {FORM: {"schema": _UPLOAD}}
@@ -164,7 +170,8 @@ def request_content(schema: Schema) -> dict[str, Any]:
 
 def _form(whole: Schema) -> dict[str, Any]:
     fields = {name: _without_null(field_of(whole, name)) for name in whole["properties"]}
-    # Without this, Swagger UI joins the texts of a list with commas.
+    # Ask for one part for each item of a list. Otherwise Swagger UI would join the items with
+    # commas.
     lists = {
         name: {"style": "form", "explode": True}
         for name, one in fields.items()
@@ -175,7 +182,8 @@ def _form(whole: Schema) -> dict[str, Any]:
 
 
 def _without_null(field: Schema) -> Schema:
-    """A form has no null, and Swagger UI offers no file for a union."""
+    """Return the schema of an optional field without its null alternative. A form cannot send null,
+    and Swagger UI shows no file input for a union."""
     if not (choice := sole_choice(field)):
         return field
     return {
@@ -185,7 +193,8 @@ def _without_null(field: Schema) -> Schema:
 
 
 def _content(schema: Schema) -> dict[str, Any]:
-    """Return the media types of a body with their schemas. Bytes alone are the body itself."""
+    """Return the media types of a body of this schema, each with its schema. A value that is just
+    bytes is sent as the raw body; all others are sent as JSON."""
     choices = schema.get("anyOf", [schema])
     others = [one for one in choices if not is_file(one) and "contentEncoding" not in one]
     if len(others) == len(choices):

@@ -1,4 +1,5 @@
-"""Count the errors that the gateway answers itself. The balancer never hears of these requests."""
+"""Count the error responses that the gateway produces itself, and report the counts to the launcher
+for the metrics. The balancer cannot count these errors, because it never sees them."""
 
 import asyncio
 from collections import Counter

@@ -10,7 +10,8 @@ from balancer.web.gateway.large_bodies.temporary_files import BodyFile, Temporar
 from balancer.web.http_exchange import HttpExchange
 
 SMALL_BYTES_MAX = 64 * 1024
-"""A body up to this size stays in memory, and other bodies never cause its refusal."""
+"""The largest body that counts as small. A small body stays in memory, and is accepted however much
+memory the bodies of other requests take."""
 
 
 class BodyLimits(Protocol):
@@ -25,7 +26,8 @@ def check_size(size_bytes: int, max_bytes: int) -> None:
 
 
 def log_if_too_large(warnings: WarningLog, status: int, max_bytes: int) -> None:
-    """Log a 413 of the gateway or of the balancer, because only the operator can apply the fix."""
+    """Log a warning if ``status`` is 413 (body too large), whether it comes from the gateway or
+    from the balancer. The operator needs to know, because only the operator can raise the limit."""
     if status == 413:
         warnings.warn("a request got a 413", _too_large_text(max_bytes))
 
@@ -44,8 +46,8 @@ class BodyMemory:
         self._reserved_bytes: dict[HttpExchange, int] = {}
 
     async def read(self, exchange: HttpExchange) -> bytearray:
-        """Receive the whole body. Its bytes count when they arrive, and until ``release``. Raise
-        Refusal above a limit."""
+        """Receive the request's whole body into memory. Its bytes count as used from their arrival
+        until ``release``. Raise Refusal if the body is too large, or if all bodies together are."""
         check_size(int(exchange.headers.get(b"content-length", 0)), self._limits.max_body_bytes)
         body = await exchange.receive()
         self.reserve(exchange, len(body))
@@ -55,7 +57,8 @@ class BodyMemory:
         return body
 
     def reserve(self, exchange: HttpExchange, size_bytes: int) -> None:
-        """Reserve at least so many bytes for the request's body. Raise Refusal above a limit."""
+        """Count the request's body as having at least ``size_bytes``. Raise Refusal if the body is
+        too large, or if all bodies together would be."""
         check_size(size_bytes, self._limits.max_body_bytes)
         if size_bytes <= SMALL_BYTES_MAX:
             return
@@ -78,8 +81,9 @@ class BodyMemory:
 async def read_upload(
     exchange: HttpExchange, max_bytes: int, files: TemporaryFiles
 ) -> bytearray | BodyFile:
-    """Receive the whole body, a large one into a file that the caller closes. Raise Refusal if it
-    is too large, and NoRoom if no file can hold it."""
+    """Receive the request's whole body. Return a small body as bytes, and a large one as a
+    temporary file, which the caller must close. Raise Refusal if the body is too large, and NoRoom
+    if it cannot be written to a file."""
     check_size(int(exchange.headers.get(b"content-length", 0)), max_bytes)
     body = bytearray()
     while len(body) <= SMALL_BYTES_MAX:
@@ -92,7 +96,7 @@ async def read_upload(
         while body:
             check_size(file.size_bytes + len(body), max_bytes)
             await file.append(memoryview(body))
-            del body  # the next part may take long
+            del body  # free the memory now, because the next part may take long to arrive
             body = await exchange.receive()
     except BaseException:
         file.close()

@@ -1,4 +1,5 @@
-"""Read from the JSON schema of a request what a form needs: its files, lists, objects and texts."""
+"""Inspect the JSON schema of a function's argument, to find out which fields of a form are files,
+lists, objects or texts."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -9,14 +10,16 @@ ANY_VALUE: Schema = {}
 
 
 def choices_of(schema: Schema) -> list[Schema]:
-    """Return the members of a union without null, or a list of the schema if it is no union."""
+    """Return the alternatives that a schema allows, leaving out null. A schema that is not a union
+    is its own only alternative."""
     if "anyOf" in schema:
         return [one for member in schema["anyOf"] for one in choices_of(_as_schema(member))]
     return [] if schema.get("type") == "null" else [schema]
 
 
 def sole_choice(schema: Schema) -> Schema:
-    """Return the schema without null, or ANY_VALUE if it is a union of several other types."""
+    """Return the only alternative of a schema other than null, or ANY_VALUE if there is not exactly
+    one."""
     choices = choices_of(schema)
     return choices[0] if len(choices) == 1 else ANY_VALUE
 
@@ -32,7 +35,8 @@ def is_list(schema: Schema) -> bool:
 
 
 def part_of(field: Schema) -> Schema:
-    """Return the schema of each part that a form has for a field: of an item, if it is a list."""
+    """Return the schema of one part of a form for this field. A list is sent as one part for each
+    item, so that is the schema of the items. Otherwise it is the field's own schema."""
     return _as_schema(sole_choice(field).get("items")) if is_list(field) else field
 
 
@@ -49,5 +53,6 @@ def file_fields(schema: Schema) -> list[str]:
 
 
 def _as_schema(value: Any) -> Schema:
-    """A schema may also be true, false or missing."""
+    """Return the value if it is a schema object. JSON Schema also allows true or false in its
+    place, and it may be missing; return ANY_VALUE then."""
     return value if isinstance(value, Mapping) else ANY_VALUE

@@ -30,10 +30,11 @@ class ChunkFormat(NamedTuple):
     error: bytes
     """The template of the error that ends a stream."""
     parameters: str = ""
-    """What follows the media type in the header Content-Type."""
+    """The text that follows the media type in the Content-Type header."""
 
 
-# Without a charset, some clients read a text/… type as Latin-1.
+# The event stream names its charset, because some clients otherwise read any text/… type as
+# Latin-1.
 EVENTS = ChunkFormat(
     "text/event-stream", b"data: %b\n\n", b"event: error\ndata: %b\n\n", "; charset=utf-8"
 )
@@ -52,10 +53,12 @@ def accepted_format(accept: bytes) -> ChunkFormat | None:
 async def send_stream(
     stream: GatewayStream, format: ChunkFormat, exchange: HttpExchange, on_begun: Callable[[], None]
 ) -> Reply | None:
-    """Send the chunks as fast as the client reads them, or return the error of the first one.
+    """Send the stream's chunks to the client as fast as it reads them, and return None.
 
-    The response has the status 200, because the status is sent before it is known how the stream
-    ends. A later error is the last chunk.
+    If the first reply is already an error, send nothing and return that reply. Otherwise the
+    response has the status 200, because the status must be sent before it is known how the stream
+    ends. A later error is sent as the last chunk. ``on_begun`` is called when the first reply has
+    arrived.
     """
     for count in itertools.count():
         reply, chunk = _encoded(await stream.next_reply(), format)
@@ -66,17 +69,19 @@ async def send_stream(
                 return reply
             headers = reply_headers(reply)
             headers[b"content-type"] = (format.media_type + format.parameters).encode()
-            headers[b"x-accel-buffering"] = b"no"  # NGINX would collect the chunks
+            headers[b"x-accel-buffering"] = b"no"  # or NGINX would buffer the chunks
             repeat_request_id(exchange.headers, headers)
             exchange.start(200, headers.items())
         elif has_failed:
-            if reply.reason == "not_json":  # the balancer counts a stream's other errors
+            # Only this error arises in the gateway. The balancer counts a stream's other errors.
+            if reply.reason == "not_json":
                 own_errors.count(reply.status)
-            # The error may be only that of the next chunk, but others have come before.
+            # The error may say that the request for the next chunk did not run. But the handler has
+            # already sent chunks, so the client's request as a whole has run.
             fields = {**error_fields(reply), "may_have_run": True, "pieces": count}
             chunk = format.error % encode_json(fields)
         has_more = reply.status == CHUNK
-        del reply  # it may be large, and the client slow
+        del reply  # it may be large, so do not keep it while a slow client reads
         await exchange.write(chunk, has_more=has_more)
         if not has_more:
             break

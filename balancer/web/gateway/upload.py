@@ -1,7 +1,8 @@
 """Split a multipart form (RFC 7578) into its parts.
 
-The standard library reads the headers. Its parser for whole messages goes through the content line
-by line, which would hold up all other requests during a large upload.
+The standard library's email parser reads only the headers of each part. It could parse the whole
+form, but it goes through the content line by line, which would hold up all other requests during a
+large upload.
 """
 
 import asyncio
@@ -38,10 +39,11 @@ class Form:
 
 
 async def read_form(body: bytearray, content_type: bytes) -> Form:
-    """Return the parts of a form. Raise Refusal if it is damaged or has too many."""
+    """Return the parts of a form. Raise Refusal if it is malformed or has too many parts."""
     parts: list[Part] = []
     line = b"--" + re.escape(_boundary(content_type)) + rb"(--)?[ \t]*+(?:\r?\n|\Z)"
-    first = re.match(line, body)  # only a preamble puts a line end before it
+    # The first boundary may stand at the very start of the body. All others follow a line end.
+    first = re.match(line, body)
     start = None
     for found in chain([first] if first else [], re.finditer(b"\r\n" + line, body)):
         if start is not None:
@@ -51,7 +53,8 @@ async def read_form(body: bytearray, content_type: bytes) -> Form:
         if len(parts) == PARTS_MAX:
             raise Refusal(400, f"the form has more than {PARTS_MAX} parts: send an archive")
         if parts:
-            await asyncio.sleep(0)  # headers are slow to read, and other requests wait
+            # Parsing a part's headers is slow, so let other requests run between the parts.
+            await asyncio.sleep(0)
         start = found.end()
     raise damaged("its closing boundary is missing")
 
@@ -66,7 +69,8 @@ def _boundary(content_type: bytes) -> bytes:
 
 
 def _read_part(body: bytearray, start: int, end: int) -> Part:
-    # A part without content may share its empty line with the boundary that follows.
+    # An empty line ends the part's headers. If the part has no content, that line's end may be the
+    # line end with which the next boundary begins, so search two bytes beyond ``end``.
     head_end = body.find(b"\r\n\r\n", start - 2, min(end + 2, start + PART_HEAD_BYTES_MAX))
     if head_end < 0:
         raise damaged(f"a part has no headers that end within {PART_HEAD_BYTES_MAX} bytes")
@@ -85,9 +89,11 @@ def _read_part(body: bytearray, start: int, end: int) -> Part:
 def _parameter(head: Message, header: str, name: str) -> str | None:
     try:
         value = head.get_param(name, header=header)
-    except (TypeError, ValueError):  # as for both name* and name*0
+    except (TypeError, ValueError):  # for example, if it has both name* and name*0
         raise damaged(f"a part has an invalid {header}") from None
-    if isinstance(value, tuple):  # name*=utf-8''…, with a character for each byte
+    if isinstance(value, tuple):
+        # The parameter has the extended form name*=utf-8''…, which the library returns with one
+        # character for each byte.
         return value[2].encode("latin-1", "replace").decode(errors="replace")
     return value
 

@@ -1,4 +1,5 @@
-"""Run the HTTP server of the gateway, and follow what the launcher says about the cluster."""
+"""Run the gateway's HTTP server, and carry out the launcher's commands: update the pools and
+limits, drain, and stop."""
 
 import asyncio
 import socket
@@ -23,7 +24,7 @@ from balancer.web.server_process import Commands
 async def serve(
     configuration: Message, access: Access, listener: socket.socket, commands: Commands
 ) -> None:
-    """Serve until the launcher says stop or is gone."""
+    """Serve HTTP until the launcher sends the command to stop, or is gone."""
     paths = ClusterPaths(configuration["cluster"])
     clients = ConnectionPool(configuration["bind"], paths)
     if not configuration["checks_host"]:
@@ -32,13 +33,17 @@ async def serve(
     server = HttpServer(_handler(configuration, access, clients, paths), GatewayProtocol)
 
     def leave_connections_to_next_cluster() -> None:
+        """If the listening socket was passed in from outside, as by systemd, it outlives this
+        cluster. So a draining gateway stops accepting, and new clients wait in the kernel's queue
+        for the next cluster."""
         if configuration["has_passed_socket"] and paths.is_draining:
             server.stop_accepting()
 
     leave_connections_to_next_cluster()
 
     async def follow_commands() -> None:
-        async for message in commands:  # also after "stop", because reading answers the pings
+        # Keep reading after "stop", because reading also answers the launcher's health checks.
+        async for message in commands:
             match message:
                 case {"op": "update", "cluster": cluster}:
                     paths.update(cluster)
@@ -60,7 +65,8 @@ async def serve(
 def _handler(
     configuration: Message, access: Access, clients: ConnectionPool, paths: ClusterPaths
 ) -> Handler:
-    """Return what answers each request: a probe, a refusal, or the workers."""
+    """Return the function that answers each request. It answers health probes itself, refuses
+    requests that are not allowed, and passes all others on."""
     name, serves_app = configuration["name"], configuration["serves_app"]
     health = Health(name, paths)
     guard = Guard(access, refuse, is_for_app=serves_app)

@@ -25,7 +25,8 @@ export async function act(action, worker) {
   return answer.changed ? answer.did : `${answer.did} (no change)`;
 }
 
-// Remove the token from the address. Otherwise it would stay in the browser's history.
+// If the page was opened with "#token=…" in its address, store that token. Then remove it from the
+// address, so that it does not stay in the browser's history.
 function takeFromAddress() {
   const given = location.hash.match(/^#token=(.+)$/);
   if (given) {

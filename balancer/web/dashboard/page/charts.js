@@ -202,7 +202,8 @@ function runsOf(line, points) {
   const runs = [];
   let before = null;
   for (const point of points) {
-    // Rare values are usually 0. A line along the bottom would carry no information.
+    // End the run at a missing value. A series that is usually 0, such as errors, is also not drawn
+    // while it is 0, because a line along the bottom would tell nothing.
     if (line.of(point) === null || (line.isRare && line.of(point) === 0)) {
       before = null;
       continue;

@@ -22,7 +22,8 @@ export function setData(node, name, value) {
   if (node.dataset[name] !== value) node.dataset[name] = value;
 }
 
-// Show pairs of a term and its value: [["up", "3 m"], …]. A pair with null is left out.
+// Fill a definition list with pairs of a term and its value, such as [["up", "3 min"], …]. A pair
+// whose value is null is left out. An optional third item sets the colour of the row.
 export function setPairs(list, pairs) {
   const wanted = pairs.filter(([, value]) => value !== null);
   while (list.children.length > wanted.length) list.lastElementChild.remove();

@@ -51,6 +51,7 @@ export function timeOfDay(iso) {
   return Number.isNaN(date.getTime()) ? "" : date.toLocaleTimeString("en-GB");
 }
 
-// How many requests a worker with concurrency holds, like "12 of 64"; "" for other workers.
+// Return how many requests a worker with --concurrency is running, such as "12 of 64". Return ""
+// for other workers.
 export const running = ({ running, concurrency }) =>
   concurrency ? `${running} of ${concurrency}` : "";

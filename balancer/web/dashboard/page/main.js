@@ -37,7 +37,8 @@ function connect() {
     dialog.onEvent(event);
   });
   stream.addEventListener("error", () => {
-    // The browser reconnects by itself, but not after a response that is no event stream.
+    // The browser reconnects by itself after a lost connection. But it gives up after a response
+    // that is not an event stream, such as an error page, so reconnect here.
     if (stream.readyState === EventSource.CLOSED) setTimeout(connect, RECONNECT_MS);
   });
 }
@@ -58,7 +59,8 @@ function drawState(state) {
   charts.add(state.point, state.now);
 }
 
-// Only the balancer counts. Without it, the status has zeros in these places.
+// Mark a worker's counters as unknown. They come from the balancer, so while the balancer is down,
+// the status has misleading zeros for them.
 function forgetCounters(worker) {
   const counters = ["served", "errors", "empty", "timeout", "died", "garbled", "busy_ms"];
   for (const key of counters) worker[key] = null;

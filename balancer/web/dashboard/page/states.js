@@ -1,4 +1,5 @@
-// The colour and the symbol of each worker state. The symbol carries the state without the colour.
+// The colour and the symbol of each worker state. The symbol helps users who cannot tell the
+// colours apart.
 
 export const STATES = {
   starting: { tone: "grey", sign: "◌" },

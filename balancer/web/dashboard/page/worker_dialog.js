@@ -48,7 +48,7 @@ export class WorkerDialog {
     this.read();
   }
 
-  // Draw the dialog from a new state, or from the last one if none is given.
+  // Draw the dialog from the cluster's new state, or from the last known state if none is given.
   draw(state, heardAt) {
     if (state) {
       this.rows = new Map(state.status.workers.map((worker) => [worker.name, worker]));

@@ -40,12 +40,13 @@ export function drawWorkers(status, heardAt, onOpen) {
   announceChanges();
 }
 
-// Update the ages between two status messages.
+// Update the displayed ages of running requests between two status messages.
 export function tickWorkers() {
   for (const tile of tiles.values()) drawAge(tile);
 }
 
-// Return the workers by pool. A pool with a range is there even while it has no worker.
+// Return the workers grouped by pool. A pool with a range of sizes, such as -w 0..8, is included
+// even while it has no worker.
 function grouped(status) {
   const byPool = new Map(status.pools.map((pool) => [pool.name, []]));
   for (const worker of status.workers) {
@@ -76,7 +77,8 @@ function poolNamed(name) {
 function drawPool(part, workers, facts, onOpen) {
   const serving = workers.filter(isInRotation).length;
   const busy = workers.filter((worker) => worker.state === "busy").length;
-  // The size of a pool with a handler does not count its endpoints, whose names end like -r1.
+  // The pool's reported size counts only the workers that the cluster starts itself. Add its remote
+  // workers (endpoints), whose names end in -r1, -r2 and so on.
   const remote = workers.filter((worker) => /-r\d+$/.test(worker.name)).length;
   const total = facts?.workers === undefined ? workers.length : facts.workers + remote;
   const words = [`${serving} of ${total} in rotation`, `${busy} busy`];
@@ -96,7 +98,8 @@ function drawPool(part, workers, facts, onOpen) {
   });
 }
 
-// The figures by which pools are compared, for example two versions of a model.
+// Return the texts that describe a pool's answers. They let a user compare pools, for example two
+// versions of a model.
 function answersOf(facts) {
   const words = [`${count(facts.tries.answer)} answers`];
   if (facts.errors) words.push(`${count(facts.errors)} errors`);
@@ -107,8 +110,9 @@ function answersOf(facts) {
 }
 
 function failuresIn(facts, workers) {
-  // `tries` has every request of a batch, but a worker dies only once. With a range, the deaths
-  // include those in slots that are spare now.
+  // Do not take the deaths from `tries`: it counts each request of a batch, although their worker
+  // died only once. Add up the workers' own counts instead. A pool with a range reports its total,
+  // which includes the workers that have since been scaled away.
   const died = hasRange(facts) ? facts.died : workers.reduce((sum, one) => sum + one.died, 0);
   const failures = { ...facts.tries, died };
   return ["timeout", "died", "garbled"]
@@ -157,7 +161,8 @@ function drawTile(tile, worker) {
   drawAge(tile);
   const [served, second, restarts] = tile.figures.children;
   setText(served, `${count(worker.served)} served`);
-  // A tile has room for one more figure, and the worker's dialog shows both.
+  // The tile has room for either the errors or the p99 latency, and errors matter more. The
+  // worker's dialog shows both.
   const p99 = worker.p99_ms ? `p99 ${duration(worker.p99_ms)}` : "";
   setText(second, worker.errors ? `${count(worker.errors)} errors` : p99);
   setData(second, "kind", worker.errors ? "errors" : "");
@@ -180,13 +185,15 @@ function recentDeath(worker) {
 
 function drawAge({ age, worker }) {
   const isHolding = worker.request !== null && worker.request_age_ms !== null;
-  // A request that was younger than the time between two status messages has probably ended since.
+  // The page gets a status only once a second. A request that was younger than that has probably
+  // ended since, so only the age of an older request keeps counting up.
   const isLong = isHolding && worker.request_age_ms >= STATUS_EVERY_MS;
   const heldMs = worker.request_age_ms + performance.now() - receivedAt;
   setText(age, isLong ? duration(heldMs) : isHolding ? "< 1 s" : "");
 }
 
-// Announce all changes in one sentence and not too often, because screen readers read it aloud.
+// Tell screen readers about workers that have changed state. The text is read aloud, so combine the
+// changes into one sentence, and update it at most every few seconds.
 function announceChanges() {
   if (unannounced.size === 0 || performance.now() - announcedAt < ANNOUNCE_EVERY_MS) return;
   announcedAt = performance.now();

@@ -1,5 +1,10 @@
-"""Share the temporary files of open requests with local workers, so that large bodies do not
-travel in messages. ``wire/http_messages.py`` describes what they ask."""
+"""Share the gateway's temporary files with workers on the same machine, so that large bodies do not
+travel in messages.
+
+A worker connects to a Unix socket, names its request by a random token, and gets the descriptor of
+a file: the one with the upload, or a new one for its response. It may also hand over a file that
+the application wants to send. ``wire/http_messages.py`` describes the messages.
+"""
 
 import asyncio
 import os
@@ -22,7 +27,8 @@ CHECK_INTERVAL_S = 0.5
 
 
 class RequestFiles:
-    """The files of one request. Its workers can ask for them until ``close``."""
+    """The files that belong to one request. Until ``close``, a worker that runs the request can ask
+    for them with ``token``."""
 
     __slots__ = ("_open_requests", "of_app", "responses", "token", "upload")
 
@@ -30,14 +36,17 @@ class RequestFiles:
         self.token = os.urandom(TOKEN_BYTES)
         self.upload: BodyFile | None = None
         self.responses: list[BodyFile] = []
-        """One for each worker that has asked for a file to write its response to."""
+        """The files that workers have asked for to write their responses to. A worker refers to its
+        file by the index in this list."""
         self.of_app: int | None = None
-        """The descriptor of a file that the application has returned."""
+        """The descriptor of a file that the application has returned as its response, if a worker
+        has handed one over."""
         self._open_requests = open_requests
         open_requests[self.token] = self
 
     def part_of(self, content: bytes | FileRange) -> UnsentBody:
-        """Return the part of a response that a worker has sent, or has written to a file."""
+        """Return a part of a response, ready to be sent. ``content`` is what the worker has
+        replied: the bytes themselves, or their place in one of the files in ``responses``."""
         if isinstance(content, bytes):
             return UnsentBody(len(content), content)
         number, start, size_bytes = content
@@ -68,11 +77,13 @@ class SharedFiles:
         return RequestFiles(self._open_requests)
 
     async def _serve(self) -> None:
-        """Answer workers. Listen again if the runtime directory was removed and restored."""
+        """Listen on the Unix socket and answer the workers. If the socket's file disappears, as
+        when the runtime directory is removed and restored, listen again."""
         while True:
             with suppress(OSError):
-                os.unlink(self._path)  # that of a gateway that has died
-            # The launcher reports a directory that it cannot restore.
+                os.unlink(self._path)  # a gateway that has died may have left its socket file
+            # If the runtime directory is missing, just try again. The launcher restores the
+            # directory, and reports it if that fails.
             with suppress(OSError), socket.socket(socket.AF_UNIX) as listener:
                 listener.bind(self._path)
                 listener.listen(socket.SOMAXCONN)
@@ -88,7 +99,7 @@ class SharedFiles:
             with suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_INTERVAL_S):
                     await until_readable(listener)
-        except OSError:  # no descriptor is left
+        except OSError:  # the process has run out of file descriptors
             await asyncio.sleep(PAUSE_S)
         else:
             worker.setblocking(False)

@@ -1,12 +1,12 @@
 """Temporary files for large bodies, and the limit of their total size.
 
-The files have no names, so nothing is left when a process is killed. One thread makes all their
-calls that may wait. A slow disk therefore holds up no small request, and a file is closed only
-after its last read or write.
+The files have no names, so nothing is left behind when a process is killed. All file operations
+that may block run in one thread, in order. So a slow disk does not hold up small requests, and a
+file is closed only after its last read or write.
 
-The files are in ``TMPDIR``, else in ``/tmp``, and if that is read-only, in the runtime directory.
-They hold the bodies of requests above 64 KiB, which each worker reads from the start, and the
-responses or chunks of local workers above 256 KiB. ``unsent_bodies.py`` moves others here.
+The files are in ``TMPDIR``, or else in ``/tmp``, or else, if neither is writable, in the cluster's
+runtime directory. They hold request bodies above 64 KiB, and responses or chunks above 256 KiB from
+local workers. ``unsent_bodies.py`` also moves responses for slow clients here.
 """
 
 import asyncio
@@ -21,7 +21,8 @@ from typing import BinaryIO, Protocol, TypeVar
 from balancer.text.units import format_size_bytes
 
 DISK_BYTES_MAX = 8 << 30
-"""The limit of all files together, unless ``max_body`` is above it."""
+"""The limit for the total size of all temporary files. If ``max_body`` is larger, that is the
+limit."""
 CACHED_READ_BYTES_MAX = 1 << 20
 _NOWAIT = getattr(os, "RWF_NOWAIT", 0)
 
@@ -40,7 +41,8 @@ class TemporaryFiles:
     """The temporary files of one gateway."""
 
     def __init__(self, runtime_directory: str, limits: TemporaryFileLimits) -> None:
-        # The standard library's choice would pass over a TMPDIR that is full at the start.
+        # ``tempfile.gettempdir`` is not used. It would skip a TMPDIR that happens to be full when
+        # the gateway starts.
         usual = (os.environ.get("TMPDIR", ""), "/tmp")
         writable = (path for path in usual if os.access(path, os.W_OK | os.X_OK))
         self.directory = os.path.abspath(next(writable, runtime_directory))
@@ -49,7 +51,7 @@ class TemporaryFiles:
         self._limits = limits
 
     def take(self, size_bytes: int) -> None:
-        """Count more bytes as used. Raise NoRoom above the limit."""
+        """Count more bytes as used by temporary files. Raise NoRoom if they exceed the limit."""
         limit_bytes = max(DISK_BYTES_MAX, self._limits.max_body_bytes)
         if self.used_bytes + size_bytes > limit_bytes:
             limit = format_size_bytes(limit_bytes)
@@ -72,20 +74,23 @@ class BodyFile:
         return self._file.fileno()
 
     async def reserve(self, size_bytes: int) -> None:
-        """Make room for bytes that another process writes. Raise NoRoom if there is none."""
+        """Create the file, and count ``size_bytes`` for what a worker will write into it. Raise
+        NoRoom if that exceeds the limit or the file cannot be created."""
         await self._grow(size_bytes, b"")
 
     async def append(self, data: bytes | memoryview) -> None:
-        """Write at the end. Raise NoRoom if that is impossible."""
+        """Append data to the file. Raise NoRoom if that exceeds the limit or the write fails."""
         await self._grow(len(data), data)
 
     async def read(self, start: int, size_bytes: int) -> bytes | memoryview:
-        """Return these bytes. Only what the kernel has in its cache is read without the thread."""
+        """Return ``size_bytes`` of the file from ``start`` on. A small range that is in the
+        kernel's cache is read at once. Anything else is read in the thread, because it may
+        block."""
         if _NOWAIT and size_bytes <= CACHED_READ_BYTES_MAX:
             with suppress(OSError):
                 data = bytearray(size_bytes)
                 if os.preadv(self.fileno(), [data], start, _NOWAIT) == size_bytes:
-                    return memoryview(data)  # a slice of a bytearray would be a copy
+                    return memoryview(data)  # so that the caller can slice it without copying
         return await self._in_thread(lambda: self._read(start, start + size_bytes))
 
     def close(self) -> None:
@@ -107,7 +112,7 @@ class BodyFile:
 
     def _read(self, start: int, end: int) -> bytes:
         data = b""
-        while start + len(data) < end:  # one call reads less than 2 GiB
+        while start + len(data) < end:  # a single call reads less than 2 GiB, so repeat it
             more = os.pread(self.fileno(), end - start - len(data), start + len(data))
             if not more:
                 raise EOFError("a temporary file is shorter than its body")

@@ -1,10 +1,10 @@
-"""Keep the parts of responses that their clients have not read yet, in a bounded memory.
+"""Hold the parts of responses that their clients have not read yet, with a limit on memory.
 
-If there are too many, the oldest move to temporary files. So slow clients read from the disk, and
-the responses of fast clients never reach it.
+If these parts take more than MEMORY_BYTES_MAX, the oldest are moved to temporary files. So slow
+clients are served from the disk, while the responses of fast clients are never written to it.
 
-If the disk has no room, up to FULL_DISK_MEMORY_BYTES_MAX more wait in memory. Beyond that,
-downloads are ended, and the log says so.
+If the disk has no room, up to FULL_DISK_MEMORY_BYTES_MAX more are kept in memory. Beyond that, a
+part is dropped, which aborts its download, and a warning is logged.
 """
 
 import asyncio
@@ -19,12 +19,14 @@ MEMORY_BYTES_MAX = 32 << 20
 FULL_DISK_MEMORY_BYTES_MAX = 256 << 20
 """How much more memory may hold responses for which the disk has no room."""
 FEW_CLIENTS = 16
-"""Large pieces are faster, but each slow client keeps two. More clients get small ones."""
+"""With up to this many clients, responses are written in large pieces, which is faster. With more,
+the pieces are small, because each slow client keeps two pieces in memory."""
 
 
 @dataclass(slots=True, eq=False)
 class UnsentBody:
-    """A part of a response, in memory or in a file. It has neither if it was dropped."""
+    """A part of a response that is waiting to be sent, in memory (``data``) or in ``file``. It has
+    neither if it was dropped for lack of room."""
 
     size_bytes: int
     data: bytes = b""
@@ -32,7 +34,8 @@ class UnsentBody:
     start_in_file: int = 0
 
     async def read_piece(self, start: int, end: int) -> bytes | memoryview:
-        """Return a copy, so that a slow client does not keep the whole in memory."""
+        """Return the bytes from ``start`` to ``end``. They are a copy, so that a piece that waits
+        for a slow client does not keep the whole part in memory."""
         if self.data or not self.size_bytes:
             return self.data[start:end]
         if self.file is None:
@@ -47,14 +50,15 @@ class UnsentBodies:
         self._files = files
         self._log = log
         self._in_memory: dict[UnsentBody, None] = {}
-        """The oldest comes first."""
+        """The large parts that count against the memory limit, as an ordered set, oldest first."""
         self._memory_bytes = 0
         self._clients = 0
         self._moves: dict[UnsentBody, asyncio.Task[None]] = {}
         self._without_room: set[UnsentBody] = set()
 
     async def send(self, body: UnsentBody, exchange: HttpExchange, *, is_last: bool) -> None:
-        """Send a part of a response. The caller must keep no other reference to its bytes."""
+        """Send a part of a response to its client. The caller must keep no other reference to the
+        part's bytes, or moving them to a file would free no memory."""
         self._add(body)
         try:
             end, has_more_pieces = 0, True
@@ -94,7 +98,8 @@ class UnsentBodies:
             if body.file is not None:
                 body.file.close()
         body.data = b""
-        if move and not self._moves:  # the last of the slow clients
+        if move and not self._moves:
+            # All parts that were moved to files are done with, so the slow clients are gone.
             return_freed_memory()
 
     async def _move_to_file(self, body: UnsentBody) -> None:

@@ -1,7 +1,9 @@
-"""Let uploads that travel in messages wait for each other, so that they do not fill the queue.
+"""Make large uploads wait for their turn, so that they do not fill the balancer's queue.
 
-Bodies travel in messages with ``endpoints`` or ``--on``. ``max_body`` then holds for body and
-headers together. An upload waits in its file, at most until its deadline.
+Local workers read an upload from a temporary file. But if the cluster has other workers
+(``endpoints`` or ``--on``), the upload has to travel inside the request's message, and ``max_body``
+then limits its body and headers together. Until its turn comes, an upload stays in its temporary
+file, at most until its deadline.
 """
 
 import asyncio
@@ -12,18 +14,21 @@ from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.inline_task import is_set_before
 
 SHARE_OF_QUEUE = 0.75
-"""The rest of ``queue_limit_bytes`` is left to small requests."""
+"""The share of the balancer's ``queue_limit_bytes`` that uploads may take. The rest is left for
+small requests."""
 
 
 class UploadQueue:
-    """Admits uploads in order, while they fit into their share of the balancer's queue. One that
-    is larger goes alone."""
+    """Admits uploads in the order of their arrival, as long as they fit into their share of the
+    balancer's queue. An upload that is larger than the share is admitted when no other is under
+    way."""
 
     def __init__(self, paths: ClusterPaths) -> None:
         self._paths = paths
         self._used_bytes = 0
         self._waiting: dict[asyncio.Event, int] = {}
-        """The size of each upload that waits, in order. Its event is set when it is admitted."""
+        """The waiting uploads in order: the event that is set when each is admitted, and its
+        size."""
 
     @asynccontextmanager
     async def turn(self, size_bytes: int, deadline: float) -> AsyncIterator[None]:
