@@ -13,8 +13,9 @@ READ_BYTES = 128 * 1024
 class ByteStream:
     """A non-blocking socket in an event loop, which buffers what it cannot send yet.
 
-    It calls ``on_data`` with received bytes, and with none at the end. It calls ``on_sent`` when
-    the buffer has become empty. The owner bounds the buffer, usually by pausing the data's source.
+    The stream calls ``on_data`` with the bytes that it receives, and with empty bytes when the
+    connection ends. It calls ``on_sent`` when the send buffer has become empty. The buffer has no
+    limit of its own: the owner must keep it small, usually by pausing the source of the data.
     """
 
     def __init__(self, connected: socket.socket, selector: BaseSelector) -> None:
@@ -22,7 +23,7 @@ class ByteStream:
         self.on_sent: Callable[[], None] = _ignore
         self.unsent = bytearray()
         self.has_dropped_data = False
-        """A send has failed, because the peer has disconnected."""
+        """True if data was dropped because a send failed, which means that the peer is gone."""
         self._socket = connected
         self._selector = selector
         self._is_paused = self._has_ended = False
@@ -49,14 +50,14 @@ class ByteStream:
             self._update_events()
 
     def flush(self, timeout_s: float) -> None:
-        """Block until the buffer is empty, for at most ``timeout_s``."""
+        """Block until the send buffer is empty, but for at most ``timeout_s``."""
         ends_at = monotonic() + timeout_s
         while self.unsent and (left_s := ends_at - monotonic()) > 0:
             if self._wait(select.POLLOUT, left_s):
                 self._send_buffer()
 
     def read_rest(self) -> None:
-        """Pass all data that has arrived to ``on_data`` now."""
+        """Read all data that has already arrived and pass it to ``on_data``, without waiting."""
         while not self._has_ended and self._wait(select.POLLIN, 0.0):
             self._read()
 
@@ -83,7 +84,7 @@ class ByteStream:
             return self._socket.send(data)
         except BlockingIOError:
             return 0
-        except OSError:  # the next read reports the end
+        except OSError:  # the peer is gone; the next read reports the end of the connection
             self.has_dropped_data = True
             return len(data)
 

@@ -1,6 +1,7 @@
 """Limit the number of unfinished handshakes that unknown peers can keep open at a server.
 
-The class does no I/O and is told the time, so event loops, threads and asyncio all use it.
+The class does no I/O and gets the time as an argument, so it works the same in an event loop, in a
+thread and under asyncio.
 """
 
 from collections import Counter
@@ -10,12 +11,13 @@ Handshake = TypeVar("Handshake")
 
 
 class HandshakeLimit(Generic[Handshake]):
-    """The open handshakes of a server, and the choice of the one to end when there are too many."""
+    """Tracks a server's unfinished handshakes, and chooses which of them to end when there are too
+    many."""
 
     def __init__(self, count_max: int) -> None:
         self._count_max = count_max
         self._open: dict[Handshake, tuple[str, float]] = {}
-        """The peer's host and the start of each, the oldest first."""
+        """For each open handshake, its peer's host and the time when it began; the oldest first."""
 
     def __len__(self) -> int:
         return len(self._open)
@@ -35,7 +37,7 @@ class HandshakeLimit(Generic[Handshake]):
         return [one for one, (_, started_at) in self._open.items() if now >= started_at + age_s]
 
     def next_to_evict(self) -> Handshake:
-        """Return the unfinished handshake to abort to make room for a new one: the oldest of the
-        host with the most. One host then cannot keep others out."""
+        """Return the handshake to abort to make room for a new one: the oldest handshake of the
+        host that has the most open. So a single host cannot keep all others out."""
         [(busiest, _)] = Counter(host for host, _ in self._open.values()).most_common(1)
         return next(one for one, (host, _) in self._open.items() if host == busiest)

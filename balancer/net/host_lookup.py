@@ -6,20 +6,22 @@ from contextlib import suppress
 
 
 class Lookup(threading.Thread):
-    """One look-up of a host name, which begins at once. Nobody has to wait for its end."""
+    """A thread that resolves one host name. It starts as soon as it is created, and is a daemon, so
+    a slow look-up does not delay the end of the process."""
 
     def __init__(self, host: str, known: list[str]) -> None:
         super().__init__(daemon=True)
         self.hosts = known
-        """The numeric hosts, in the resolver's order. The ``known`` ones stay while the name server
-        does not answer."""
+        """The host's IP addresses, in the resolver's order. These are the ``known`` addresses of an
+        earlier look-up until the name server answers, and remain so if it never does."""
         self._host = host
-        with suppress(RuntimeError):  # no thread is left; the next look-up tries again
+        # If no thread can be started, keep the known addresses. The next look-up tries again.
+        with suppress(RuntimeError):
             self.start()
 
     def run(self) -> None:
         try:
-            # As bytes, because Python would import a codec for a text.
+            # Pass the name as bytes. For a str, Python would first import the IDNA codec.
             found = socket.getaddrinfo(self._host.encode(), None, type=socket.SOCK_STREAM)
         except OSError as error:
             if error.errno == socket.EAI_NONAME:
@@ -30,7 +32,8 @@ class Lookup(threading.Thread):
 
 
 def needs_lookup(host: str) -> bool:
-    """Return False for an IP address and for ``localhost``."""
+    """Return True if the host is a name that must be resolved: neither an IP address nor
+    ``localhost``."""
     family = socket.AF_INET6 if host.startswith("[") else socket.AF_INET
     try:
         socket.inet_pton(family, host.strip("[]").partition("%")[0])

@@ -1,4 +1,4 @@
-"""Bind the public address, accept connections, and limit their number."""
+"""Listen at a TCP or Unix address, accept connections, and limit their number."""
 
 import errno
 import os
@@ -16,16 +16,17 @@ NO_DESCRIPTORS_PAUSE_S = 0.1
 PATH_CHECK_INTERVAL_S = 0.5
 _BACKLOG = 4096
 _KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
-"""With these settings the kernel detects a vanished host within half a minute (tcp(7)).
-TCP_USER_TIMEOUT is not set, because it would also disconnect a client that is slow to read its
-replies."""
+"""The TCP keepalive settings, with which the kernel detects a vanished host within half a minute
+(tcp(7)). TCP_USER_TIMEOUT is not set, because it would also disconnect a client that is slow to
+read its replies."""
 _NOTHING_LEFT = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 _ENDED_ALREADY = {
     *(errno.ECONNABORTED, errno.ECONNRESET, errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN),
     *(errno.ENETUNREACH, errno.ENOPROTOOPT, errno.EOPNOTSUPP, errno.EPERM, errno.EPROTO),
     errno.ETIMEDOUT,
 }
-"""Errors of the new connection, not of the listener: "treat them like EAGAIN" (accept(2))."""
+"""The errors of ``accept`` that concern only the new connection. The listener still works, so they
+count as "no connection is waiting", as accept(2) advises."""
 
 
 class CannotBind(Exception):
@@ -33,15 +34,17 @@ class CannotBind(Exception):
 
 
 class NoDescriptors(Exception):
-    """No file descriptors are left for now."""
+    """Raised if no connection can be accepted for now, because there is no file descriptor or no
+    room left for it."""
 
 
 class Acceptor:
     """Accept connections and pass each socket to ``on_accepted``.
 
-    The listener is registered in ``selector``; ``after`` schedules a delayed call. While ``room()``
-    is 0 or less, new connections wait in the kernel's accept backlog. ``on_full`` is then called,
-    at most once a minute. A Unix socket whose file was removed is bound again.
+    The listener is registered in ``selector``; ``after`` schedules a delayed call. ``room()``
+    returns how many more connections the server may have. While that is 0 or less, new connections
+    wait in the kernel's backlog, and ``on_full`` is called at most once a minute. If the file of a
+    Unix socket is removed, the socket is bound again.
     """
 
     def __init__(
@@ -68,11 +71,12 @@ class Acceptor:
     def _keep_path(self) -> None:
         listener = self._listener
         if listener.fileno() < 0:
-            return  # closed
+            return  # the listener was closed
         self._after(PATH_CHECK_INTERVAL_S, self._keep_path)
         if listener.fileno() in self._selector.get_map() and not os.path.lexists(listener.path):
             self._selector.unregister(listener)
-            with suppress(OSError, CannotBind):  # its directory may come back later
+            # If binding fails because the directory is gone too, the next check tries again.
+            with suppress(OSError, CannotBind):
                 listener.bind_again()
             self._listen()
 
@@ -181,7 +185,7 @@ class SocketFile:
         self._status = os.lstat(path)
 
     def remove(self) -> None:
-        """Remove the file, unless the path has come to belong to another listener."""
+        """Remove the socket's file, unless another listener has since replaced it with its own."""
         with suppress(OSError):
             if os.path.samestat(self._status, os.lstat(self.path)):
                 os.unlink(self.path)
@@ -245,6 +249,7 @@ def _remove_stale_socket(path: str) -> None:
         raise OSError(errno.ENOTSOCK, os.strerror(errno.ENOTSOCK))
     with socket.socket(socket.AF_UNIX) as probe:
         probe.setblocking(False)
-        # A full backlog or a missing permission does not show that nobody listens.
+        # Only a refused connection proves that nobody listens. Other errors, such as a full backlog
+        # or a missing permission, may come from a socket that is in use.
         if probe.connect_ex(path) == errno.ECONNREFUSED:
             Path(path).unlink(missing_ok=True)

@@ -2,7 +2,8 @@
 
 LOG_INTERVAL_S = 60.0
 CAUSES_MAX = 16
-"""Peers can provoke different texts, so the number of causes that are logged needs a limit, too."""
+"""The most different causes that are logged in one interval. Peers can provoke ever new error
+texts, and each would otherwise get its own line."""
 
 
 class LogThrottle:
@@ -12,7 +13,8 @@ class LogThrottle:
         self._logged_at: dict[str, float] = {}
 
     def allows(self, cause: str, now: float) -> bool:
-        """Return True if this problem was not logged in the last minute, and count it as logged."""
+        """Return True if this cause may be logged now, and record that it was. It may not if it was
+        logged in the last minute, or if CAUSES_MAX others were."""
         recent = {one: at for one, at in self._logged_at.items() if now < at + LOG_INTERVAL_S}
         if cause in recent or len(recent) >= CAUSES_MAX:
             return False

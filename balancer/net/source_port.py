@@ -1,9 +1,10 @@
 """Choose the source port of a TCP connection, so that a socket cannot connect to itself.
 
-Linux takes a source port from a range. If the destination is a free port of this range on the same
-machine, the socket may get that very port and connect to itself. No server can then listen there,
-also for a minute after the socket was closed. Noticing this afterwards would be too late: libzmq
-connects and closes in a thread of its own.
+Linux picks the source port of a connection from a range of ephemeral ports. If the destination is a
+port in this range on the same machine, and nothing listens there yet, the socket may get that very
+port and connect to itself. The real server then cannot bind its port, not even for a minute after
+the socket was closed. We cannot detect and undo this afterwards, because libzmq connects and closes
+in a thread of its own.
 """
 
 import errno
@@ -14,23 +15,24 @@ _RANGE_FILE = "/proc/sys/net/ipv4/ip_local_port_range"
 
 
 def bind_source(connection: socket.socket, destination_port: int) -> None:
-    """Bind a TCP socket to another port, if it could otherwise get that of its destination. Raise
-    OSError if no other port is free."""
+    """Bind an unconnected TCP socket to a source port other than ``destination_port``, if the
+    kernel could otherwise pick that very port. Raise OSError if no other port is free."""
     if not _is_in_source_range(destination_port):
         return
+    # Occupy the destination port for a moment, so that the kernel must pick another.
     with socket.socket(connection.family) as placeholder:
         try:
             _bind(placeholder, destination_port)
         except OSError as error:
             if error.errno != errno.EADDRINUSE:
                 raise
-            return  # Linux gives no connection the port of a server
+            return  # a server has the port, so Linux will not pick it as a source port
         _bind(connection, 0)
 
 
 def with_source(address: str) -> str:
-    """Return a ZeroMQ address with a source port, if ``bind_source`` would choose one. Raise
-    OSError if no port is free."""
+    """Return the ZeroMQ address with an explicit source port added, if the connection could
+    otherwise connect to itself. Raise OSError if no port is free."""
     found = re.fullmatch(r"tcp://([^;]+:([0-9]{1,5}))", address)
     if found is None or not _is_in_source_range(int(found[2])):
         return address
@@ -45,12 +47,12 @@ def _is_in_source_range(port: int) -> bool:
     try:
         with open(_RANGE_FILE, "rb", buffering=0) as file:
             first, last = map(int, file.read().split())
-    except (FileNotFoundError, PermissionError):  # another system, or a sandbox
+    except (FileNotFoundError, PermissionError):  # not Linux, or a sandbox hides the file
         return False
     return first <= port <= last
 
 
 def _bind(unbound: socket.socket, port: int) -> None:
-    # With this option, a server can start to listen at the port meanwhile.
+    # With SO_REUSEADDR, our socket does not keep a server from binding the same port meanwhile.
     unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     unbound.bind(("", port))

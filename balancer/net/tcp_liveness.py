@@ -1,7 +1,8 @@
 """Detect a frozen or vanished peer by the kernel's byte counters of its TCP connection.
 
-libzmq counts only a complete frame as a sign of life, and heartbeats wait behind a large one. Its
-own timeout would therefore end a slow connection that works.
+libzmq has a heartbeat timeout of its own, but it counts only a complete frame as a sign of life,
+and heartbeats have to wait behind a large frame. So it would end a slow connection that is still
+transferring a large message.
 """
 
 import socket
@@ -11,7 +12,8 @@ from functools import cache
 
 CHECK_INTERVAL_S = 0.25
 FRAME_TIMEOUT_MS = 300_000
-"""The heartbeat timeout that is left to libzmq."""
+"""The heartbeat timeout that libzmq gets on a connection that ``LivenessCheck`` watches. It is so
+long that it only limits how long a single frame may take."""
 _TCP_INFO = 11
 _COUNTERS = struct.Struct("=120xQQ8xI")
 """bytes_acked, bytes_received and notsent_bytes of Linux's struct tcp_info."""
@@ -19,7 +21,8 @@ _COUNTERS = struct.Struct("=120xQQ8xI")
 
 @cache
 def has_counters() -> bool:
-    """Return True if this system counts the bytes of a connection. A sandbox may report zeros."""
+    """Return True if the kernel reports the byte counters of TCP connections. This is tested with a
+    real connection, because a sandbox may report only zeros."""
     if sys.platform != "linux":
         return False
     try:
@@ -27,7 +30,7 @@ def has_counters() -> bool:
             socket.create_server(("127.0.0.1", 0)) as listener,
             socket.create_connection(listener.getsockname(), timeout=1) as connection,
         ):
-            return _read(connection)[0] > 0  # the SYN counts as a byte
+            return _read(connection)[0] > 0  # even the handshake's SYN counts as an acked byte
     except (OSError, struct.error):
         return False
 
@@ -37,8 +40,11 @@ def _read(connection: socket.socket) -> tuple[int, ...]:
 
 
 class LivenessCheck:
-    """Tells when a TCP connection has carried no data for too long. It counts checks, not seconds,
-    so that a pause of this process counts as one."""
+    """Detects that the peer of a TCP connection has shown no sign of life for too long.
+
+    It counts checks instead of seconds. So if this process itself is paused for a while, the pause
+    counts as a single check and is not blamed on the peer.
+    """
 
     def __init__(self, descriptor: int, limit_s: float) -> None:
         """Watch the TCP connection with this descriptor, on which ZeroMQ sends heartbeats. The peer
@@ -53,9 +59,11 @@ class LivenessCheck:
         try:
             with socket.fromfd(self._descriptor, socket.AF_INET, socket.SOCK_STREAM) as copy:
                 acked_bytes, received_bytes, unsent_bytes = _read(copy)
-        except (OSError, struct.error):  # libzmq has closed it, or no descriptor is left
+        except (OSError, struct.error):  # libzmq has closed the socket, or we cannot duplicate it
             return False
-        # The kernel of a frozen peer acknowledges data too, but only until its buffer is full.
+        # Acknowledged bytes alone prove nothing: the kernel of a frozen peer still acknowledges our
+        # small heartbeats. They count only while more data is waiting to be sent, because a frozen
+        # peer's buffer then soon fills up and the acknowledgements stop.
         is_sending = unsent_bytes and acked_bytes != self._acked_bytes
         is_alive = is_sending or received_bytes != self._received_bytes
         self._acked_bytes, self._received_bytes = acked_bytes, received_bytes

@@ -21,16 +21,19 @@ with assumption("there is no module _socket with a class socket"):
     from _socket import socket as _Socket
 
 BUFFER_BYTES = 4 * LARGE_BYTES
-"""Socket buffer size. The kernel accepts any task for this stream in one call."""
+"""The size of the socket's kernel buffers. It is large enough that the kernel accepts any request
+for this stream in one call, so the balancer never has to wait to send."""
 _CHUNK_BYTES = LARGE_BYTES + 8192
 _CHUNKS_MAX = 16
-"""Most chunks read in one turn. The kernel keeps fewer than this from a peer that has died."""
+"""The most further reads that one call of ``assemble`` makes. What a dead peer can have left in the
+kernel's buffer takes fewer reads than this."""
 _RESET_MEANS_UNREAD = sys.platform == "linux"
-"""Linux resets a connection if the peer closes it with unread data (unix_release_sock,
-af_unix.c)."""
+"""True if a connection reset proves that the peer has not read our last message. Linux resets a
+Unix connection if the peer closes it with unread data (unix_release_sock in af_unix.c)."""
 _DONTWAIT: int = _socket.MSG_DONTWAIT
-# Do not raise SIGPIPE, because user code may have restored its default action, which ends the
-# process. Where this flag is missing, that can still happen.
+# Writing to a closed socket must not raise SIGPIPE. Python ignores that signal, but user code may
+# have restored its default action, which ends the process. On a system without this flag, that can
+# still happen.
 _NOSIGNAL: int = getattr(_socket, "MSG_NOSIGNAL", 0)
 
 
@@ -43,12 +46,14 @@ class Stream:
         for side in (_socket.SO_SNDBUF, _socket.SO_RCVBUF):
             connection.setsockopt(_socket.SOL_SOCKET, side, BUFFER_BYTES)
         self.has_ended = False
-        """The peer is gone or has sent invalid data. Close the stream."""
+        """True if the peer is gone or has sent invalid data. The owner must then close the
+        stream."""
         self.has_begun = False
-        """Part of a message has arrived. The next chunk continues it and must not be read as a new
-        one."""
+        """True while a message has arrived only in part. The next bytes that are read continue it,
+        and must not be taken for a new message."""
         self.was_unread = False
-        """The peer certainly closed the connection without reading the last message."""
+        """True if it is certain that the peer closed the connection without reading the last
+        message that was sent to it."""
         self._connection = connection
         self._receive = connection.recv
         self._send, self._send_all = connection.send, connection.sendall
@@ -64,8 +69,11 @@ class Stream:
         return self.assemble(chunk) if chunk is not None else None
 
     def receive_chunk(self) -> bytes | None:
-        """Read the bytes that have arrived on the socket, or return None. Pass them to
-        ``assemble``, unless no message is partly read and they are known to be a complete one."""
+        """Return the bytes that have arrived, or None if there are none or the stream has ended.
+
+        Pass the bytes to ``assemble``. A caller may skip that only if ``has_begun`` is False and it
+        has checked that the bytes are exactly one complete message.
+        """
         if self.has_ended:
             return None
         try:
@@ -84,7 +92,9 @@ class Stream:
         frames: list[bytes] | None = None
         try:
             frames = self._take(chunk)
-            for _ in range(_CHUNKS_MAX):  # if more is left, the descriptor stays readable
+            # The number of reads is limited. If more data is left, the socket stays readable and
+            # the caller comes back.
+            for _ in range(_CHUNKS_MAX):
                 next_chunk = self.receive_chunk() if frames is None else None
                 if next_chunk is None:
                     break

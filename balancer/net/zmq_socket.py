@@ -23,7 +23,8 @@ Part = bytes | zmq.Frame
 
 _numbers = count(1)
 
-# Plain integers, because arithmetic with pyzmq's flags costs more than the call that needs them.
+# The flags as plain integers. pyzmq's flags are enums, and combining them with ``|`` or ``&`` would
+# cost more than the socket call that they are for.
 _NOBLOCK = int(zmq.NOBLOCK)
 _NOBLOCK_SNDMORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 _POLLIN = int(zmq.POLLIN)
@@ -74,7 +75,8 @@ class ZmqSocket:
     def receive_all(self, frames_max: int) -> list[list[bytes]]:
         """Return all messages that have arrived. Keep only their first ``frames_max`` frames."""
         receive, messages, parts = self._receive_frame, [], list[bytes]()
-        # A message arrives whole. Polling for the next one costs less than the exception ``Again``.
+        # ZeroMQ delivers all frames of a message at once, so polling is needed only between
+        # messages. It costs less than receiving until the exception ``Again`` is raised.
         while parts or zmq_poll(self._poll_items, 0):
             frame = receive()
             if len(parts) < frames_max:
@@ -85,7 +87,8 @@ class ZmqSocket:
         return messages
 
     def send(self, parts: Sequence[Any], last: Any) -> None:
-        """Send a message of bytes or received frames. Raise ZMQError if nothing could be sent."""
+        """Send a message of the frames ``parts`` followed by ``last``. Each is bytes or a received
+        frame. Raise ZMQError if nothing could be sent."""
         send = self._send
         for part in parts:
             send(part, _NOBLOCK_SNDMORE)
@@ -112,7 +115,8 @@ class Monitor:
         return int(self._pair.fileno())
 
     def read(self) -> Iterator[tuple[int, int]]:
-        """Return the socket's new connection events, each with a descriptor or an error number."""
+        """Yield the socket's new events. Each is a pair of the event's type and its value, which is
+        a file descriptor or an error number."""
         while has_message(self._pair):
             event, value = struct.unpack("=hi", self._pair.recv_multipart(_NOBLOCK)[0])
             yield event, value

@@ -1,8 +1,10 @@
-"""A request as a worker gets it (``Task``), and its fast binary header for local workers.
+"""A request as a worker gets it (``Task``), and a fast binary header for it.
 
-For a single task, ``struct`` unpacks this header together with the head of its message, in a
-quarter of the time that msgpack and a check of each field take. For a task in a batch it makes no
-difference. Balancer and worker share one clock (CLOCK_MONOTONIC). All numbers are little-endian.
+The balancer uses the binary ("fixed") header instead of a msgpack map for workers on its own
+machine. For a single request, ``struct`` unpacks this header together with the head of its message,
+in a quarter of the time that decoding msgpack and checking each field takes. For a request in a
+batch it makes no difference. The header can hold an absolute time, because balancer and worker
+share one clock (CLOCK_MONOTONIC). All numbers are little-endian.
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,17 +16,20 @@ from balancer.wire.encoding import Blob, WireError
 from balancer.wire.trace_context import Trace
 
 FIXED = b"\xc1"
-"""First byte of a fixed header. No msgpack value begins with it."""
+"""The first byte of a binary header. No msgpack value begins with this byte, so a worker can tell
+the two kinds of header apart."""
 WANTS_TIME, KEEPS_EMPTY, BEGINS_STREAM, HAS_ROUTE = 1, 2, 4, 8
-"""The flags of a fixed header. A route follows the id, after a NUL."""
+"""The flags in a binary header. With HAS_ROUTE, the request's id is followed by a NUL byte and its
+route."""
 BEGIN = "begin"
 _HEAD, _ENTRY, _LONE = Struct("<cB"), Struct("<Idd"), Struct("<cBIdd")
 _HEAD_BYTES, _ENTRY_BYTES, FIXED_BYTES = _HEAD.size, _ENTRY.size, _LONE.size
 _pack_entry, _pack_lone, _unpack_lone = _ENTRY.pack, _LONE.pack, _LONE.unpack_from
 _MESSAGE = Struct("<QQQcBIdd")
 _pack_message, unpack_head, SHORTEST_BYTES = _MESSAGE.pack, _MESSAGE.unpack_from, _MESSAGE.size
-"""Packs what precedes the id and the payload of a single task on the Unix stream: the head that
-``unix_stream_frames`` writes for two frames, and the fixed part of the first frame."""
+"""``_MESSAGE`` is the layout of the start of a single request on the Unix stream: the head that
+``unix_stream_frames`` writes for two frames, and then the binary header up to the id. The id and
+the payload follow it."""
 HEADER_AT = SHORTEST_BYTES - FIXED_BYTES
 _ID_SEPARATOR = "\0"
 
@@ -39,18 +44,23 @@ class Task(NamedTuple):
     expires_at: float | None = None
     is_ping: bool = False
     wants_time: bool = False
-    """The balancer asks how long the handler takes."""
+    """True if the balancer wants the reply to say how long the handler took."""
     route: str | None = None
     stream: str | None = None
-    """What to do with a stream, if the task is for one."""
+    """For a streamed request, the step to take: "begin", "next", "close" or "wait". Otherwise
+    None."""
     declined: int = 0
-    """How many earlier attempts did no work."""
+    """How many earlier attempts at this request did no work, so that the worker need not count them
+    as runs."""
     keeps_empty: bool = False
-    """True if None and empty texts are results."""
+    """True if None or an empty text from the handler is a result. Otherwise it declines the
+    request, which then goes to another worker."""
     asks_idle: bool = False
-    """True for a ping that asks for the worker's background work."""
+    """True for a ping that asks whether the worker has background work, such as running threads,
+    that would be lost if it were stopped."""
     trace: Trace | None = None
-    """The caller's trace context, and the lost attempts that this worker is to record."""
+    """The caller's trace context, and any attempts that other workers never answered, for which
+    this worker is to record the spans."""
 
 
 def pack_task(id: str, attempt: int, remaining_s: float, expires_at: float, flags: int) -> bytes:

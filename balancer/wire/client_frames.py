@@ -1,7 +1,9 @@
-"""The return address (envelope) of a client's ZeroMQ message, and its oversized frames.
+"""Find the envelope of a client's ZeroMQ message, and define the placeholders for oversized frames.
 
-The envelope leads the reply back through proxies. An oversized frame is read to its end and
-discarded. Its placeholder is recognized by identity (``is``), so a client cannot send one.
+The envelope is the message's return address: the frames up to an empty frame, which lead the reply
+back through any proxies. An oversized frame is read to its end and discarded, and a placeholder
+takes its place. Placeholders are recognized by object identity (``is``), so a client cannot fake
+one by sending the same bytes.
 """
 
 from collections.abc import Sequence
@@ -9,22 +11,27 @@ from collections.abc import Sequence
 from balancer.wire.encoding import WireError
 
 ENVELOPE_FRAMES_MAX = 7
-"""Most frames of a valid envelope, without the empty one at its end."""
+"""The most frames that a valid envelope has, not counting the empty frame at its end."""
 ENVELOPE_FRAME_BYTES_MAX = 255
-"""Longest possible routing id. An envelope contains nothing else."""
+"""The largest valid frame of an envelope. These frames are routing ids, which ZeroMQ limits to 255
+bytes."""
 RETURNED_FRAMES_MAX = 256
-"""An invalid envelope of up to this many frames is kept, so that its client gets the error."""
+"""An envelope with too many frames is invalid, but it is still kept if it has at most this many, so
+that the error reply can reach its client."""
 
 
 CLAIM_BYTES_MAX = 8 * 1024**3
-"""A longer frame is not read to its end; the connection is closed. This is twice the largest value
-that msgpack can represent."""
+"""If a client announces a frame larger than this, its connection is closed instead of reading the
+frame to its end. This is twice the size of the largest value that msgpack can represent."""
 DISCARDED = bytes(256)
 """Placeholder for a large frame inside the envelope. Envelope frames are routing ids and never
 large, so the content is discarded and the message is treated as one without an envelope."""
 TOO_LARGE = b"\xc1" * 256
-"""Placeholder for a body frame above the limit. It is inserted twice, so that the message never
-looks like a usual one. Only unusual messages then have to be searched for it."""
+"""The placeholder for a body frame that is above the size limit.
+
+It is inserted twice, so that the message has too many frames to pass for a usual request. The fast
+path for usual requests therefore never has to look for it.
+"""
 
 
 class FrameTooLarge(WireError):
@@ -34,10 +41,12 @@ class FrameTooLarge(WireError):
 def count_frames(sizes: Sequence[int]) -> int:
     """Return how many leading frames of a message are its return address (envelope), or 0.
 
-    A proxy with a REQ socket puts an envelope of its own before that of its client. So the last
-    empty frame counts that has a routing id before it and a body behind it.
+    The envelope ends with an empty frame. A message may have several, because a proxy with a REQ
+    socket puts an envelope of its own before that of its client. So take the last empty frame that
+    has a routing id before it and a body after it.
     """
-    # The body behind an envelope that is too long may not have been kept.
+    # If the message has very many frames, the decoder may have dropped its body. Then the empty
+    # frame may be the last of those that were kept.
     body_frames = 1 if len(sizes) <= ENVELOPE_FRAMES_MAX + 3 else 0
     for at in range(len(sizes) - 1 - body_frames, 0, -1):
         if not sizes[at] and 0 < sizes[at - 1] <= ENVELOPE_FRAME_BYTES_MAX:

@@ -18,7 +18,7 @@ from balancer.wire.trace_context import parent_in
 VERSION = 1
 ID_LENGTH_MAX = 255
 FRAMES_MAX = ENVELOPE_FRAMES_MAX + 1 + 2
-"""Envelope, the empty frame, header and payload. Further frames are not kept."""
+"""The most frames of a valid request: the envelope, the empty frame, the header and the payload."""
 
 ClientRequestId = bytes | str | None
 
@@ -35,33 +35,37 @@ class Header:
     priority: int = 1
     id: ClientRequestId = None
     hello: bool = False
-    """The client asks the balancer to identify itself. The payload is ignored."""
+    """True if the client only asks for the cluster's id and limits. The payload is then ignored."""
     caller_id: str | None = None
-    """An id for logs and traces, such as the X-Request-Id of an HTTP request."""
+    """The caller's own id for the request in logs and traces, such as an HTTP X-Request-Id."""
     begins_stream: bool = False
-    """The request begins a stream whose id is the first frame of its message."""
+    """True if the request begins a stream. The first frame of its message is the stream's id."""
     exclusive: bool = False
-    """The request must not run on two workers at the same time."""
+    """True if the request must not run on two workers at the same time."""
     parent: dict[str, str] | None = None
-    """The caller's ``traceparent`` and ``tracestate``. Empty if they are invalid."""
+    """The caller's trace context: ``traceparent`` and ``tracestate``. None if the header has no
+    ``traceparent``, and empty if that is invalid."""
     outer: str | None = None
-    """The id of the request whose handler has sent this one."""
+    """If a handler has sent this request while it ran another: the id of that other request."""
     item_of: bytes | None = None
-    """Set for an item, whose timeout begins when its work begins. Items with the same name, as of
-    one ``map``, share a turn in the queue, unless the name is empty."""
+    """Set if the request is an item: a job of the client's ``map`` or ``submit``, whose timeout
+    begins only when its work begins. The value names the ``map``, and items with the same name
+    share one turn in the queue. An empty name means that the item belongs to no such group."""
 
 
 @record
 class Unreadable:
+    """The result of decoding a client's message that is not a valid request."""
+
     error: str
     id: ClientRequestId = None
     is_too_large: bool = False
-    """A frame was above the limit, and its content was discarded."""
+    """True if a frame was above the size limit, and its content was discarded."""
 
 
 INTRODUCTION = Unreadable("no body frame")
-"""A message that ends with the empty frame, after the envelopes of any proxies. With
-ZMQ_PROBE_ROUTER a client sends it when it connects, and expects no reply (zmq_setsockopt(3))."""
+"""The result for a message that has an envelope but no body. A client with the option
+ZMQ_PROBE_ROUTER sends such a message when it connects, and expects no reply (zmq_setsockopt(3))."""
 
 
 def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
@@ -189,7 +193,8 @@ def _item_of(fields: Mapping[str, Any]) -> bytes | None:
 
 def _outer(fields: Mapping[str, Any]) -> str | None:
     value = fields.get("outer")
-    return value if isinstance(value, str) else None  # older balancers ignore any value
+    # Ignore an invalid value instead of refusing the request, because older balancers accept any.
+    return value if isinstance(value, str) else None
 
 
 def _readable_id(fields: Mapping[str, Any]) -> ClientRequestId:

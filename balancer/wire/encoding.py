@@ -11,7 +11,8 @@ from balancer.wire.size_limits import HEADER_BYTES_MAX
 from balancer.wire.value_paths import find_problem
 
 LARGE_BYTES = 64 * 1024
-"""From this size on, copying a frame costs more than avoiding the copy."""
+"""The size from which a frame counts as large. For a large frame, avoiding a copy saves more time
+than it costs."""
 
 
 class Large(Protocol):
@@ -24,7 +25,7 @@ class Large(Protocol):
 
 
 Blob = bytes | Large
-"""The content of a frame, not decoded."""
+"""The content of a frame that has not been decoded: bytes, or a large frame in its buffer."""
 
 
 class WireError(ValueError):
@@ -41,10 +42,12 @@ def decode_payload(payload: Blob | memoryview) -> Any:
     try:
         return unpack(payload, strict_map_key=False)
     except Exception as error:
-        if type(error) is TypeError:  # a list cannot be a key
+        if type(error) is TypeError:  # a map has an array as a key, and a list is not hashable
             return _decode_array_keys(payload)
         if _can_read(payload):
-            raise  # a signal handler raised it during unpacking
+            # The payload is valid, so the error came from elsewhere: a signal handler raised it
+            # while we were unpacking.
+            raise
         raise _unreadable(error, payload) from error
 
 
@@ -80,12 +83,12 @@ def to_key(key: Any) -> Any:
 
 
 def _unreadable(error: Exception, payload: Blob | memoryview) -> WireError:
-    # Invalid input raises ValueError, StackError, UnicodeDecodeError, TypeError, OverflowError …
+    """Return the WireError that explains why msgpack could not decode this payload."""
     if isinstance(error, UnicodeDecodeError):
         try:
             return WireError(find_problem(_decode_any_text(payload), _text_problem) or _NOT_UTF_8)
         except (ValueError, TypeError, RecursionError):
-            pass  # it has other faults, too
+            pass  # the payload has other faults too, so use the general message
     if isinstance(error, msgpack.StackError | RecursionError):
         return WireError("it is nested too deeply; send a flat list")
     return WireError(NOT_MSGPACK)
@@ -167,7 +170,8 @@ def decode_map(frame: Blob, bytes_max: int = HEADER_BYTES_MAX) -> dict[str, Any]
         raise WireError(f"{len(frame)} bytes, the limit is {bytes_max}")
     try:
         fields = msgpack.unpackb(frame, max_ext_len=0)
-    # Invalid input raises ValueError, StackError, UnicodeDecodeError, TypeError, OverflowError …
+    # Catch everything, because invalid input raises many types: ValueError, StackError,
+    # UnicodeDecodeError, TypeError, OverflowError and more.
     except Exception as error:
         raise WireError("not msgpack") from error
     if type(fields) is not dict:
@@ -180,7 +184,7 @@ def read_field(fields: Mapping[str, Any], name: str, kind: type, default: Any) -
     value = fields.get(name)
     if value is None:
         return default
-    if type(value) is not kind:  # not isinstance: True is an int
+    if type(value) is not kind:  # isinstance would accept True as an int
         raise WireError(f"{name} must be of type {kind.__name__}")
     return value
 

@@ -1,22 +1,27 @@
-"""The HTTP request and response that the gateway and the workers of an application exchange.
+"""The format of the HTTP requests and responses that the HTTP gateway exchanges, through the
+balancer, with the workers of a web application.
 
-Both are ordinary msgpack values. A response is the list ``[status, headers, body]``. If it is
-streamed, that list is the first chunk, and each further chunk has more bytes of the body. The
-chunk nil says that the body has ended, although the application has not.
+Both are ordinary msgpack values. A request is an ``HttpRequest``. A response is the list ``[status,
+headers, body]``. If the response is streamed, that list is the first chunk, and each further chunk
+has more bytes of the body. A chunk that is nil says that the body is complete, although the
+application is still running.
 
-For a request of ``version`` 2, the list may have the text of the status as a fourth item. A fifth
-item, true, says that the body ends with this first chunk. From version 3 on it may be false: the
-stream may then be silent for long, and the gateway asks for its chunks with ``silent``.
+The request's ``version`` tells the worker what the gateway understands. From version 2 on, the list
+may have a fourth item, the text of the status. It may also have a fifth item: true says that the
+body ends with this first chunk. From version 3 on, the fifth item may be false, which says that
+long pauses may come between the chunks. The gateway then asks for each chunk with ``silent``.
 
-A request with ``files`` lets a worker ask the gateway for temporary files, one on each connection
-to FILES_SOCKET. The gateway answers with a descriptor, or closes the connection. A FileRange may
-then stand for a later chunk, or in the list for the complete body. With ``takes_file``, a
-worker may instead send the descriptor of one file there, which gets the number FILE_OF_APP.
+Large bodies need not travel in messages. If a request has ``files``, which only the cluster's own
+workers get, the worker may connect to FILES_SOCKET and ask the gateway for one temporary file on
+each connection. The gateway answers with a file descriptor, or refuses by closing the connection. A
+FileRange may then take the place of a later chunk, or of the complete body in the list. If the
+request has ``takes_file``, the worker may also send the gateway the descriptor of one file of its
+own, which gets the number FILE_OF_APP.
 
-With ``version`` 2, a worker may also reply {"stream": "wait"}, nil before its answer, to ask
-whether the client still waits. The balancer sends the same for yes, and {"stream": "close"} for no.
-The attempt and its time limit go on. The order to close a stream may have ``remaining_ms``. Only
-the cluster's own workers get ``files``.
+From version 2 on, a worker that has no answer yet may ask whether the client is still waiting, by
+replying with the header {"stream": "wait"} and the value nil. The balancer sends the same message
+back for yes, and {"stream": "close"} for no. The question neither ends the attempt nor restarts its
+time limit. The order to close a stream may have a time limit, ``remaining_ms``.
 """
 
 import re
@@ -26,26 +31,30 @@ from typing import NotRequired, TypedDict
 
 VERSION = 3
 TELLS_VERSION = 3
-"""From this version on, the balancer tells a worker with lanes which clients have left."""
+"""From this version of a request on, the balancer tells a worker that runs several requests at once
+which of their clients have left, so that the worker need not keep asking."""
 
 FILES_SOCKET = "bodies.sock"
 TOKEN_BYTES = 16
 FILE_QUESTION = struct.Struct(f"!{TOKEN_BYTES}sQ")
-"""The request's token, and the size of a response that needs a file; 0 for the request's body."""
+"""A worker's message on FILES_SOCKET: the request's token, and the size of a response for which it
+wants a file. The size 0 asks for the file with the request's body."""
 FILE_ANSWER = struct.Struct("!I")
-"""The number of a file for a response."""
+"""The gateway's answer on FILES_SOCKET: the number by which a FileRange refers to the file."""
 
 FILE_OF_APP = 0xFFFFFFFF
-"""The number of the file that a worker has given to the gateway."""
+"""The file number that stands for the application's own file, which a worker has handed to the
+gateway."""
 
 FileRange = tuple[int, int, int]
-"""The number of a file, and the start and the size of bytes in it."""
+"""A part of a response that is in a file: the file's number, the offset and the size in bytes."""
 Headers = Sequence[Sequence[bytes]]
 """The name and the value of each header, in order."""
 
 
 class HttpRequest(TypedDict):
-    """A whole HTTP request. The keys that an ASGI scope has, too, mean the same."""
+    """A whole HTTP request. The keys that also occur in an ASGI scope have the same meaning
+    here."""
 
     method: str
     raw_path: bytes
@@ -56,7 +65,8 @@ class HttpRequest(TypedDict):
     server: tuple[str, int | None] | None
     headers: Headers
     body: NotRequired[bytes]
-    """Missing if the body is in a file, so that a worker that knows no files refuses it."""
+    """The request's body. If the body is in a file, this key is missing instead of empty, so that
+    an older worker that knows nothing of files refuses the request."""
     body_bytes: NotRequired[int]
     """The size of a body that is in a file."""
     files: NotRequired[tuple[bytes, bytes]]
@@ -65,7 +75,7 @@ class HttpRequest(TypedDict):
     """True if the worker may give the gateway a file to send."""
     version: NotRequired[int]
     root_path: NotRequired[str]
-    """The prefix that a trusted proxy has named."""
+    """The path prefix under which the application is served, if a trusted proxy has sent one."""
 
 
 METHOD_AND_PATH_BYTES = 256

@@ -1,29 +1,46 @@
-"""The messages between a balancer and a worker with lanes, on one DEALER and one ROUTER socket.
+"""The messages between a balancer and a worker that runs several requests at once.
 
-Each message begins with the number of its lane and an empty frame, like any envelope of REQ/REP.
-Each lane from 1 carries one request and then its reply, in the frames of ``worker_messages.py``.
-Only the order to cancel is sent out of turn. Lane 0 carries what concerns the whole process.
+Such a worker has lanes: numbered places for one request each. All lanes share one connection
+between a DEALER and a ROUTER socket. Each message begins with the number of its lane, as two
+big-endian bytes, and an empty frame, like any envelope of REQ/REP. Each lane from 1 on carries one
+request and then its reply, in the format of ``worker_messages.py``. Only the order to cancel is
+sent out of turn. Lane 0 carries the messages that concern the whole process.
 
-A lane's number has two big-endian bytes. These messages end with an empty frame, except for the
-reply to a ping:
+The following messages are a msgpack map and then an empty frame, except for the reply to a ping,
+which is only the map:
 
-    lane 0, to the worker    {"op": "ping"}, first. The reply is {"lanes": 64}, once a lane is free
-                             and, with a key, no cancelled request still runs.
-    lane 0, to the worker    {"op": "pulse"}, at least twice a second. The event loop sends it back.
-                             If the reply to the ping had "ended": true, its last frame has the
-                             lanes whose requests may have ended. Each of them is to send a chunk
-                             or a question, so that the balancer can tell it.
-    lane 0, from the worker  {"op": "blocked", "lane": 7}: that request blocks the loop.
-    lane 0, from the worker  {"op": "sized", "lane": 7}, before that lane's first chunk: its HTTP
-                             response has a known length, so a replacement of the worker waits.
-    lane 0, from the worker  {"op": "closing"} or "spoilt": new requests get {"status": 504}, nil.
-    lane 0, from the worker  {"op": "probe"}, while a pulse is overdue. It needs no answer: sending
-                             it shows whether the connection has closed.
-    lanes from 1             {"op": "cancel", "why": "late"} or "unneeded". The worker sends one
-                             last reply that is no chunk, unless it has sent that already.
+From the balancer, in lane 0:
 
-The question of a range for background work, {"op": "ping", "idle": true}, uses lane 0, too.
-The balancer ignores an "op" in lane 0 that it does not know.
+    {"op": "ping"}      The first message. The worker replies with its number of lanes, such as
+                        {"lanes": 64}, once a lane is free. A worker with a key also waits until no
+                        cancelled request is still running.
+    {"op": "pulse"}     A heartbeat, at least twice a second, which the worker's event loop sends
+                        back. If the reply to the ping had "ended": true, the last frame is not
+                        empty but lists the lanes whose requests may have ended. The worker is to
+                        send a chunk or a "wait" question in each of these lanes, because the
+                        balancer can close a request only in answer to such a message.
+    {"op": "ping", "idle": true}
+                        Asks whether the worker has background work, before an idle worker is
+                        stopped to scale its pool down.
+
+From the worker, in lane 0. The balancer ignores an "op" that it does not know.
+
+    {"op": "blocked", "lane": 7}
+                        The request in that lane is blocking the worker's event loop.
+    {"op": "sized", "lane": 7}
+                        Sent before that lane's first chunk. Its HTTP response has a known length,
+                        so it is no endless stream, and replacing the worker waits for it.
+    {"op": "closing"}, {"op": "spoilt"}
+                        The worker is stopping, or its handler has asked for its replacement. It
+                        answers new requests with {"status": 504} and nil, without running them.
+    {"op": "probe"}     Sent while the balancer's pulse is overdue. It needs no answer: sending it
+                        shows the worker whether the connection has closed.
+
+From the balancer, in the lane of a request:
+
+    {"op": "cancel", "why": "late"}, or "why": "unneeded"
+                        The worker is to stop the request and send one last reply that is not a
+                        chunk, unless it has already sent that.
 """
 
 from collections.abc import Sequence
@@ -35,23 +52,28 @@ from balancer.wire.encoding import Blob, WireError, decode_map
 from balancer.wire.size_limits import HEADER_BYTES_MAX, LANES_MAX
 
 MESSAGES_MAX = 4 * LANES_MAX
-"""The high-water mark of both sockets. No lane has more than three messages under way."""
+"""The most messages that each of the two sockets queues (its high-water mark). That is enough,
+because no lane has more than three messages under way."""
 IDENTITY = b"failover-cluster lanes"
-"""The routing id by which a worker without a key tells in its handshake that it has lanes."""
+"""The routing id of a worker that has lanes. On an unencrypted connection, the balancer sees it in
+the handshake, and so knows that the worker has lanes."""
 GREETING_END = b"lanes"
-"""With a key, the supervisor tells that at the end of its ZMTP greeting, which libzmq ignores."""
+"""On an encrypted connection, the worker's supervisor announces lanes by ending its ZeroMQ greeting
+with these bytes, which libzmq ignores."""
 PROCESS = bytes(2)
-"""The frame of lane 0."""
+"""The first frame of a message in lane 0, which concerns the whole process."""
 
 PULSE = [msgpack.packb({"op": "pulse"}), b""]
-"""The balancer's question whether the worker's event loop runs, and the answer."""
+"""The heartbeat by which the balancer checks that the worker's event loop runs. The worker answers
+with the same message."""
 PROBE = [msgpack.packb({"op": "probe"}), b""]
 CANCEL_LATE = [msgpack.packb({"op": "cancel", "why": "late"}), b""]
 CANCEL_UNNEEDED = [msgpack.packb({"op": "cancel", "why": "unneeded"}), b""]
 
 
 class Notice(NamedTuple):
-    """What a worker says in lane 0: "pulse", "blocked", "sized", "closing" or "spoilt"."""
+    """A message that a worker sends in lane 0. ``op`` is "pulse", "blocked", "sized", "closing" or
+    "spoilt"; the top of this file explains them."""
 
     op: str
     lane: int = 0
@@ -68,7 +90,8 @@ def lane_of(frame: Blob) -> int:
 
 
 def encode_pulse(ended: Sequence[int]) -> list[bytes]:
-    """Encode a pulse with as many lanes as fit. The others get their turn in a later one."""
+    """Encode a pulse that names the lanes whose requests may have ended. If there are too many for
+    one frame, the rest have to wait for a later pulse."""
     return [PULSE[0], b"".join([lane_frame(lane) for lane in ended[: HEADER_BYTES_MAX // 2]])]
 
 
@@ -90,7 +113,8 @@ def decode_notice(frames: Sequence[Blob]) -> Notice:
 
 
 def encode_pong(lanes: int) -> bytes:
-    """Encode the reply to a ping. It offers no batches."""
+    """Encode a worker's reply to a ping. It gives the number of lanes, and asks that pulses name
+    the lanes whose requests may have ended. A worker with lanes does not offer to take batches."""
     packed: bytes = msgpack.packb({"lanes": lanes, "ended": True})
     return packed
 

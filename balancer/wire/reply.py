@@ -43,7 +43,12 @@ class Reply:
 
 
 class _UsualReply:
-    """Makes a ``Reply`` in a quarter of the time, because a frozen class assigns slowly."""
+    """A faster way to create a ``Reply`` that has only the usual four fields.
+
+    A frozen dataclass sets each field slowly, through ``object.__setattr__``. This class has the
+    same slots, sets them directly, and then turns itself into a ``Reply``. That takes a quarter of
+    the time.
+    """
 
     __slots__ = Reply.__slots__
 
@@ -62,13 +67,17 @@ _TEXTS = ("error", "reason", "error_type", "traceback")
 
 
 ReadTyped = Callable[[bytes, memoryview], Any]
-"""Returns the value for packed types and a packed body, or raises WireError."""
+"""A function that decodes a result together with its Python types. It gets the packed description
+of the types and the packed body, and raises WireError if they are invalid."""
 
 
 def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
-    """Decode a reply of the balancer. Raise WireError if it is invalid, which only a broken peer
-    causes. If only the worker's value is invalid, return an error that names the worker. Without
-    ``read_typed`` the body is a plain value."""
+    """Decode a reply of the balancer.
+
+    Raise WireError if the reply is invalid, which happens only with a broken peer. If only the
+    worker's result in it is invalid, return a 502 reply that names the worker. ``read_typed``
+    restores the Python types of the result; without it, the result is a plain msgpack value.
+    """
     if frame[1:_FIRST_KEY_END] == TYPES_KEY:
         fields = _decode_body_apart(frame, read_typed)
     else:
@@ -120,11 +129,11 @@ class Welcome:
     """What the balancer tells a client that connects: the cluster's id and its limits."""
 
     cluster_run_id: str = ""
-    """The id of the cluster run. Empty if the answer has none."""
+    """The id of this run of the cluster. Empty if the balancer has sent none."""
     max_body: int | None = None
-    """In bytes. None if the answer has none."""
+    """The size limit for requests in bytes. None if the balancer has sent none."""
     deadline_s: float = 0.0
-    """The time of a request without a timeout. 0 if the answer has none."""
+    """The total time for a request that sets no timeout. 0 if the balancer has sent none."""
     is_ready: bool = True
 
 

@@ -25,8 +25,9 @@ def encode_answer(
     sticky: Sticky | None = None,
     request_name: str = "",
 ) -> bytes:
-    """Encode the client's reply from a worker's reply. The result is copied, not decoded. Only an
-    error has ``request_name``, the request's id in the log."""
+    """Encode the reply to a client from a worker's reply. The worker's result is copied into it
+    without being decoded. ``request_name``, the request's id in the log, is included only in an
+    error."""
     value = reply.value
     if reply.status == 200 and not tried and id is None and value[0] != MARK:
         head, tail = _around_body(worker, attempts, sticky)
@@ -36,7 +37,8 @@ def encode_answer(
     else:
         reason = "handler_error" if reply.status == 500 else Reason.MALFORMED.value
         fields = {"status": reply.status, "error": reply.error, "reason": reason}
-        fields["may_have_run"] = reply.status == 500  # it has run: the handler raised
+        # A 500 means that the handler has run, and has raised an exception.
+        fields["may_have_run"] = reply.status == 500
         if isinstance(reply, HandlerRaised):
             fields |= {"error_type": reply.error_type, "traceback": reply.traceback}
     fields |= {"worker": worker, "attempts": attempts} | _tried(tried) | _sticky(sticky)
@@ -45,7 +47,10 @@ def encode_answer(
     if reply.status >= 300:
         return bytes(msgpack.packb(fields | _request(request_name)))
     head, tail = _split(fields)
-    if value[0] == MARK:  # two pairs follow it: the types and the body
+    if value[0] == MARK:
+        # The value carries Python types (see typed_payload.py). After its first byte, it already
+        # has the two map entries "types" and "body". So count one more entry, and leave out our own
+        # key "body".
         return b"".join((bytes((head[0] + 1,)), memoryview(value)[1:], tail))
     return b"".join((head, value, tail))
 
@@ -57,10 +62,11 @@ def _around_body(worker: str, attempts: int, sticky: Sticky | None) -> tuple[byt
 
 
 def _split(fields: Mapping[str, Any]) -> tuple[bytes, bytes]:
-    """Pack the fields as a map with one more pair, ``body``. Return the bytes before and after its
-    value."""
+    """Pack the fields as a msgpack map with an additional first key, ``body``. Return the bytes
+    that come before the value of ``body``, and those that come after it."""
     packed = msgpack.packb(fields)
-    # The first byte of a map with up to 15 pairs contains their number. Count one pair more.
+    # The first byte of a msgpack map with up to 15 entries contains their number. Add one for
+    # "body".
     return bytes((packed[0] + 1,)) + _BODY_KEY, packed[1:]
 
 
@@ -115,7 +121,9 @@ def shorten(answer: bytes) -> bytes:
         if name == "body":
             try:
                 unpacker.skip()
-            except msgpack.StackError:  # msgpack packs one level more than it reads
+            except msgpack.StackError:
+                # msgpack can pack a value that is nested one level deeper than it can read. The
+                # fields after such a body are out of reach.
                 return encode_unread("", 1, None)
         else:
             fields[name] = unpacker.unpack()
@@ -133,7 +141,8 @@ def encode_welcome(
     is_ready: bool = True,
 ) -> bytes:
     """Encode what the balancer tells a client that connects: the id of this run of the cluster, the
-    size limit for requests, the deadline for calls without a timeout, and if it is not ready."""
+    size limit for requests, the total time for calls without a timeout, and whether the cluster is
+    ready."""
     body: dict[str, Any] = {"life": cluster_run_id}
     if not is_ready:
         body["ready"] = False
@@ -148,7 +157,8 @@ def encode_welcome(
 
 
 _DEADLINE_MAX_S = 1e9
-"""An integer of msgpack has no room for the milliseconds of much longer times."""
+"""The longest deadline that a client is told. In milliseconds, a much longer one would not fit into
+a msgpack integer."""
 
 
 def _request(name: str) -> dict[str, str]:

@@ -1,5 +1,8 @@
-"""The id of a request in logs, traces and ``current()``: ``3fa9c1-17``, or ``3fa9c1-17@order-4711``
-if its caller gave it an id, too."""
+"""Build and parse the name of a request, which identifies it in logs, traces and ``current()``.
+
+A name such as ``3fa9c1-17`` is the id of the balancer process (``boot``) and the request's number.
+If the caller has given the request an id of its own, that follows: ``3fa9c1-17@order-4711``.
+"""
 
 import re
 
@@ -10,7 +13,8 @@ _UNSAFE, _ESCAPED = rb"[^\w.=+:-]", rb"%([0-9A-F]{2})"
 
 
 def suffix_for(caller_id: str) -> str:
-    """Return what follows the balancer's id. It is safe in a log line and in a file name."""
+    """Return the end of a request's name for this caller's id: "@" and the id, percent-encoded so
+    that it is safe in a log line and in a file name."""
     text = caller_id[:CALLER_ID_CHARACTERS_MAX].encode(errors="replace")
     escaped = re.sub(_UNSAFE, lambda found: b"%%%02X" % ord(found[0]), text)
     return _SEPARATOR + escaped[:CALLER_ID_CHARACTERS_MAX].decode()
@@ -24,12 +28,14 @@ def caller_id_in(name: str) -> str | None:
 
 
 def is_called(name: str, text: str) -> bool:
-    """Return True if the text is the name of a request, or one of the two ids in it."""
+    """Return True if ``text`` refers to the request with this name: it is the whole name, the
+    balancer's id in it, or the caller's id in it."""
     own, separator, callers = name.partition(_SEPARATOR)
     return text in (name, own) or (bool(separator) and suffix_for(text) == separator + callers)
 
 
 def number_in(name: str | None, boot: str) -> int | None:
-    """Return the number of a request, if the balancer with this ``boot`` id has given the name."""
+    """Return the request's number from its name. Return None if the name was not given by the
+    balancer process whose id is ``boot``."""
     found = re.fullmatch(r"([0-9a-f]*)-([0-9]{1,18})(@.*)?", name or "")
     return int(found[2]) if found and found[1] == boot else None

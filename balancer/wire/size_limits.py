@@ -1,24 +1,27 @@
-"""How large headers, frames and batches may be."""
+"""The size limits for headers, frames and batches."""
 
 HEADER_BYTES_MAX = 4096
 FRAME_BYTES_MAX_LEAST = 2 * HEADER_BYTES_MAX
-"""The handshake and the headers must fit, even if max_body is small."""
+"""The lowest value of the limit for a client's frames. The handshake and the headers must fit, even
+if ``max_body`` is very small."""
 LANES_MAX = 4096
 """The most requests that a worker takes at once."""
 BATCH_MAX = 1024
 """Most requests in one message between balancer and worker."""
 BATCH_ENTRY_BYTES_MAX = 1024
-"""By how much the header of a batch may grow for each request."""
+"""The room that each request adds to the size limit for the header of a batch."""
 EXCEPTION_BYTES_MAX = 64 * 1024
-"""The limit for the class and the traceback of a handler's exception, in place of max_body."""
+"""The size limit for the class name and the traceback of a handler's exception. ``max_body`` does
+not apply to them."""
 
 ROUTE_CHARACTERS_MAX = 200
-"""Workers do not get longer routes. No method has such a name, and the header of a batch must not
-become too long."""
+"""The longest route that is passed on to a worker; a request with a longer one arrives without a
+route. No method of a handler has so long a name, and the header of a batch must stay small."""
 
 
 def frame_bytes_max(max_body_bytes: int) -> int:
-    """Return the size of the largest frame that a client may send without being disconnected."""
+    """Return the size of the largest frame that the balancer keeps from a client. The content of a
+    larger frame is discarded."""
     return max(2 * max_body_bytes, FRAME_BYTES_MAX_LEAST)
 
 
@@ -28,5 +31,6 @@ def batch_header_bytes_max(count: int) -> int:
 
 
 def worker_frame_bytes_max(max_body_bytes: int) -> int:
-    """Return the size of the largest frame between balancer and worker. A batch header must fit."""
+    """Return the size of the largest frame between balancer and worker. The limit is at least that
+    of the header of the largest batch."""
     return max(2 * max_body_bytes, batch_header_bytes_max(BATCH_MAX))

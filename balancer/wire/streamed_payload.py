@@ -5,5 +5,5 @@ This module is not compiled, because mypyc cannot compile a class that inherits 
 
 
 class StreamedPayload(bytes):
-    """The payload of a request that wants its result in chunks. The class itself is the flag, so
-    other requests need no field for it."""
+    """The payload of a request that wants its result in chunks. Its type alone marks the request as
+    streamed, so that other requests need not carry a flag for that."""

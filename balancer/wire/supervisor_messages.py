@@ -1,8 +1,11 @@
 """A balancer's orders to the supervisor of a remote worker, and the worker's answers.
 
-The supervisor cannot decrypt, so an order goes to the worker on its encrypted link, between two
-other messages or in lane 0. The worker passes it on, and answers at once. Both messages are HEADER
-and a map. A balancer sends orders only if the supervisor's greeting says that it takes them.
+The supervisor is the process that starts and restarts a remote worker. It cannot decrypt the
+balancer's connection to the worker. So an order is sent to the worker itself, between two other
+messages, or in lane 0 if the worker has lanes (see ``lane_messages.py``). The worker passes the
+order on to its supervisor, and answers at once. An order and an answer each have two frames: HEADER
+and a msgpack map. A balancer sends orders only if the supervisor's greeting says that it takes
+them.
 """
 
 from collections.abc import Sequence
@@ -15,34 +18,39 @@ from balancer.wire.worker_messages import encode_error
 
 HEADER = msgpack.packb({"op": "supervise"})
 STOPPING_REPLY = encode_error(504, "the worker stops")
-"""The reply to a request that has crossed the end of the worker. It has not begun."""
+"""The reply to a request that arrives when the worker is already stopping. The handler has not been
+called."""
 
 
 class Order(NamedTuple):
-    """What the balancer wants. To repeat an order changes nothing."""
+    """What the balancer asks of a remote worker's supervisor. Sending the same order again has no
+    further effect."""
 
     max_requests: int = 0
     max_rss_bytes: int = 0
     memory_limit_bytes: int = 0
-    """The limits of the worker's pool, or 0."""
+    """This field and the two before it are the limits of the worker's pool. 0 means none."""
     test: str = ""
-    """A new text has the supervisor test the import of the code on its disk."""
+    """The id of an import test. When it changes, the supervisor tests whether the handler's code,
+    as it is on the disk now, can be imported."""
     test_timeout_s: float = 0.0
     must_restart: bool = False
-    """The worker gets no further request. It is to end, and the next one to start."""
+    """True if the worker is to end and be replaced by a new process. The balancer sends it no
+    further request."""
 
 
 class Answer(NamedTuple):
-    """The state of one worker process."""
+    """A worker's answer to an order: the state of its process."""
 
     is_limited: bool = False
-    """True if it has ``max_requests`` or ``max_rss``, from the order or as its own option."""
+    """True if the worker has a limit ``max_requests`` or ``max_rss``, from the order or from its
+    own options."""
     exceeded: str = ""
-    """Which of the two it has reached, as a text for the log."""
+    """A text for the log that says which of these limits the worker has reached. Empty if none."""
     tested: str = ""
-    """The ``test`` of the latest import that has ended."""
+    """The id (``Order.test``) of the latest import test that has finished."""
     error: str = ""
-    """Why that import has failed, if it has."""
+    """Why that import test has failed. Empty if it has succeeded."""
 
 
 _Message = TypeVar("_Message", Order, Answer)

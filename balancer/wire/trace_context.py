@@ -1,7 +1,11 @@
-"""W3C Trace Context on the wire, and the attempts that a worker records for a lost one.
+"""The fields that carry tracing data in messages: the W3C Trace Context, and lost attempts.
 
-A client's header has ``traceparent`` and ``tracestate``. A worker's header has both in the map
-``trace``, beside ``lost`` and ``lost_states``. As the standard asks, what is invalid is ignored.
+A lost attempt is one that ended without a reply, for example because its worker died. That worker
+cannot record the attempt's span, so the balancer passes the attempt to another worker, which does.
+
+The header of a client's request has ``traceparent`` and ``tracestate``. The header of a request to
+a worker has both in the map ``trace``, along with ``lost`` and ``lost_states`` for lost attempts.
+Invalid values are ignored, as the W3C standard asks.
 """
 
 import re
@@ -12,9 +16,9 @@ import msgpack
 
 Trace = Mapping[str, Any]
 TRACESTATE_CHARACTERS_MAX = 512
-"""The length that the standard asks to pass on."""
+"""The longest ``tracestate`` that is passed on. The standard asks for at least this length."""
 LOST_BYTES_MAX = 2048
-"""The room for lost attempts in one header."""
+"""The most bytes that lost attempts may take in the header of one request."""
 _TRACEPARENT = r"[0-9a-f]{2}-[0-9a-f]{32}-[0-9a-f]{16}-[0-9a-f]{2}(?=$|-)"
 
 
@@ -36,7 +40,8 @@ _LOST_TYPES = [str, str, str, int, str, str, int, int]
 
 
 def parent_in(fields: Trace | None) -> dict[str, str]:
-    """Return the valid ones of ``traceparent`` and ``tracestate``."""
+    """Return the trace context in these fields: ``traceparent``, and ``tracestate`` if that is
+    valid too. Return an empty dict if there is no valid ``traceparent``."""
     parent = fields.get("traceparent") if fields else None
     found = re.match(_TRACEPARENT, parent) if type(parent) is str else None
     if fields is None or found is None:
@@ -52,8 +57,11 @@ def size_bytes_of(lost: LostAttempt) -> int:
 
 
 def fields_for(lost: Sequence[LostAttempt]) -> dict[str, Any]:
-    """Return the fields of ``trace`` that carry these attempts. Each ``tracestate`` stands apart,
-    because older workers ignore a longer entry."""
+    """Return the fields of ``trace`` that carry these lost attempts to a worker.
+
+    The ``tracestate`` of each attempt goes into the separate list ``lost_states``, because older
+    workers would ignore an entry of ``lost`` that had one more item.
+    """
     fields: dict[str, Any] = {"lost": [one[: len(_LOST_TYPES)] for one in lost]}
     if any(one.tracestate for one in lost):
         fields["lost_states"] = [one.tracestate for one in lost]
@@ -61,7 +69,7 @@ def fields_for(lost: Sequence[LostAttempt]) -> dict[str, Any]:
 
 
 def lost_attempts_in(trace: Trace | None) -> list[LostAttempt]:
-    """Return the valid entries of ``lost``."""
+    """Return the lost attempts in the ``trace`` of a request. Invalid entries are skipped."""
     entries = trace.get("lost") if trace else None
     if trace is None or type(entries) is not list:
         return []

@@ -1,7 +1,9 @@
 """The format of a payload that carries the Python types of its values beside plain msgpack.
 
-It is the msgpack map ``{"types": bytes, "body": value}`` with MARK in place of the first byte. The
-balancer cuts it at known offsets and decodes neither part, so every peer can get the plain value.
+Such a payload is the msgpack map ``{"types": bytes, "body": value}``, with its first byte replaced
+by MARK. ``body`` is the plain msgpack value, and ``types`` describes its Python types. The balancer
+can cut the two apart at known offsets without decoding either. So it can give the plain value to a
+peer that knows nothing of types.
 """
 
 from typing import Any
@@ -9,7 +11,8 @@ from typing import Any
 from balancer.wire.encoding import Blob, WireError, decode_map
 
 MARK = 0xC1
-"""No msgpack value begins with this byte."""
+"""The first byte of a payload with types. No msgpack value begins with this byte, so such a payload
+cannot be mistaken for a plain one."""
 TYPES_KEY = b"\xa5types"
 _HEAD = bytes((MARK,)) + TYPES_KEY + b"\xc6"
 _TYPES_AT = len(_HEAD) + 4
@@ -49,7 +52,8 @@ def decode_task_header(header: Blob, bytes_max: int) -> dict[str, Any]:
 
 
 def join(types: object, plain: Blob) -> Blob:
-    """Attach a description of Python types to a msgpack payload. WireError if it is not bytes."""
+    """Attach a description of Python types to a plain msgpack payload. Return the payload unchanged
+    if ``types`` is None, and raise WireError if ``types`` is not bytes."""
     if types is None:
         return plain
     if not isinstance(types, bytes):

@@ -24,7 +24,8 @@ def _head(count: int) -> Struct:
 _OF_ONE, _OF_TWO = _head(1), _head(2)
 _ONE_AT, _TWO_AT = _OF_ONE.size, _OF_TWO.size
 pack_one, _unpack_one = _OF_ONE.pack, _OF_ONE.unpack_from
-"""Packs the head of a message with one frame, as almost all replies are: 1 and its length."""
+"""``pack_one(1, length)`` packs the head of a message with a single frame, which almost all replies
+are."""
 _pack_two, _unpack_two = _OF_TWO.pack, _OF_TWO.unpack_from
 
 
@@ -36,7 +37,8 @@ def encode_head(frames: Sequence[bytes]) -> bytes:
 
 def encode(frames: Sequence[bytes]) -> bytes:
     """Encode frames as one message for a Unix socket. They are copied, so they must be small."""
-    if len(frames) == 2:  # almost all tasks: this takes half the time
+    # A fast path for a header and a payload, as almost all requests have. It takes half the time.
+    if len(frames) == 2:
         first, second = frames
         return b"".join((_pack_two(2, len(first), len(second)), first, second))
     return b"".join((encode_head(frames), *frames))
@@ -58,9 +60,11 @@ class Assembler:
     def __init__(self, frame_bytes_max: int) -> None:
         self._frame_bytes_max = frame_bytes_max
         self._lengths: Sequence[int] = ()
-        """Frame lengths of the incomplete message, once its head is complete."""
+        """The lengths of the frames of the message that is being received. Empty until its head is
+        complete."""
         self._chunks: list[bytes] = []
-        """Received chunks of its frames or, before that, of its head."""
+        """The pieces received so far: of the message's head until that is complete, then of its
+        frames."""
         self._missing_bytes = 0
 
     def take(self, chunk: bytes) -> list[bytes] | None:
@@ -69,7 +73,8 @@ class Assembler:
         if not self._chunks:
             size_bytes = len(chunk)
             if size_bytes >= _TWO_AT:
-                # Most chunks are a complete reply or task. This takes a third of the time.
+                # A fast path: most reads return exactly one whole message of one or two frames.
+                # Decoding that here takes a third of the time.
                 count, first_bytes, second_bytes = _unpack_two(chunk)
                 end = _TWO_AT + first_bytes
                 if count == 2 and end + second_bytes == size_bytes:

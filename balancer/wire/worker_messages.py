@@ -1,7 +1,7 @@
 """Encode and decode the balancer's requests to workers, and encode the workers' replies.
 
-Every worker imports this module. Code that workers do not need, or that imports slowly, is in other
-modules.
+Every worker imports this module when it starts. To keep that quick, code that workers do not need,
+or that is slow to import, is in other modules.
 """
 
 import math
@@ -36,28 +36,32 @@ LONE_FRAMES_MAX = 2
 PING = [msgpack.packb({"op": "ping"}), b""]
 PONG_EACH = [msgpack.packb({"batch": "each"})]
 PONG_WHOLE = [msgpack.packb({"batch": "whole"})]
-"""Replies to a ping from a worker that supports batches. Its handler is called for each request, or
-once for the whole batch."""
+"""The replies to a ping from a worker that takes batches. PONG_EACH says that its handler is called
+for each request, PONG_WHOLE that it is called once for the whole batch."""
 PONG_ALONE = [msgpack.packb({})]
 """The reply to a ping from a worker that takes no batches."""
 IDLE_QUESTION = [msgpack.packb({"op": "ping", "idle": True}), b""]
-"""Asks a worker for its background work. An older worker answers it like any ping."""
+"""The message that asks an idle worker whether it has background work, such as running threads,
+that would be lost if it were stopped. An older worker answers it like any ping."""
 BACKGROUND_WORK_CHARACTERS_MAX = 200
 EMPTY_REPLY = [b""]
-"""The handler declined the request."""
+"""The reply by which a worker declines a request, so that it goes to another worker."""
 EXPIRED_REPLY = [msgpack.packb({"status": 504, "error": "expired before it began"}), b"\xc0"]
-"""The attempt's time was over before it began. No user code has run."""
+"""The reply to a request whose time was over before the worker could begin it. No user code has
+run."""
 
 DONE_REPLY = [msgpack.packb({"status": 204}), b"\xc0"]
-"""The handler completed, and it never returns a value."""
+"""The reply if a handler that never returns a value has completed its work."""
 RETURNED_NONE_REPLY = [msgpack.packb({"status": 404}), b"\xc0"]
-"""The handler ran and returned None, although it returns a value for other requests."""
+"""The reply if a handler has returned None, although it returns a value for other requests."""
 
 NEXT, CLOSE = "next", "close"
-"""What a worker is to do with a stream after BEGIN: take the next chunk, or end it."""
+"""The steps that the balancer can ask for in a stream that has begun: send the next chunk, or end
+the stream."""
 CHUNK_HEADER = msgpack.packb({"stream": "piece"})
 END_REPLY = [msgpack.packb({"stream": "end"}), b"\xc0"]
-"""The stream has ended, because the handler yields no more or because the client needs no more."""
+"""The reply that ends a stream, because the handler has no more chunks or the client wants no
+more."""
 WAIT = "wait"
 WAIT_MESSAGE = [msgpack.packb({"stream": WAIT}), b"\xc0"]
 """A worker's question whether the client of its request still waits. The balancer sends the same
@@ -65,7 +69,8 @@ message for yes, and that of ``encode_close`` for no."""
 
 Packer = msgpack.Packer
 _pack_header = Packer().pack
-"""Reusing a packer costs half of packb. Its buffer stays as large as its longest header."""
+"""Packs a header with a shared packer, which takes half the time of ``msgpack.packb``. The packer
+keeps a buffer as large as its largest value so far, so it is used only for headers."""
 _NIL = msgpack.packb(None)
 _BIN_32 = b"\xc6"
 
@@ -86,10 +91,13 @@ def encode_task(
     trace: Trace | None = None,
     is_deadline: bool = False,
 ) -> list[Any]:
-    """Encode one request for a worker. Pass ``expires_at`` only for the cluster's local workers,
-    which share the balancer's clock. They get a faster binary header, unless the request has a
-    route, a trace or earlier attempts that were ``declined``. ``is_deadline`` tells a worker with a
-    supervisor that the request is over after ``remaining_s``."""
+    """Encode one request for a worker.
+
+    Pass ``expires_at`` only for the cluster's local workers, which share the balancer's clock. They
+    get the faster binary header, unless the request is streamed, or has a route, a trace or earlier
+    attempts that were ``declined``. ``is_deadline`` tells a remote worker that the whole request is
+    over after ``remaining_s``, not only this attempt.
+    """
     is_streamed = type(payload) is StreamedPayload
     if expires_at is not None and route is None and not (declined or is_streamed or trace):
         flags = int(wants_time) | KEEPS_EMPTY * keeps_empty
@@ -112,7 +120,9 @@ def encode_task(
         header["stream"] = BEGIN
     elif wants_time:
         header["tell"] = True
-    if expires_at is None:  # the worker may know only plain msgpack
+    if expires_at is None:
+        # This is not one of the cluster's local workers, and it may know only plain msgpack. So
+        # move the payload's Python types into the header, where it can ignore them.
         types, plain = split(payload)
         if types is not None:
             return [Packer().pack({"types": types, **header}), plain]
@@ -120,7 +130,7 @@ def encode_task(
 
 
 def encode_ping(trace: Trace | None) -> list[bytes]:
-    """Encode the first message to a worker."""
+    """Encode the ping, the first message that the balancer sends to a worker."""
     return [msgpack.packb({"op": "ping", "trace": trace}), b""] if trace else PING
 
 
@@ -167,7 +177,9 @@ def encode_batch(
         fields["on_empty"] = "answer"
     if is_deadline:
         fields["is_deadline"] = True
-    if traces:  # beside the longest routes they may not fit, and the requests matter more
+    if traces:
+        # Together with very long routes, the traces may not fit into the header. Then leave them
+        # out, because delivering the requests matters more.
         with_traces = {**fields, "traces": traces}
         if len(_pack_header(with_traces)) <= batch_header_bytes_max(len(headers)):
             fields = with_traces
@@ -275,7 +287,7 @@ def _task(
     inline, because a call for each would cost more than the decoding."""
     if type(id) is not str:
         raise WireError("id must be of type str")
-    if type(attempt) is not int:  # not isinstance: True is an int
+    if type(attempt) is not int:  # isinstance would accept True as an int
         raise WireError("attempt must be of type int")
     if type(declined) is not int:
         raise WireError("declined must be of type int")
@@ -310,7 +322,7 @@ def encode_value(value: Any, new_packer: Any = Packer) -> list[bytes]:
     """Encode a handler's result. Raise TypeError, ValueError or OverflowError if msgpack cannot
     represent it."""
     if type(value) is bytes and len(value) >= LARGE_BYTES:
-        # The packer's result is the same, but it copies the value twice.
+        # The packer would give the same result, but it would copy the large value twice.
         return [encode_bytes([value])]
     # Do not reuse a packer here: it would keep as much memory as the largest result took.
     return [new_packer().pack(value)]
@@ -333,9 +345,11 @@ def encode_error(status: int, error: str) -> list[bytes]:
 
 
 def encode_exception(error: str, error_type: str, traceback: str) -> list[bytes]:
-    """Encode the reply for a handler's exception. Its class and traceback take the place of the
-    value, which older balancers ignore. The header has no room for them, least of all in a
-    batch."""
+    """Encode the reply for a handler's exception.
+
+    The exception's class and traceback are sent in the frame for the result, which older balancers
+    ignore in an error. They would not fit into the header, especially in a batch.
+    """
     details = {"error_type": error_type, "traceback": traceback}
     return [encode_error(500, error)[0], msgpack.packb(details, unicode_errors="replace")]
 
@@ -375,7 +389,8 @@ def _shortened(entry: dict[str, Any]) -> dict[str, Any]:
 
 
 _STR_BYTES = 2
-"""By how many bytes the head of a string of that size is longer than that of an empty string."""
+"""How many more bytes msgpack needs for the length of a shortened error text than for that of an
+empty string."""
 
 
 def mark_as_last(reply: list[bytes]) -> list[bytes]:
@@ -393,8 +408,9 @@ def encode_idle_answer(background_work: str) -> list[bytes]:
 
 
 def add_task_limits(pong: bytes, key: str, limits: Mapping[str, float]) -> bytes:
-    """Return the reply to a ping with the ``try_timeouts`` or the ``retries`` of tasks, if there
-    are any and they fit into a header."""
+    """Add limits that a handler's tasks declare for themselves to the reply to a ping, and return
+    it. ``key`` is "try_timeouts" or "retries". The reply stays unchanged if there are no limits, or
+    if they do not fit into a header."""
     if not limits:
         return pong
     packed: bytes = msgpack.packb({**msgpack.unpackb(pong), key: limits})
@@ -402,14 +418,19 @@ def add_task_limits(pong: bytes, key: str, limits: Mapping[str, float]) -> bytes
 
 
 KEY_REMOVED_REPLY = encode_error(401, "the key was removed from the key file")
-"""The task has not begun. The balancer connects again with another secret."""
+"""The reply to a request that came over a connection whose key has been removed from the key file.
+The handler has not been called. The balancer connects again with another key."""
 CLEANUP_TIMEOUT_S = 30.0
-"""For a ping and the end of a stream. They may close a generator, and may bring no time limit."""
+"""The time that a worker gets for a ping, or for the order to close a stream, if the message names
+no limit. Both may close a handler's generator, and so run user code that could hang."""
 
 
 def time_limit(frames: Sequence[Blob]) -> tuple[float, bool]:
-    """Return how many seconds a worker has to answer this message, infinite if it names no limit,
-    and whether its requests cannot run again after that. A stream that has begun never does."""
+    """Return how many seconds a worker has to answer this message, and whether that limit is final.
+
+    The time is infinite if the message has no limit. A limit is final if the request will not be
+    run again after it, which is always so for a stream that has begun.
+    """
     fields = _header(frames)
     is_final = fields.get("is_deadline") is True or fields.get("stream") in (NEXT, CLOSE)
     return _time_limit_s(fields), is_final
@@ -428,12 +449,13 @@ def _time_limit_s(fields: dict[str, Any]) -> float:
 
 
 def holds_ping(frames: Sequence[Blob]) -> bool:
-    """Return True if the message is a ping of either kind."""
+    """Return True if the message is a ping: the ordinary one, or IDLE_QUESTION."""
     return len(frames) == 2 and not frames[1] and _header(frames).get("op") == "ping"
 
 
 def continues_stream(frames: Sequence[Blob]) -> bool:
-    """Return True if the message is about the request that the worker has open."""
+    """Return True if the message is a further step of the request that the worker already has (next
+    chunk, close or wait), and not a new request."""
     return len(frames) == 2 and _header(frames).get("stream") in (NEXT, CLOSE, WAIT)
 
 

@@ -32,13 +32,13 @@ _WITHOUT_VALUE = {
     404: WorkerReply(Outcome.NOTHING),
     504: _EXPIRED,
 }
-"""Replies without a value and without an error, by status."""
+"""The replies that carry neither a result nor an error text, by the status in their header."""
 UNKNOWN_WORK = "unknown, because the worker does not report it: upgrade failover-cluster there"
 
 
 @record
 class HandlerRaised(WorkerReply):
-    """The reply of a worker that tells the class and the traceback of its handler's exception."""
+    """A worker's reply that reports an exception of its handler, with its class and traceback."""
 
     error_type: str = ""
     traceback: str = ""
@@ -64,7 +64,8 @@ _PONGS = {kind.value: kind for kind in (Batching.EACH, Batching.WHOLE)}
 
 
 def decode_idle_answer(worker: WorkerId, frames: Sequence[Blob]) -> IdleAnswered:
-    """Decode a worker's reply to IDLE_QUESTION. Any other reply counts as background work."""
+    """Decode a worker's reply to IDLE_QUESTION, which asks whether it has background work. If the
+    reply does not say, as from an older worker, assume that it has."""
     text = _pong_fields(frames).get("background_work")
     if not isinstance(text, str):
         return IdleAnswered(worker, UNKNOWN_WORK)
@@ -81,9 +82,12 @@ def _pong_fields(frames: Sequence[Blob]) -> Mapping[str, Any]:
 def decode_worker_reply(
     frames: Sequence[Blob], max_body_bytes: int, is_trusted: bool
 ) -> WorkerReply:
-    """Decode a worker's reply as an answer, declined, invalid and so on. The msgpack from workers
-    of other programs is validated, because one invalid value would make the client's reply
-    unreadable."""
+    """Decode a worker's reply, and classify it: an answer, an empty reply, garbled and so on.
+
+    Unless the worker ``is_trusted``, its result is checked to be valid msgpack. The result is
+    copied into the client's reply undecoded, so an invalid one would make that whole reply
+    unreadable.
+    """
     value = frames[-1]
     if len(frames) > 2:
         return _GARBLED
@@ -126,8 +130,11 @@ def decode_batch_reply(
 
 
 def _fits(reply: WorkerReply, value: Blob, max_body_bytes: int) -> bool:
-    """Return True if a reply is within ``max_body``. A traceback does not count: its reply would
-    be invalid, and the handler would run again on another worker."""
+    """Return True if a reply's value is within ``max_body``, or is the traceback of an exception.
+
+    A traceback is exempt, because otherwise its reply would count as garbled, and the handler would
+    run again on another worker.
+    """
     return len(value) <= max_body_bytes or type(reply) is HandlerRaised
 
 
@@ -162,7 +169,7 @@ def _read_batch(
     fields: Mapping[str, Any], values: Sequence[Blob], is_trusted: bool
 ) -> list[WorkerReply]:
     count, entries = len(values), fields.get("batch")
-    if type(entries) is int and entries == count:  # not isinstance: True is an int
+    if type(entries) is int and entries == count:  # isinstance would accept True as an int
         if is_trusted and all(values):
             return [
                 WorkerReply(_ANSWER, 200, value if isinstance(value, bytes) else value.buffer)
@@ -217,7 +224,9 @@ def _read_error(fields: Any, value: Blob) -> WorkerReply:
 
 
 def _read_exception(error: str, value: Blob) -> WorkerReply:
-    """Read a handler's error. Older workers send nil as its value, and others may send anything."""
+    """Decode the reply for a handler's exception. If ``value`` does not hold its class and
+    traceback, keep only the error text: older workers send nil there, and workers of other programs
+    may send anything."""
     try:
         fields = decode_map(value, EXCEPTION_BYTES_MAX)
         error_type = read_field(fields, "error_type", str, "")
@@ -228,10 +237,11 @@ def _read_exception(error: str, value: Blob) -> WorkerReply:
 
 
 def _is_msgpack(value: bytes | memoryview) -> bool:
-    """Return True if this is exactly one msgpack value. The value is skipped, not built."""
+    """Return True if the bytes are exactly one msgpack value. The check skips over the value
+    without building Python objects."""
     unpacker = msgpack.Unpacker(max_buffer_size=1 + len(value))
-    # Check it as the only element of an array, because it is one level deeper in the client's
-    # reply, too.
+    # Wrap the value in an array of one element. It will be nested one level deeper in the client's
+    # reply too, and must not exceed msgpack's limit for nesting there.
     unpacker.feed(b"\x91")
     unpacker.feed(value)
     try:

@@ -15,7 +15,9 @@ class Certificate:
         self._paths = chain_path, key_path
         for flag, path in zip(("--tls-cert", "--tls-key"), self._paths, strict=True):
             if not os.path.isfile(path) or not os.access(path, os.R_OK):
-                shown = "PEM text" if "-----BEGIN" in path else path  # it may be the private key
+                # The user may have given the content of a file instead of its path. That may be the
+                # private key, so it must not appear in the error.
+                shown = "PEM text" if "-----BEGIN" in path else path
                 raise ValueError(f"cannot read {shown}: give {flag} the path of a PEM file")
             if os.path.getsize(path) > FILE_BYTES_MAX:
                 raise ValueError(f"{path} is too large: give {flag} the path of a PEM file")
@@ -39,7 +41,8 @@ class Certificate:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.options |= ssl.OP_NO_RENEGOTIATION
         try:
-            context.load_cert_chain(*self._paths, password="")  # or OpenSSL asks at the terminal
+            # Pass an empty password, or OpenSSL would ask for one at the terminal.
+            context.load_cert_chain(*self._paths, password="")
         except OSError:
             raise ValueError(
                 f"{' and '.join(self._paths)} are not a certificate and its private key: "

@@ -17,7 +17,8 @@ from balancer.text.run_and_install_commands import how_to_install
 
 _DOMAIN = b"failover-cluster"
 _ZAP_ADDRESS = "inproc://zeromq.zap.01"
-"""Where libzmq asks whether a peer may connect (https://rfc.zeromq.org/spec/27/)."""
+"""The address at which libzmq asks the application whether a peer may connect, in its
+authentication protocol ZAP (https://rfc.zeromq.org/spec/27/)."""
 SELF_TEST_TIMEOUT_S = 10.0
 _ACCEPTED = zmq.EVENT_HANDSHAKE_SUCCEEDED
 _REFUSED = zmq.EVENT_HANDSHAKE_FAILED_AUTH
@@ -63,7 +64,9 @@ class Authenticator:
         self._socket = context.socket(zmq.REP)
         self._socket.linger = 0
         self._socket.bind(_ZAP_ADDRESS)
-        self.answer()  # the descriptor signals only after an empty read
+        # ZeroMQ signals new messages on the descriptor only after a read has found none, so read
+        # once now.
+        self.answer()
 
     def fileno(self) -> int:
         return int(self._socket.fileno())
@@ -85,7 +88,8 @@ class Authenticator:
 
 
 class Unprotected(Exception):
-    """Raised if the installed libzmq fails the self-test of encryption. The text says the fix."""
+    """Raised if the installed libzmq fails the self-test of its encryption. The message says how to
+    fix that."""
 
 
 def prove_protection(context: zmq.SyncContext, authenticator: Authenticator, secret: bytes) -> None:

@@ -3,9 +3,10 @@
 A line is ``curve1 SECRET``, with a Curve25519 secret key as 40 characters of Z85. Empty lines and
 lines that begin with ``#`` are ignored.
 
-A second line serves to change the key. Clients move to the new key when it is added; their open
-calls and streams keep the old connection. The balancer's connections to workers move when the old
-key is removed. A worker closes its other connections with the old key after 2 s.
+The file may have a second key, so that the key can be changed while the cluster runs. Clients
+switch to the new key as soon as it is added; their open calls and streams stay on the old
+connection. The balancer's connections to workers switch when the old key is removed. A worker
+closes any remaining connections that use the removed key after 2 s.
 """
 
 import os
@@ -24,11 +25,12 @@ _FIX = f"copy the cluster's key file there; if it has none yet, create one with 
 _CHECK_INTERVAL_S = 0.5
 _CHECKS_PER_LOG = 120
 _Z85 = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
-"""The digits of https://rfc.zeromq.org/spec/32/."""
+"""The 85 digits of Z85, ZeroMQ's text encoding for keys (https://rfc.zeromq.org/spec/32/)."""
 
 
 class KeyFileError(ValueError):
-    """The key file cannot be used. The text says the fix, and shows no secret."""
+    """Raised if the key file cannot be used. The message says how to fix that, and never contains a
+    secret."""
 
 
 class KeyFile:
@@ -42,8 +44,8 @@ class KeyFile:
         self._failed_checks = 0
 
     def secrets(self) -> tuple[bytes, ...]:
-        """Return the secrets that the file has now, in its order. While it is missing or half
-        written, return those that it had last."""
+        """Read the file again, and return its secrets in their order. If it is unusable at the
+        moment, for example missing or half written, return the secrets that it had last."""
         try:
             self._secrets, self._problem = read_secrets(self.path), ""
         except KeyFileError as error:
@@ -57,7 +59,8 @@ class KeyFile:
         ``after`` schedules a delayed call."""
         self.secrets()
         self._failed_checks = self._failed_checks + 1 if self._problem else 0
-        if self._failed_checks % _CHECKS_PER_LOG == 2:  # at the first, a copy may be under way
+        # Log at the second failed check, not at the first: the file may just be being replaced.
+        if self._failed_checks % _CHECKS_PER_LOG == 2:
             log(f"the previous keys stay valid: {self._problem}")
         after(_CHECK_INTERVAL_S, lambda: self.watch(after, log))
 
@@ -68,7 +71,8 @@ def format_line(secret: bytes) -> str:
 
 
 def create_key_file(path: str) -> None:
-    """Write a file with a new secret, without libzmq. Any 32 random bytes are a CURVE secret."""
+    """Write a key file with a new random secret. This needs no libzmq, because any 32 random bytes
+    are a valid CURVE secret."""
     groups = [int.from_bytes(os.urandom(4)) for _ in range(8)]
     digits = (_Z85[group // 85**place % 85] for group in groups for place in (4, 3, 2, 1, 0))
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
@@ -100,15 +104,17 @@ def _read_text(path: str) -> str:
             ) from None
         shown = excerpt(path, PATH_CHARACTERS_MAX)
         raise KeyFileError(f"cannot read the key file {shown} ({error.strerror}): {_FIX}") from None
-    if mode & (stat.S_IRWXO | stat.S_IWGRP):  # Kubernetes lets a group read its secrets
+    # A group may read the file, because Kubernetes mounts secrets that way.
+    if mode & (stat.S_IRWXO | stat.S_IWGRP):
         raise KeyFileError(f"other users can open the key file: run 'chmod 600 {path}'")
     is_utf16 = data.startswith((b"\xff\xfe", b"\xfe\xff"))
     return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
 
 
 def _may_show_secret(path: str) -> bool:
-    """Return True if the key file's path may be a secret that was given by mistake: it has a line
-    of a key file, or ends in characters that occur in keys but are rare in paths."""
+    """Return True if the supposed path of the key file may really be a key that was given by
+    mistake, and so must not appear in an error message. That is assumed if it contains the start of
+    a key line, or ends in characters that occur in keys but are rare in paths."""
     return f"{FORMAT} " in path or re.search(r"[]:+=^!*?&<>()[{}@%$#]", path[-40:]) is not None
 
 

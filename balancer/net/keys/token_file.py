@@ -34,7 +34,8 @@ def _read(path: str) -> bytes:
         with open(path, "rb") as file:
             return file.read(FILE_BYTES_MAX)
     except OSError as error:
-        # Not the path, because the user may have given the token in its place.
+        # Leave the path out of the message, because the user may have given the token itself
+        # instead of a path.
         raise ValueError(
             f"cannot read the token file ({error.strerror}): give --token the path of a file, "
             f"and create that with '{TOKEN_COMMAND}'"

@@ -1,7 +1,8 @@
 """Track ZeroMQ's encryption handshake (CURVE, https://rfc.zeromq.org/spec/26/), without I/O.
 
-libzmq does the cryptography, but cannot limit a handshake or accept two keys on one port. So we own
-the TCP connection, and pass the handshake on to one libzmq socket for each secret in turn.
+libzmq does the cryptography, but it cannot limit the time and size of a handshake, or accept two
+keys on one port. So our code accepts the TCP connection itself. It has one libzmq socket for each
+secret key, and relays the peer's handshake to one after the other until a socket accepts it.
 """
 
 from balancer.wire.encoding import WireError
@@ -13,21 +14,25 @@ _MECHANISM = b"CURVE".ljust(20, b"\0")
 _MECHANISM_END = _MECHANISM_AT + len(_MECHANISM)
 GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
 CLUSTER_GREETING = b"\xffbalancer\x7f" + GREETING[len(_SIGNATURE) :]
-"""A cluster's greeting to its clients, by which another cluster sees that it is no worker. ZeroMQ
-libraries ignore the eight letters."""
+"""The greeting that a cluster sends its clients. If another cluster is given this address as a
+worker by mistake, it recognizes the word "balancer". ZeroMQ libraries ignore these eight bytes."""
 FIRST_BYTES = _VERSION_AT + 1
-"""How much of our greeting makes a client send all of its own. With more, a client without a key
-could disconnect before it has named its mechanism."""
+"""How many bytes of our greeting are sent first. They are enough to make a client send its whole
+greeting. If we sent more, a client without a key could disconnect before it has named its security
+mechanism, and we could not log why it failed."""
 _HELLO_START = b"\x04\xc8\x05HELLO"
 OPENING_BYTES = len(GREETING) + 2 + 200
-"""A client's greeting and its HELLO command."""
+"""The size of what a CURVE client sends first: its greeting and its HELLO command."""
 REFUSAL = encode_command(b"ERROR", b"\x03400")
-"""libzmq reports this to its user as HANDSHAKE_FAILED_AUTH."""
+"""The command that refuses a client's key. The client's libzmq reports it as the event
+HANDSHAKE_FAILED_AUTH."""
 
 TIMEOUT_S = 5.0
-"""A handshake takes four round trips, and a satellite link has one of 600 ms."""
+"""The time limit for a handshake. It must allow four round trips, which take 600 ms each over a
+satellite link."""
 BYTES_MAX = 4096
-"""A handshake needs some 600 bytes, and more for an identity and other metadata."""
+"""The most bytes that a peer may send during its handshake. A handshake needs about 600, and more
+if it has an identity or other metadata."""
 
 TOO_SLOW = f"it did not complete its handshake within {TIMEOUT_S:g} s"
 TOO_LONG = f"it sent more than {BYTES_MAX} bytes before the end of its handshake"
@@ -44,15 +49,17 @@ class CurveHandshake:
     """Relays a peer's encryption handshake to one libzmq socket after another, each with its own
     secret key, until one accepts the peer.
 
-    Once ``has_opening``, connect to a socket and send it ``received``, and whatever the peer sends
-    later. Send the peer ``take_output()`` at the start and after each call, also if that raises
-    WireError with the cause of a refusal.
+    When ``has_opening`` is True, the caller connects to a libzmq socket and sends it ``received``,
+    and then whatever else the peer sends. At the start and after each method call, the caller sends
+    the peer ``take_output()``. It must do so even if the call has raised WireError, which says why
+    the peer is refused.
     """
 
     def __init__(self, greeting: bytes = GREETING) -> None:
         self._greeting = greeting
         self.received = b""
-        """All that the peer has sent."""
+        """All bytes that the peer has sent so far. They are replayed to each socket that is
+        tried."""
         self._from_socket = b""
         self._output = self._greeting[:FIRST_BYTES]
         self._taken_bytes = 0
@@ -75,7 +82,7 @@ class CurveHandshake:
         try:
             check_opening(self.received)
         except WireError:
-            self._output = self._greeting  # it tells the peer that CURVE is needed
+            self._output = self._greeting  # our whole greeting tells the peer that it needs CURVE
             raise
         if len(self.received) > BYTES_MAX:
             raise WireError(TOO_LONG)

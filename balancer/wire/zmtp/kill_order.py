@@ -1,13 +1,20 @@
-"""The order by which a balancer has a supervisor kill a remote worker that is busy.
+"""The order by which a balancer makes a supervisor kill a remote worker that is stuck in a request.
 
-Such a worker reads nothing, and its supervisor cannot decrypt. So the order has a connection of its
-own, and is a ZMTP greeting that ends with a token. The token is the random identity of the link
-whose request the worker runs. It was only ever sent encrypted, and that link is closed, so the
-order is of no use to anyone who reads it. The byte before the token says whether the handler may
-unwind. An older supervisor does not read that byte, and an older balancer leaves it zero.
+A remote worker runs under a supervisor process, which relays the worker's encrypted connection to
+the balancer (the link). The order cannot travel on the link: a busy worker reads nothing, and its
+supervisor cannot decrypt. So the balancer opens a new connection and sends a ZeroMQ greeting whose
+unused bytes end with a token.
 
-In the other direction, a supervisor can say little: MEMORY_NOTICE, STOP_NOTICE, and the
-flags in its greeting.
+The token is the random identity of the link whose request the worker is running. Until then it was
+only ever sent encrypted, and that link is already closed, so an eavesdropper gains nothing from the
+order.
+
+The byte before the token says whether the handler may unwind, that is, get an exception and run its
+cleanup before it is killed. An older supervisor ignores that byte, and an older balancer leaves it
+zero.
+
+Since it cannot encrypt either, a supervisor has only a few ways to tell the balancer anything:
+MEMORY_NOTICE, STOP_NOTICE, and the flags in its greeting.
 """
 
 import os
@@ -17,18 +24,25 @@ from balancer.wire.zmtp.zmtp_frames import encode_command
 
 TOKEN_BYTES = 24
 _PREFIX = b"kill"
-"""Tells a token from an identity that another program has chosen, which may be easy to guess."""
+"""The start of every token. It distinguishes a token from an identity that another program has
+chosen for its connection. Such an identity may be easy to guess, so it must not allow a kill."""
 _SIGNATURE = b"\xffkillable\x7f"
-"""ZeroMQ libraries ignore the eight bytes in the middle (https://rfc.zeromq.org/spec/37/)."""
+"""The first bytes of a supervisor's greeting, by which a balancer sees that it takes kill orders.
+ZeroMQ libraries ignore the eight bytes in the middle (https://rfc.zeromq.org/spec/37/)."""
 FLAGS_AT, TAKES_ORDERS, CANNOT_START = 40, 1, 2
-"""A byte in the filler of a supervisor's greeting, and its bits: it takes the orders of
-``supervisor_messages.py``; the latest start of its worker has failed."""
+"""The position of a byte of flags in the unused part of a supervisor's greeting, and its bits.
+TAKES_ORDERS: the supervisor takes the orders of ``supervisor_messages.py``. CANNOT_START: the
+latest start of its worker has failed."""
 _UNWIND_AT = len(GREETING) - TOKEN_BYTES - 1
 MEMORY_NOTICE = encode_command(b"ERROR", b"\x0cmemory_limit")
-"""The last bytes on a link whose worker was killed for its memory. They are not encrypted, so
-libzmq closes the link and reports an unexpected command. That only changes the text of an error."""
+"""What a supervisor sends last on a link whose worker it has killed for using too much memory.
+
+These bytes are not encrypted, so the balancer's libzmq closes the link and reports an unexpected
+command. The balancer recognizes the notice by that report, and uses it only for an error text.
+"""
 STOP_NOTICE = encode_command(b"MESSAGE", b"")
-"""The same for a worker that has stopped in order. libzmq reports a malformed message."""
+"""What a supervisor sends last on a link whose worker has stopped normally. The balancer's libzmq
+reports these unencrypted bytes as a malformed message, which identifies the notice."""
 
 
 def supervisor_greeting(*, cannot_start: bool = False) -> bytes:
@@ -45,7 +59,8 @@ def new_token() -> bytes:
 
 
 def encode_order(token: bytes, *, may_unwind: bool = False) -> bytes:
-    """Return the greeting that orders the kill of the worker that is busy for this token's link."""
+    """Return the greeting that orders a supervisor to kill its worker, if the worker is running a
+    request of the link that has this token."""
     return GREETING[:_UNWIND_AT] + bytes([may_unwind]) + token
 
 

@@ -1,8 +1,8 @@
 """Find out what listens at a worker's address, by a handshake in ZeroMQ's protocol (ZMTP).
 
-libzmq tells neither the version of a peer nor why a handshake failed. The versions are
-distinguished as in https://rfc.zeromq.org/spec/37/, "Backwards Interoperability". This module does
-no I/O: ``examine`` yields what to send and to read.
+libzmq reports neither the protocol version of a peer nor why a handshake failed, so the balancer
+runs a handshake of its own. The versions are distinguished as in https://rfc.zeromq.org/spec/37/,
+"Backwards Interoperability". This module does no I/O: ``examine`` yields what to send and to read.
 """
 
 from collections.abc import Generator
@@ -28,10 +28,12 @@ _SIGNATURE_BYTES = 10
 _COMMAND_BYTES_MAX = 64 * 1024
 _SOCKET_TYPES_2 = b"PAIR PUB SUB REQ REP DEALER ROUTER PULL PUSH XPUB XSUB".split()
 _IDENTITY_FLAGS_1 = (0x00, 0x7E)
-"""libzmq 2 sets the reserved bits."""
+"""The valid flags of the identity frame with which a peer of ZMTP 1 begins. 0x7E occurs because
+libzmq 2 sets the reserved bits."""
 _HTTP_LINE_END = b" / HTTP/1.0\r\n\r\n"
-"""Makes a request line of our signature. In every version of ZMTP it is too short for a message, so
-it does no harm to a worker that was only slow."""
+"""Sent to a peer that stays silent after our first bytes. Together they look like an HTTP request,
+so a web server answers and can be recognized. In every version of ZMTP these bytes are too few to
+complete a message, so they do not harm a worker that was only slow."""
 
 _CLOSED = "it closes the connection in the handshake: check that it is a REP socket"
 _SILENT = "it does not answer the handshake: it is frozen, or it is not ZeroMQ"
@@ -44,15 +46,17 @@ class Capabilities(NamedTuple):
     """What a worker's ZeroMQ library and its supervisor support."""
 
     sends_ready: bool
-    """It speaks ZMTP 3. Only then does libzmq report the end of the handshake."""
+    """True if the worker speaks ZMTP 3. Only then does libzmq report the end of the handshake."""
     answers_heartbeats: bool
     takes_kill_orders: bool = False
-    """Its supervisor kills it when the balancer orders that."""
+    """True if the worker has a supervisor that kills it when the balancer orders that."""
     has_lanes: bool = False
-    """It takes several requests at once."""
+    """True if the worker runs several requests at once, each in a so-called lane."""
     takes_orders: bool = False
-    """Its supervisor takes the limits of its pool, and restarts it on request."""
+    """True if the worker's supervisor accepts the limits of the pool from the balancer, and
+    restarts the worker on request."""
     cannot_start: bool = False
+    """True if the supervisor reports that the latest start of its worker has failed."""
 
 
 CURRENT = Capabilities(sends_ready=True, answers_heartbeats=True)
@@ -60,9 +64,11 @@ _BEFORE_ZMTP_3 = Capabilities(sends_ready=False, answers_heartbeats=False)
 
 
 class HandshakeStep(NamedTuple):
-    """One I/O step of the handshake with a worker, for the caller to perform: send ``to_send``,
-    then pass exactly ``read_bytes`` received bytes to ``examine``, or throw TimeoutError or
-    EOFError into it."""
+    """One I/O step of the handshake, which the generator ``examine`` yields to its caller.
+
+    The caller sends ``to_send``, reads exactly ``read_bytes``, and passes them back into the
+    generator. If reading fails, it throws TimeoutError or EOFError into the generator instead.
+    """
 
     read_bytes: int
     to_send: bytes = b""
@@ -72,9 +78,12 @@ class HandshakeStep(NamedTuple):
 def examine(
     has_key: bool = False, order: bytes = b""
 ) -> Generator[HandshakeStep, bytes, Capabilities]:
-    """Run a handshake with a worker, as a generator of Steps, and return its capabilities. Raise
-    WireError with the reason if the peer cannot be a worker. An ``order`` is the greeting of a
-    kill order, which replaces the usual one."""
+    """Run a handshake with a worker by yielding each ``HandshakeStep``, and return the worker's
+    capabilities. Raise WireError with the reason if the peer cannot be a worker.
+
+    ``has_key`` says that the worker must offer encryption. ``order``, if given, is a greeting from
+    ``kill_order.encode_order``, which is sent in place of the usual greeting.
+    """
     try:
         start = yield from _read_start()
         if has_key:
@@ -82,7 +91,7 @@ def examine(
         if start[0] != GREETING[0]:
             return (yield from _examine_1(start))
         if not (yield HandshakeStep(_SIGNATURE_BYTES - len(start)))[-1] & 1:
-            return _BEFORE_ZMTP_3  # version 1 with a long identity
+            return _BEFORE_ZMTP_3  # ZMTP 1: the 0xFF began the size of a long identity
         (major,) = yield HandshakeStep(1, GREETING[_SIGNATURE_BYTES : _SIGNATURE_BYTES + 1])
         return (yield from _examine_3() if major >= 3 else _examine_2())
     except TimeoutError:
@@ -95,13 +104,15 @@ def _read_start() -> Generator[HandshakeStep, bytes, bytes]:
     try:
         return (yield HandshakeStep(2, GREETING[:_SIGNATURE_BYTES]))
     except TimeoutError:
-        # Some web servers send nothing before the end of a request.
+        # Some web servers send nothing until a request is complete. Complete one, to tell a web
+        # server from a frozen worker.
         start = yield HandshakeStep(2, _HTTP_LINE_END)
         raise WireError(_HTTP if start == b"HT" else _SILENT) from None
 
 
 def _examine_curve(start: bytes, order: bytes) -> Generator[HandshakeStep, bytes, Capabilities]:
-    """Check that a worker offers encryption (CURVE). No key is tried, so it logs no refusal."""
+    """Check that a worker offers encryption (CURVE), and return its capabilities. Only the
+    greetings are exchanged and no key is tried, so the worker logs no refusal."""
     if start[0] != GREETING[0]:
         raise WireError(_HTTP if start == b"HT" else curve_handshake.NOT_CURVE)
     ours = order or curve_handshake.GREETING
@@ -112,10 +123,12 @@ def _examine_curve(start: bytes, order: bytes) -> Generator[HandshakeStep, bytes
         raise WireError(_CLUSTER)
     rest = ours[version_bytes:]
     try:
-        # libzmq disconnects at the last byte of a greeting with another mechanism, perhaps before
-        # it has named its own.
+        # Hold back the last byte of our greeting until we have the worker's. If the worker uses
+        # another security mechanism, its libzmq disconnects on that byte, perhaps before it has
+        # told us which mechanism it uses.
         theirs = yield HandshakeStep(len(rest), rest[:-1], OPTIONAL_TIMEOUT_S)
-        yield HandshakeStep(0, rest[-1:])  # so that a worker without a key can log the cause
+        # Now complete our greeting, so that a worker without a key can log the mismatch.
+        yield HandshakeStep(0, rest[-1:])
     except TimeoutError:
         theirs = yield HandshakeStep(len(rest), rest[-1:])
     curve_handshake.check_opening(start + theirs)
@@ -132,14 +145,13 @@ def _examine_curve(start: bytes, order: bytes) -> Generator[HandshakeStep, bytes
 
 def _examine_1(start: bytes) -> Generator[HandshakeStep, bytes, Capabilities]:
     """Check the handshake of a worker that speaks version 1 of ZeroMQ's protocol."""
-    if start in (b"HT", b"<h", b"<!"):  # an error page may come without a status line
+    if start in (b"HT", b"<h", b"<!"):  # a web server may send HTML without a status line
         raise WireError(_HTTP)
     size_bytes, flags = start
     if not size_bytes or flags not in _IDENTITY_FLAGS_1:
         raise WireError(_NOT_ZMTP)
-    if (yield HandshakeStep(size_bytes - 1)).startswith(
-        b"\0"
-    ):  # no socket can choose such an identity
+    # ZeroMQ does not let a socket choose an identity that begins with a zero byte.
+    if (yield HandshakeStep(size_bytes - 1)).startswith(b"\0"):
         raise WireError(_NOT_ZMTP)
     return _BEFORE_ZMTP_3
 
@@ -165,7 +177,9 @@ def _examine_3() -> Generator[HandshakeStep, bytes, Capabilities]:
     head, unsent = yield from _read_first(2, encode_ready(b"REQ"))
     ready = yield from _read_command(head)
     identity = _check_ready(ready)
-    # A cluster's handshake is that of any ROUTER socket, and its clients rely on each byte of it.
+    # The peer may be another cluster instead of a worker. A cluster's handshake is exactly that of
+    # a ROUTER socket, and must stay so for its clients. So ask with a special PING, to which only a
+    # cluster gives a special answer.
     is_like_cluster = minor >= 1 and encode_ready(b"ROUTER").endswith(ready)
     if is_like_cluster and (yield from _ping(unsent, CLUSTER_QUESTION)).endswith(CLUSTER_ANSWER):
         raise WireError(_CLUSTER)
@@ -177,7 +191,8 @@ def _examine_3() -> Generator[HandshakeStep, bytes, Capabilities]:
 
 
 def _ping(unsent: bytes, context: bytes = b"") -> Generator[HandshakeStep, bytes, bytes]:
-    """End the handshake and send a PING. Return the peer's next command, if one comes soon."""
+    """Send ``unsent``, the rest of our handshake, and then a PING. Return the peer's next command,
+    or empty bytes if none comes soon."""
     ping = encode_command(b"PING", bytes(2) + context)
     try:
         return (
@@ -190,9 +205,12 @@ def _ping(unsent: bytes, context: bytes = b"") -> Generator[HandshakeStep, bytes
 def _read_first(
     size_bytes: int, ours: bytes
 ) -> Generator[HandshakeStep, bytes, tuple[bytes, bytes]]:
-    """Read the worker's next handshake bytes, and send the balancer's (``ours``) first only if the
-    worker waits for them: one that rejects them would disconnect before it sends its own. Return
-    the bytes read, and those still unsent."""
+    """Read the worker's next handshake bytes, if possible before sending ``ours``.
+
+    A worker that rejects our bytes would disconnect before it has sent its own, and we would not
+    learn why. So ``ours`` is sent only if the worker turns out to wait for it. Return the bytes
+    that were read, and the bytes that are still to be sent.
+    """
     try:
         return (yield HandshakeStep(size_bytes, timeout_s=OPTIONAL_TIMEOUT_S)), ours
     except TimeoutError:

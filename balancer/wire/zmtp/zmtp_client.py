@@ -1,6 +1,8 @@
-"""The client's side of ZeroMQ's wire protocol (ZMTP), for a balancer of the same version.
+"""The client's side of ZeroMQ's wire protocol (ZMTP), for talking to a balancer of the same release
+as this code.
 
-Parts of this package use it in place of libzmq, which wakes threads of its own for each message.
+Our own clients use it in place of libzmq where they can. That is faster, because libzmq wakes
+threads of its own for each message.
 """
 
 from collections.abc import Sequence
@@ -24,7 +26,9 @@ OPENING = encode_opening(b"")
 
 
 def encode_message(frames: Sequence[bytes]) -> bytes:
-    if len(frames) == 4 and not frames[1]:  # a call, in a third of the time
+    # A fast path for the usual request: id, empty frame, header and payload. It takes a third of
+    # the time of the loop below.
+    if len(frames) == 4 and not frames[1]:
         id, _, header, payload = frames
         if len(id) | len(header) < SMALL_BYTES:
             last = FRAMING.write(0, len(payload))
@@ -43,7 +47,7 @@ class ReplyDecoder:
 
     def __init__(self, frames_max: int = _REPLY_FRAMES) -> None:
         self.is_ready = False
-        """The balancer has read our part of the handshake."""
+        """True once the balancer has completed the handshake, which shows that it has read ours."""
         self._greeting_bytes = len(GREETING)
         """How many bytes of the balancer's greeting are still to come."""
         self._decoder = Decoder(FRAMING, _REPLY_BYTES_MAX, frames_max)

@@ -1,7 +1,11 @@
 """Encode frames of ZeroMQ's wire protocol (ZMTP), and decode messages from a byte stream.
 
 A frame begins with a head: its flags and its size. Versions 3 (https://rfc.zeromq.org/spec/37/) and
-2 have the same heads; version 1 has others. ``zmtp_handshake`` finds out which version a peer uses.
+2 of the protocol have the same heads; version 1 has different ones. ``zmtp_handshake`` finds out
+which version a peer uses.
+
+A message begins with its envelope, the return address: the frames up to and including an empty
+frame. The reply must begin with the same envelope.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,11 +25,13 @@ from balancer.wire.encoding import LARGE_BYTES, WireError
 _TINY_BYTES = 4096
 
 Message = tuple[list[bytes], bytes]
-"""The frames, and the encoded envelope, which precedes the reply."""
+"""A decoded message: the list of its frames, and its envelope in encoded form, ready to be put
+before the reply."""
 
 
 MORE, _LONG, COMMAND = 1, 2, 4
-"""Flags: another frame of the message follows, the size has 8 bytes, the frame is a command."""
+"""The flags of a frame. MORE: another frame of the message follows. _LONG: the size has 8 bytes
+instead of 1. COMMAND: the frame is a protocol command, not a part of a message."""
 
 
 class Head(NamedTuple):
@@ -44,9 +50,11 @@ class Framing(NamedTuple):
     write: Callable[[int, int], bytes]
     read: Callable[[bytes, int], Head | None]
     has_short_heads: bool
-    """The head of a small frame has two bytes: flags and size."""
+    """True if the head of a small frame is a byte of flags followed by a byte of size, as from
+    version 2 on."""
     last_heads: Sequence[bytes]
-    """The heads of small frames that are the last of their message, by size."""
+    """Precomputed heads for the last frame of a message, indexed by the frame's size, for sizes
+    below SMALL_BYTES."""
 
 
 def _write_head(flags: int, size_bytes: int) -> bytes:
@@ -66,7 +74,7 @@ def _read_head(data: bytes, at: int) -> Head | None:
 
 
 def _write_old_head(flags: int, size_bytes: int) -> bytes:
-    size_bytes += 1  # the flags are counted
+    size_bytes += 1  # in version 1, the size includes the byte of flags
     if size_bytes < 255:
         return bytes((size_bytes, flags))
     return b"\xff" + size_bytes.to_bytes(8, "big") + bytes((flags,))
@@ -103,9 +111,12 @@ def split_field(data: bytes, length_bytes: int) -> tuple[bytes, bytes]:
 
 
 def _take_usual(data: bytes, at: int, most: int, messages: list[Message]) -> int:
-    """Decode small messages of the usual form on a fast path, and append them to ``messages``. That
-    form is a request id, an empty frame, perhaps a header, and a body. Return the position of the
-    first other message. This costs half of decoding one frame at a time."""
+    """Decode up to ``most`` small messages of the usual form, and append them to ``messages``.
+    Return the position in ``data`` at which decoding has stopped.
+
+    The usual form is a request id, an empty frame, perhaps a header, and a body. This fast path
+    takes half the time of decoding one frame at a time.
+    """
     end = len(data)
     for _ in range(most):
         if at + 1 >= end or data[at] != MORE or not data[at + 1]:
@@ -136,21 +147,25 @@ def _take_usual(data: bytes, at: int, most: int, messages: list[Message]) -> int
 
 _EMPTY_AND_LAST = b"\x01\x00\x00"
 _EMPTY_AND_MORE = b"\x01\x00\x01"
-"""The head of an empty frame, and the head without its size of the next one: the last, or not."""
+"""The three bytes that follow the request id in a usual message: the head of the empty frame, and
+the flags of the next frame, which is either the last (_EMPTY_AND_LAST) or not."""
 
 
 FRAMES_PER_MESSAGE = 16
-"""Most frames that ``take`` reads for each message wanted. Almost no message has more."""
+"""``take(most)`` reads at most this many frames for each of the ``most`` messages, so that a
+message with very many frames cannot make one call take long. Almost no message has more."""
 
 
 def _continues_envelope(frames: list[bytes], size_bytes: int) -> bool:
-    """Return True if the next frame may be part of an overlong return address (envelope)."""
+    """Return True if a frame beyond the usual number must be kept, because it may belong to an
+    envelope that is too long. The error reply needs the whole envelope to reach its client."""
     return len(frames) < RETURNED_FRAMES_MAX and size_bytes <= ENVELOPE_FRAME_BYTES_MAX
 
 
 class Decoder:
-    """Decodes messages: ``feed`` it received bytes and ``take`` complete messages. ``take`` raises
-    WireError for invalid data, once it has returned all messages before them."""
+    """Decodes ZeroMQ messages from a byte stream: ``feed`` it the received bytes, and ``take`` the
+    complete messages. On invalid data, ``take`` first returns all messages that came before it, and
+    then raises WireError."""
 
     __slots__ = (
         "_announced_bytes_max",
@@ -171,42 +186,43 @@ class Decoder:
     )
 
     def __init__(self, framing: Framing, frame_bytes_max: int, frames_max: int) -> None:
-        """Create a decoder of ZeroMQ messages that keeps at most ``frames_max`` frames of each, or
-        its whole return address. It discards frames above ``frame_bytes_max`` that span several
-        reads."""
+        """Create a decoder. It keeps only the first ``frames_max`` frames of a message, and further
+        ones only if they may belong to its envelope. It discards the content of a frame that is
+        larger than ``frame_bytes_max`` and arrives in several reads."""
         self.framing = framing
         self.commands: list[bytes] = []
-        """Commands received between messages. The caller removes them."""
+        """The protocol commands, such as PING, that have been received. The caller removes them."""
         self.missing_bytes = 0
-        """Number of bytes still missing of a large frame."""
+        """How many bytes of a partly received large frame have yet to arrive."""
         self.has_more = False
-        """The last ``take`` stopped at its limit, so there may be more messages."""
+        """True if the last ``take`` stopped at its limit, so that more messages may be waiting."""
         self._frame_bytes_max = frame_bytes_max
         self._announced_bytes_max = max(frame_bytes_max, CLAIM_BYTES_MAX)
         self._frames_max = frames_max
         self._data, self._at = b"", 0
-        """Received bytes, and the position up to which they were taken."""
+        """The received bytes, and the position up to which they have been decoded."""
         self._frames: list[bytes] = []
-        """Frames of the incomplete message."""
+        """The frames so far of the message that is being received."""
         self._chunks: list[bytes] = []
-        """Chunks of the incomplete large frame."""
+        """The pieces so far of the large frame that is being received."""
         self._is_last = self._is_kept = False
         """Whether the large frame is the last of its message, and whether its content is kept."""
         self._placeholders: list[bytes] = []
-        """Placeholders for the large frame if its content is discarded."""
+        """What is put into the message in place of the large frame, if its content is discarded."""
         self._done: list[Message] = []
-        """Complete messages that ended with a large frame."""
+        """Messages that ``feed`` has completed with a large frame, for the next ``take``."""
 
     def feed(self, data: bytes) -> None:
-        """Add received bytes. Take all complete messages first, because bytes that are left get
-        copied."""
+        """Add received bytes. Call ``take`` first until no message is left, because any bytes that
+        are not decoded yet have to be copied here."""
         if self.missing_bytes:
             data = self._feed_large(data)
         left = self._data[self._at :]
         self._data, self._at = left + data if left else data, 0
 
     def take(self, most: int) -> list[Message]:
-        """Return up to ``most`` complete messages. Protocol commands, such as PING, count too."""
+        """Return up to ``most`` complete messages. A protocol command, such as PING, also counts
+        towards ``most``, but is put into ``commands``."""
         messages, self._done = self._done, []
         room, frames_room = most - len(messages), FRAMES_PER_MESSAGE * most
         data, at, frames = self._data, self._at, self._frames
@@ -231,7 +247,7 @@ class Decoder:
                 except WireError:
                     if not messages:
                         raise
-                    room = 0  # so that the next call raises the error
+                    room = 0  # return the valid messages first; the next call raises
                     break
                 if head is None:
                     break
@@ -259,11 +275,15 @@ class Decoder:
                 frames.append(data[start:stop])
             if not flags:
                 messages.append((frames, envelope or self._envelope(frames)))
-                self._frames = frames = []  # a large frame looks at the frames before it
+                # Reset ``self._frames`` too, because the code for large frames reads it.
+                self._frames = frames = []
                 envelope = b""
                 begin, is_all_here = at, True
                 room -= 1
-            elif not frames[-1]:  # after a second empty frame, ``_envelope`` finds the end
+            elif not frames[-1]:
+                # An empty frame ends the envelope, which can be copied from ``data`` if it is there
+                # in one piece. Otherwise, or after a second empty frame, ``_envelope`` builds it
+                # when the message is complete.
                 envelope, is_all_here = data[begin:at] if is_all_here else b"", False
         self._at, self.has_more = at, room <= 0 or frames_room <= 0
         return messages
@@ -278,7 +298,8 @@ class Decoder:
         return head
 
     def _envelope(self, frames: list[bytes]) -> bytes:
-        """Encode the return address of a message that took several reads or has no body."""
+        """Find the envelope among a message's frames and encode it. This is the slow way, for a
+        message whose envelope could not be copied from the received bytes."""
         if any(frame is DISCARDED for frame in frames):
             return b""
         write = self.framing.write
@@ -294,7 +315,7 @@ class Decoder:
         """Return True while the rest of a frame that is too large is being discarded."""
         return self.missing_bytes > 0 and not self._is_kept
 
-    # --- large frames that arrive in chunks: joining the chunks each time would cost too much -----
+    # --- large frames: their pieces are collected in a list, and joined only once at the end -----
 
     def _begin_large(self, data: bytes, size_bytes: int, flags: int) -> None:
         self.missing_bytes = size_bytes - len(data)
@@ -320,7 +341,8 @@ class Decoder:
         chunk = data[: self.missing_bytes]
         self.missing_bytes -= len(chunk)
         if self._is_kept and len(chunk) < _TINY_BYTES and len(self._chunks[-1]) < _TINY_BYTES:
-            # Join tiny chunks: objects of a few bytes would take 20 times the size of the frame.
+            # Append a tiny piece to the previous one. If each piece of a few bytes were an object
+            # of its own, they would take 20 times the memory of the frame.
             self._chunks[-1] += chunk
         elif self._is_kept:
             self._chunks.append(chunk)

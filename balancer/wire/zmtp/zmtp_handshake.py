@@ -1,8 +1,9 @@
 """The balancer's side of ZeroMQ's handshake (ZMTP) with a client, as a ROUTER socket.
 
-The mechanism is NULL. Peers may use version 3.1 or 3.0 (https://rfc.zeromq.org/spec/37/ and 23),
-2.0 (15) or 1.0 (13). They are distinguished as described in 37, "Backwards Interoperability". A
-peer's identity (its routing id) is passed to ``on_identity``.
+The security mechanism is NULL, which means no encryption. A client may speak version 3.1, 3.0, 2.0
+or 1.0 of the protocol: specifications 37, 23, 15 and 13 at https://rfc.zeromq.org/spec/. The
+versions are told apart as specification 37 describes under "Backwards Interoperability". A client's
+identity (its routing id) is passed to ``on_identity``.
 """
 
 from collections.abc import Callable
@@ -20,20 +21,22 @@ from balancer.wire.zmtp.zmtp_frames import (
 )
 
 _SIGNATURE = b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f"
-"""A peer of version 1.0 reads this as an empty routing id."""
+"""The first bytes of our greeting. They suit every version: a peer of version 1.0, which has no
+greeting, reads them as an empty routing id."""
 _VERSION_AT = len(_SIGNATURE)
 _GREETING_BYTES, _GREETING_2_BYTES = 64, 12
 _MECHANISM = b"NULL".ljust(20, b"\0")
 _MECHANISM_AT = _VERSION_AT + 2
 GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
 _GREETING_2 = _SIGNATURE + b"\x03\x06" + b"\x00\x00"
-"""Our version, the number for ROUTER, and an empty routing id."""
+"""Our greeting to a peer of version 2.0: the signature, our version, the number of the socket type
+ROUTER, and an empty routing id."""
 _HTTP_METHODS = (b"GET ", b"POST ", b"HEAD ", b"PUT ", b"OPTIONS ", b"DELETE ", b"PATCH ", b"PRI ")
-"""HTTP/2, and so gRPC, begins with PRI."""
+"""The first bytes by which an HTTP client is recognized. HTTP/2, and so gRPC, begins with PRI."""
 _TLS_HANDSHAKE = b"\x16\x03"
 _SOCKET_TYPES = {b"REQ", b"DEALER", b"ROUTER"}
 _SOCKET_TYPES_2 = {3, 5, 6}
-"""The same socket types, by number."""
+"""The numbers by which version 2.0 names the socket types REQ, DEALER and ROUTER."""
 
 
 def _encode_property(name: bytes, value: bytes) -> bytes:
@@ -50,10 +53,12 @@ _READY = encode_ready(b"ROUTER")
 _IDENTITY_BYTES_MAX = 255
 _PING = b"\x04PING"
 _PING_CONTEXT_AT = len(_PING) + 2
-"""The context follows the time to live, which is in tenths of a second."""
+"""The position of the context in a PING: the bytes that the PONG must repeat. It follows the two
+bytes of the time to live, which is in tenths of a second."""
 _PING_CONTEXT_BYTES_MAX = 16
 CLUSTER_QUESTION, CLUSTER_ANSWER = b"a cluster?", b"a cluster"
-"""The contexts of a PING and of a cluster's PONG to it. Any other socket repeats the context."""
+"""A PING with the context CLUSTER_QUESTION asks whether its receiver is a cluster. A cluster
+answers with the context CLUSTER_ANSWER, while any other ZeroMQ socket repeats the question."""
 
 
 class Peer:
@@ -79,14 +84,17 @@ class Peer:
         """Start a handshake. Frames above ``frame_bytes_max`` are discarded, and only the first
         ``frames_max`` frames of a message are kept."""
         self.to_send = _SIGNATURE
-        """Greeting and commands to send. The caller removes them."""
+        """The bytes of the greeting and of commands that are to be sent. The caller removes
+        them."""
         self.is_ready = False
-        """The handshake is complete. Only messages and commands follow."""
+        """True once the handshake is complete. Only messages and commands follow then."""
         self.on_identity: Callable[[bytes], None] | None = None
         """Called with the client's identity, if it has one, before its first message."""
         self.on_time_to_live: Callable[[Peer, float], None] | None = None
-        """Called with this peer and the seconds within which a PING promises further data."""
+        """Called when a PING has a time to live, with this peer and that time in seconds. The
+        client promises to send more data within this time."""
         self.is_quiet_since_ping = False
+        """True if the last thing that the client has sent is a PING with a time to live."""
         self.framing = FRAMING
         """How to encode frames for this peer."""
         self._limits = frame_bytes_max, frames_max
@@ -94,7 +102,7 @@ class Peer:
         self._greeting = b""
         self._version = 0
         self._decoder: Decoder | None = None
-        """None during the greeting."""
+        """The decoder of the client's messages. None until its greeting has shown its version."""
 
     @property
     def missing_bytes(self) -> int:
@@ -139,7 +147,8 @@ class Peer:
             raise WireError(
                 "it disconnected at the greeting, perhaps because it needs CURVE or PLAIN"
             )
-        # libzmq may read our READY and disconnect before it has sent its own.
+        # A client of an unsuitable socket type may read our READY command and disconnect before it
+        # has sent its own, so we can only guess the cause.
         if self._version == 3 and not self.is_ready:
             raise WireError(
                 "it disconnected in the handshake, perhaps because its socket type is not REQ or "
@@ -211,7 +220,9 @@ class Peer:
             self.is_ready = True
         if self.is_ready:
             on_identity, self.on_identity = self.on_identity, None
-            if on_identity is not None and identity and identity[0]:  # not generated by libzmq
+            # An identity that begins with a zero byte was generated by libzmq, not chosen by the
+            # client, so it is ignored.
+            if on_identity is not None and identity and identity[0]:
                 on_identity(identity[:_IDENTITY_BYTES_MAX])
 
     def _answer_commands(self, decoder: Decoder) -> None:
@@ -239,7 +250,7 @@ def _read_ready(command: bytes) -> bytes:
         end = 4 + int.from_bytes(data[:4], "big")
         if len(data) < end:
             is_truncated = True
-            break  # use what precedes this
+            break  # use the properties that came before the truncated one
         value, data = data[4:end], data[end:]
         if name.lower() == b"socket-type":
             socket_type = value
@@ -247,7 +258,8 @@ def _read_ready(command: bytes) -> bytes:
             identity = value
     if socket_type is None and is_truncated:
         raise WireError("its READY command is truncated")
-    if socket_type is not None and socket_type not in _SOCKET_TYPES:  # optional in RFC 37
+    # A missing socket type is accepted, because specification 37 makes it optional.
+    if socket_type is not None and socket_type not in _SOCKET_TYPES:
         raise WireError(f"its socket type {_quoted(socket_type)} cannot send requests")
     return identity
 
