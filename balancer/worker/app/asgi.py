@@ -1,12 +1,14 @@
 """Serve an ASGI application on an event loop that runs from its startup to its shutdown.
 
-Each request is a task. The loop reads the lane when its descriptor is readable, and never waits in
-it. The lane is free when the response has ended. What follows then, such as a background task, runs
-beside later requests. With ``--concurrency``, ``in_lanes.py`` takes the place of ``AsgiLane``.
+The worker takes one request at a time, through a *lane*: the object that owns its sockets. The
+event loop reads the lane when its descriptor is readable, and never blocks on it. Each request runs
+as an asyncio task. The lane is free for the next request as soon as the response has ended.
+Whatever the application does after that, such as a background task, runs beside later requests.
+With ``--concurrency``, ``in_lanes.py`` takes the place of ``AsgiLane``.
 
-A task that the import or the factory starts runs on this loop, too. If one of them fails because no
-loop is running, the worker starts again and imports inside the loop. Work in the lifespan avoids
-that second start.
+A task that is started by the application's import, or by its factory function, runs on this loop,
+too. If the import or the factory fails because no loop is running, the worker starts again and
+imports inside the loop. An application avoids that second start by doing such work in its lifespan.
 """
 
 import asyncio
@@ -28,8 +30,9 @@ from balancer.worker.sockets.polls import DescriptorSet
 
 TASKS_SHARE_OF_GRACE = 0.8
 CLEANUP_SHARE_OF_GRACE = 0.1
-"""The shares of ``stop_grace`` for background tasks, and for the ``finally`` blocks of those that
-are then cancelled. The rest is for the application's shutdown."""
+"""When the worker stops, background tasks get the first share of ``stop_grace`` to finish. Those
+that are then cancelled get the second share for their ``finally`` blocks. The rest of the time is
+for the application's shutdown."""
 
 
 async def serve(app: AsgiApp, listen: Listen, stop_grace_s: float) -> None:
@@ -45,7 +48,9 @@ async def serve(app: AsgiApp, listen: Listen, stop_grace_s: float) -> None:
 async def running(
     app: AsgiApp, calls: set[asyncio.Task[None]], stop_grace_s: float
 ) -> AsyncIterator[dict[str, Any]]:
-    """Run the application's startup, and yield its state. Then end its ``calls`` and shut down."""
+    """Run the application's startup, and yield its lifespan state. At the end of the block, wait
+    for the tasks in ``calls``, cancel those that take too long, and run the application's shutdown.
+    """
     lifespan = Lifespan(app)
     await lifespan.announce("startup")
     try:
@@ -67,7 +72,8 @@ async def _end_background_tasks(calls: set[asyncio.Task[None]], stop_grace_s: fl
 
 
 class AsgiLane:
-    """Starts a call of the application for each request of one lane."""
+    """Reads requests from the worker's sockets, one at a time, and calls the application for
+    each."""
 
     def __init__(
         self,
@@ -77,13 +83,15 @@ class AsgiLane:
         setup: WorkerSetup,
         descriptor: int,
     ) -> None:
-        """``calls`` gets the tasks of the calls that have not ended."""
+        """Prepare to serve ``app``. The task of each call is kept in the set ``calls`` until it
+        ends, so that a worker that stops can wait for it."""
         self._app = app
         self._state = state
         self._calls = calls
         self._loop = asyncio.get_running_loop()
         self._context = copy_context()
-        """Each call gets a copy, so that none sees the context variables of another."""
+        """The context variables as they were at the start. Each call runs in a copy of them, so
+        that no call sees the variables of another."""
         self._lane = Lane(setup, partial(self._loop.call_soon_threadsafe, self._look))
         self._descriptor = descriptor
         self._is_reading = False
@@ -95,7 +103,9 @@ class AsgiLane:
         self._tick()
         try:
             await asyncio.shield(self._stopped)
-        except asyncio.CancelledError:  # the application has cancelled all tasks of its loop
+        except asyncio.CancelledError:
+            # The application has cancelled all tasks of its loop, and so this one, too. Keep
+            # serving.
             await self.serve()
         finally:
             self._timer.cancel()
@@ -111,11 +121,14 @@ class AsgiLane:
         exchange = self._lane.exchange
         if exchange is None or exchange.awaits_balancer:
             self._look()
-        else:  # no message is read before the reply, and the descriptor would stay readable
+        else:
+            # It is the worker's turn to reply, and it reads no message before it has done so. Stop
+            # watching the descriptor, which would stay readable and keep the loop spinning.
             self._set_reading(False)
 
     def _look(self) -> None:
-        """Take the messages that have come. An exception of the sockets ends the worker."""
+        """Handle the messages that have arrived, and start the next request if the lane is free. If
+        the sockets raise an exception, ``serve`` raises it, which ends the worker."""
         if self._stopped.done():
             return
         try:

@@ -1,10 +1,13 @@
-"""Pass an HTTP request to an ASGI application.
+"""Pass one HTTP request to an ASGI application, and its response to an ``Exchange``.
 
-Whatever ends a request early sets ``client_has_left`` in its exchange, and the application gets
-``http.disconnect``. Frameworks then cancel the task that sends. If that task were waiting in
-``send()``, the generator of the body would stay suspended, and its ``finally`` would wait for a
-garbage collection. So ``send()`` waits only if it must, and one that waits returns before
-``http.disconnect`` is given. The cancellation then arrives at an ``await`` of the application.
+The *exchange* carries the response to the balancer, whole or in chunks. Whatever ends a request
+early sets ``client_has_left`` in the exchange, and the application then gets ``http.disconnect``.
+
+Frameworks react to that message by cancelling the task that sends the body. If that task were
+waiting in our ``send()``, the generator of the body would stay suspended, and its ``finally`` would
+not run until a garbage collection. So ``send()`` waits only if it must, and a waiting ``send()``
+returns before ``http.disconnect`` is delivered. The cancellation then arrives at an ``await`` in
+the application's own code.
 """
 
 import asyncio
@@ -21,14 +24,16 @@ from balancer.worker.app.request_span import span_of
 from balancer.worker.handler import own_request
 
 ONE_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
-"""A request's body up to this size is one message. Some applications read only the first."""
+"""A request body up to this size is given to the application in a single ASGI message, because some
+applications read only the first message."""
 
 
 class AsgiCall:
     """One call of an ASGI application."""
 
     is_cancelled = False
-    """True if the balancer has cancelled the request, so that a CancelledError is no failure."""
+    """True if the balancer has cancelled the request. A CancelledError from the application is then
+    expected, and is not logged as a failure."""
 
     _body: BinaryIO
     _end_span: Callable[[], None]
@@ -39,7 +44,8 @@ class AsgiCall:
     _loop_hold: LoopHold | None = None
 
     def __init__(self, exchange: Exchange, look: Callable[[], None]) -> None:
-        """``look`` makes the lane take its messages, which it must do after each reply."""
+        """Prepare the call. ``look`` makes the worker handle the messages that have arrived from
+        the balancer. It must be called after each reply that is sent."""
         self._exchange = exchange
         self._look = look
         self._unread_bytes = body_bytes_of(exchange.request)
@@ -70,7 +76,8 @@ class AsgiCall:
             self._end()
 
     def advance(self) -> None:
-        """Take the balancer's message or the end of the lane, and wake the application."""
+        """Handle the balancer's next message, notice if the worker stops or has lost its balancer,
+        and wake the application if it waits in ``receive()`` or ``send()``."""
         exchange = self._exchange
         exchange.advance()
         exchange.check_lane()
@@ -79,8 +86,13 @@ class AsgiCall:
         self._wake()
 
     def break_silence(self, *, may_ask: bool = True, must_ask: bool = False) -> bool:
-        """Keep a silent response open, and find out whether its client has left. ``may_ask`` asks
-        only for an application that listens. Return True if a message was sent."""
+        """If the response has been silent for a while, send the balancer a message, whose answer
+        tells whether the client has left. Return True if a message was sent.
+
+        A stream sends an empty chunk, and server-sent events begin their stream for this. Any other
+        response can only send a question. With ``may_ask`` it does so if the application waits for
+        ``http.disconnect``, and with ``must_ask`` in any case.
+        """
         exchange = self._exchange
         headers = exchange.response.headers
         is_events = any(value.startswith(b"text/event-stream") for _, value in headers)
@@ -95,7 +107,9 @@ class AsgiCall:
             self._awaits_disconnect = True
             await self._wait()
             if self._exchange.client_has_left:
-                await asyncio.sleep(0)  # a waiting ``send()`` returns first
+                # Let a ``send()`` that is waiting return before the application sees the
+                # disconnect.
+                await asyncio.sleep(0)
         return {"type": "http.disconnect"}
 
     def _read_body(self) -> Message:
@@ -111,7 +125,9 @@ class AsgiCall:
         expected = "http.response.body" if response.status else "http.response.start"
         if kind != expected:
             if exchange.client_has_left:
-                return  # as in uvicorn; MCP's SSE transport begins a second response then
+                # Ignore a wrong message after the client has left, as uvicorn does. MCP's SSE
+                # transport begins a second response at that point.
+                return
             raise RuntimeError(f"expected the ASGI message {expected}, not {kind}")
         if not response.status:
             headers = [(bytes(name), bytes(value)) for name, value in message.get("headers", ())]
@@ -137,8 +153,8 @@ class AsgiCall:
             await self._pause(len(part))
 
     async def _pause(self, size_bytes: int) -> None:
-        """Wait while the client is too far behind. Also let the event loop run, if the application
-        does not do that itself."""
+        """Wait while too much of the response is unsent, because the client reads slowly. Also give
+        the event loop a turn if the application writes without ever awaiting anything else."""
         exchange = self._exchange
         hold = self._loop_hold = self._loop_hold or LoopHold()
         if exchange.client_has_left:
@@ -171,7 +187,8 @@ def scope_of(request: HttpRequest, state: dict[str, Any]) -> dict[str, Any]:
     client, server, raw_path = request["client"], request["server"], request["raw_path"]
     path = unquote(raw_path.decode(errors="replace"))
     prefix = request.get("root_path", "").rstrip("/")
-    if prefix and not f"{path}/".startswith(f"{prefix}/"):  # the proxy has removed it
+    # A proxy has removed the prefix from the path, but ASGI expects it there.
+    if prefix and not f"{path}/".startswith(f"{prefix}/"):
         path, raw_path = prefix + path, quote(prefix).encode() + raw_path
     return {
         "type": "http",

@@ -1,44 +1,41 @@
 """Answer the balancer with what an application writes: in one reply, or in the chunks of a stream.
 
-**Worker and balancer take turns** (``Turn``). The worker has the first. Each chunk or question that
-it sends gives the turn to the balancer. The balancer gives it back when the client has room for
-more, or has left. The worker's last reply ends the exchange. If the worker stops or has lost its
-balancer, no answer will come, and the exchange ends without a last reply. ::
+An *exchange* is all the messages between worker and balancer about one HTTP request. It uses the
+worker's sockets through a *lane*, which carries one request at a time. The *head* of a response is
+its status and its headers. A *part* is what the application writes in one call, and a *chunk* is
+one message of a stream, which may hold several parts.
 
-    WORKER --SENT--> BALANCER --ANSWERED--> WORKER
-    WORKER --FINISHED--> OVER <--ABANDONED-- BALANCER
+TURNS
 
-**The body goes out whole if it can** (``Body``). That frees the worker at once, and until then
-another worker can repeat the request. So a complete body that fits into one reply waits HOLD_S for
-the application's end. Any other body goes out as soon as the worker has the turn, and its first
-chunk makes the response a stream for good. A request that allows no stream gets one reply. ::
+BODY
 
-    EMPTY --WRITTEN--> HELD --FIRST_CHUNK--> STREAMING --LAST_CHUNK--> END_TOLD
-    EMPTY -----------------FIRST_CHUNK-----> STREAMING
+Each of these two states changes only as its table says. A missing entry is our bug, and raises
+KeyError.
 
-Each of the two changes only as its table says. A missing entry is our bug, and raises KeyError.
-Two facts are independent of them, and can become true at any time: ``is_ended``, which is about the
-application, and ``client_has_left``. An exchange that is ended may still have chunks to send.
+Two facts are independent of both states, and can become true at any time: ``is_ended``, which says
+that the application has finished, and ``client_has_left``. An exchange that is ended may still have
+chunks to send.
 
-With its turn, the worker sends the first of these that it has:
+When it has the turn, the worker sends the first of these that applies:
 
-1. The last reply, if the application has ended: the whole response or its error. In a stream, once
-   all parts are sent, the end or the error that has ended it. If the client has left, only the end.
-2. A chunk with the parts that are ready. Those that are written meanwhile make the next chunk.
-3. With ``tells_end_of_body``, the news that the body is complete although the application goes on.
-4. After a silence, an empty chunk. Before the response, a question whether the client still waits.
+- The last reply, if the application has ended: the whole response or its error. In a stream, the
+  last reply follows once all parts are sent, and is the end of the stream or the error that has
+  ended it. If the client has left, it is only the end.
+- A chunk with the parts that are ready. Parts that are written meanwhile make the next chunk.
+- With ``tells_end_of_body``, the news that the body is complete although the application goes on.
+- After a silence, an empty chunk, or if the response has not begun, a question whether the client
+  still waits. Only a call of ``break_silence`` sends these.
 
-The application's thread sends as it writes. If it is busy while parts wait, the ticker does. Only a
-call of ``break_silence`` sends the fourth.
+The application's thread sends as it writes. If that thread is busy while parts wait, the *ticker*
+sends them, which runs every TICK_S. So no part waits more than about 20 ms for a later one, unless
+native code holds the GIL. The head of server-sent events waits for half a second at most. The
+application has to wait while CHUNK_BYTES_MAX of its parts are unsent.
 
-No part waits more than about 20 ms for a later one, unless native code holds the GIL. The head of
-server-sent events waits for half a second at most. The application waits while it is
-CHUNK_BYTES_MAX ahead of the chunks that are under way.
-
-Parts that nobody reads are dropped, up to DROPPED_BYTES_MAX or the time of a request. The
-application then gets a BrokenPipeError, and the log says so. Until then, a HEAD for an endless WSGI
-stream holds its worker, and an ASGI call counts as a background task. A client that leaves after
-the complete body of a WSGI response has no effect.
+Parts that nobody will read, because the client has left or has its whole response, are dropped.
+After DROPPED_BYTES_MAX, or after the time limit of a request, the application gets a
+BrokenPipeError, and the log says so. Until then, a HEAD request for an endless WSGI stream keeps
+its worker busy, and an ASGI call counts as a background task. A client that leaves after the
+complete body of a WSGI response has no effect.
 """
 
 from contextlib import AbstractContextManager
@@ -64,14 +61,17 @@ from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
 from balancer.worker.temp_dir import TempDirOwner
 
 CHUNK_BYTES_MAX = 2 * 1024 * 1024
-"""An application waits while it is this far ahead of its client."""
+"""The largest chunk of a stream. An application has to wait while this many bytes of its response
+are unsent."""
 DROPPED_BYTES_MAX = 1024**3
 HOLD_S = TICK_S
 SILENCE_S = 0.25
 LOOK_INTERVAL_S = 0.001
-"""An application that writes many parts looks for the balancer's message only this often."""
+"""While the worker waits for the balancer's answer to a chunk, the application may write many small
+parts. ``write`` checks the sockets for that answer at most this often."""
 STOP_WAIT_S = 1.0
-"""How long a worker that stops waits for the answer to its question."""
+"""How long a stopping worker waits for the balancer's answer after it has asked whether the client
+still waits."""
 
 
 class Turn(StrEnum):
@@ -80,7 +80,7 @@ class Turn(StrEnum):
     WORKER = "worker"
     BALANCER = "balancer"
     OVER = "over"
-    """Nobody: the last reply has been sent, or nobody is left to get it."""
+    """The exchange has ended: the last reply has been sent, or no balancer is left to get it."""
 
 
 class TurnSignal(StrEnum):
@@ -97,27 +97,31 @@ TURN_TRANSITIONS: dict[Turn, dict[TurnSignal, Turn]] = {
 
 
 class Body(StrEnum):
-    """How far the body has got. One that goes out whole stays EMPTY or HELD to the end."""
+    """How far the sending of the response's body has got. A body that goes out in a single reply
+    stays EMPTY or HELD to the end."""
 
     EMPTY = "empty"
-    """Nothing is to be sent before the application ends."""
+    """The application has written nothing that must be sent before it ends."""
     HELD = "held"
-    """The application has written, and no chunk has been sent."""
+    """The application has written a part or the whole body, and no chunk has been sent yet."""
     STREAMING = "streaming"
     END_TOLD = "end told"
-    """Still a stream, but the client knows that it has the whole body."""
+    """The response is a stream, and the client has been told that the body is complete. The last
+    reply follows when the application ends."""
 
 
 class BodySignal(StrEnum):
     WRITTEN = "written"
-    """The first call of ``write`` or ``hold``."""
+    """The application has produced output: ``write`` or ``hold`` was called for the first time."""
     FIRST_CHUNK = "first chunk"
     LAST_CHUNK = "last chunk"
-    """A chunk says that the body is complete. It may be the first one, too."""
+    """The worker sends a chunk which says that the body is complete. That may be the first
+    chunk."""
 
 
 BODY_TRANSITIONS: dict[Body, dict[BodySignal, Body]] = {
-    # An EMPTY body begins a stream with its head alone, or if it is too large for one reply.
+    # A body goes from EMPTY straight to STREAMING if its head is sent before any part, or if the
+    # application has ended with a body that is too large for one reply.
     Body.EMPTY: {BodySignal.WRITTEN: Body.HELD, BodySignal.FIRST_CHUNK: Body.STREAMING},
     Body.HELD: {BodySignal.FIRST_CHUNK: Body.STREAMING},
     Body.STREAMING: {BodySignal.LAST_CHUNK: Body.END_TOLD},
@@ -142,13 +146,14 @@ class NoReader(BrokenPipeError):
 
 
 class StartsTicks(Protocol):
-    """Has an exchange advanced every TICK_S for as long as it has news."""
+    """The ticker of a lane. After ``start`` it calls the exchange's ``advance`` every TICK_S, for
+    as long as the exchange has something to send (``has_news``)."""
 
     def start(self) -> None: ...
 
 
 class Sockets(Protocol):
-    """What an exchange needs of its lane."""
+    """What an exchange needs in order to talk to the balancer. Each kind of lane provides it."""
 
     max_body_bytes: int
 
@@ -168,7 +173,8 @@ class Sockets(Protocol):
 class Exchange(TempDirOwner):
     """One request to an application, from its arrival until the worker's last reply to it.
 
-    Call the methods that change it with the lane's lock.
+    The ticker may run in another thread, so hold ``lock`` when you call a method that changes the
+    exchange.
     """
 
     _has_logged_no_reader = False
@@ -183,12 +189,17 @@ class Exchange(TempDirOwner):
         self.lock = lane.lock
         self.client_has_left = False
         self.is_ended = False
-        """The application needs the worker no longer."""
+        """True once the application has finished with this request, so that the last reply may be
+        sent. Background work of the application may still go on."""
         self.error_reply: list[bytes] | None = None
         self.tells_end_of_body = False
-        """True if the client is to be released before the application has ended."""
+        """True if the client is told that the body is complete as soon as it is, without waiting
+        for the application to end. WSGI needs this, because ``close()`` of a response may take
+        long."""
         self.may_be_silent = False
-        """True if a stream without a known length is to get long time limits."""
+        """True if the first chunk may tell the gateway that this stream can be silent for long, so
+        that the stream gets long time limits. This applies only to a response without a known
+        length."""
         self._lane = lane
         self.task = task
         self._may_stream = task.stream is not None
@@ -207,18 +218,24 @@ class Exchange(TempDirOwner):
 
     @property
     def is_at_endpoint(self) -> bool:
-        """False for a cluster's local worker, which alone gets times by the balancer's clock."""
+        """True if this worker is one of a pool's ``endpoints``, and False if the cluster has
+        started it on its own machine. Only a local worker shares the balancer's clock, and so gets
+        ``expires_at``."""
         return self.task.expires_at is None
 
     def current(self) -> Current:
         """Describe the request for ``balancer.current()``. Each chunk has its own deadline."""
         return owned_by(self, current_for(self.task, self._began_at))
 
-    # --- the application --------------------------------------------------------------------------
+    # --- called for the application
+    # -------------------------------------------------------------------
 
     def write(self, part: bytes) -> bool:
-        """Add a part to the body, and send what can be sent. Return True if the lane was used.
-        Raise NoReader above the limits for parts that nobody reads."""
+        """Add a part to the body, and send what can be sent.
+
+        Return True if this call has tried to read or write the lane's sockets. If nobody will read
+        the part, drop it, and raise NoReader once too much has been dropped.
+        """
         response, now = self.response, monotonic()
         if response.is_complete or self.client_has_left:
             self._drop(part, now)
@@ -237,7 +254,8 @@ class Exchange(TempDirOwner):
         return is_due
 
     def _drop(self, part: bytes, now: float) -> None:
-        """Count a part that nobody reads. Without a limit, an endless body would never end."""
+        """Count a part that nobody will read. Raise NoReader after too many bytes or too long a
+        time, because an application with an endless body would otherwise never stop."""
         limit_s = self.task.remaining_s or inf
         self._drop_until = min(self._drop_until, now + limit_s)
         self._dropped_bytes += len(part)
@@ -252,12 +270,18 @@ class Exchange(TempDirOwner):
             raise NoReader(problem)
 
     def write_file(self, start: int, size_bytes: int) -> None:
-        """Begin the body with bytes of the file that the gateway was given. Wait until they are
-        sent, because the next request may write the file anew."""
+        """Begin the body with a range of the file that was passed to the gateway with
+        ``give_file``.
+
+        Wait until the gateway has sent these bytes, because the application may overwrite the file
+        in its next request.
+        """
         self._send_and_wait(self._chunk())
         self.response.skip(size_bytes)
         self._send_and_wait([CHUNK_HEADER, *encode_value((FILE_OF_APP, start, size_bytes))])
-        self._send_and_wait(self._chunk())  # the gateway asks for one chunk ahead
+        # The gateway asks for each chunk while it still sends the previous one. So only its answer
+        # to this further chunk shows that the file has been sent.
+        self._send_and_wait(self._chunk())
 
     def _send_and_wait(self, chunk: list[bytes]) -> None:
         if not self.client_has_left:
@@ -266,7 +290,9 @@ class Exchange(TempDirOwner):
             self._receive(POLL_TIMEOUT_MS)
 
     def hold(self) -> None:
-        """Send the complete body after HOLD_S, unless the application has ended by then."""
+        """Note that the body is complete although the application goes on. Send it after HOLD_S,
+        unless the application ends before then, so that the whole response goes out in one reply.
+        """
         if self._body is _EMPTY:
             self._body = BODY_TRANSITIONS[self._body][_WRITTEN]
             self._held_until = monotonic() + HOLD_S
@@ -275,7 +301,8 @@ class Exchange(TempDirOwner):
         self._lane.ticker.start()
 
     def fail(self, error: BaseException) -> None:
-        """Log an exception of the application. It ends a response that is not complete."""
+        """Log an exception of the application. If the response is not complete yet, the exception
+        also becomes the error reply that ends it."""
         if isinstance(error, NoReader):
             return
         if self.is_ended or self.response.is_complete or self.error_reply is not None:
@@ -286,7 +313,7 @@ class Exchange(TempDirOwner):
         self.error_reply = reply_to_error(self.task, error)
 
     def end(self) -> None:
-        """Note that the application needs the worker no longer, and send what can be sent."""
+        """Note that the application has finished with this request, and send what can be sent."""
         self.is_ended = True
         self.advance()
         if self._turn is not _OVER:
@@ -294,12 +321,13 @@ class Exchange(TempDirOwner):
 
     @property
     def is_full(self) -> bool:
-        """True while the application must wait for its client."""
+        """True while CHUNK_BYTES_MAX of a stream are unsent, so that the application must wait."""
         return self.response.unsent_bytes >= CHUNK_BYTES_MAX and self._body in _IN_STREAM
 
     @property
     def has_news(self) -> bool:
-        """True if something waits for the worker's turn, or for the end of HOLD_S."""
+        """True if the worker has something to send, as soon as it has the turn or HOLD_S is
+        over."""
         if self._turn is _OVER or self.client_has_left:
             return False
         is_held = self._body is _HELD
@@ -309,10 +337,12 @@ class Exchange(TempDirOwner):
     def awaits_balancer(self) -> bool:
         return self._turn is _BALANCER
 
-    # --- the balancer -----------------------------------------------------------------------------
+    # --- messages to and from the balancer
+    # ------------------------------------------------------------
 
     def advance(self, timeout_ms: int = 0) -> None:
-        """Receive and reply until one side has nothing to say. Wait for one message at most."""
+        """Exchange messages with the balancer until the worker has nothing to send, or the balancer
+        has not answered yet. Only the first receive waits, for at most ``timeout_ms``."""
         while self._turn is _WORKER or (self._turn is _BALANCER and self._receive(timeout_ms)):
             if (last := self._last_reply()) is not None:
                 self._finish(_FINISHED, last)
@@ -323,11 +353,12 @@ class Exchange(TempDirOwner):
             timeout_ms = 0
 
     def break_silence(self, *, may_begin: bool = False, may_ask: bool = False) -> bool:
-        """After SILENCE_S, give the balancer its turn, so that it can tell if the client has left.
-        Return True if that was done.
+        """If the worker has sent nothing for SILENCE_S, send a message without content, and return
+        True. The balancer's answer then tells whether the client has left.
 
-        A stream sends an empty chunk, which also starts its time limit again. With ``may_begin``
-        the head does so. Otherwise the worker can only ask, and the time limit stays.
+        A stream sends an empty chunk, which also restarts its time limit. If the stream has not
+        begun, ``may_begin`` allows it to begin with its head. Failing that, ``may_ask`` allows a
+        question whether the client still waits, which does not restart the time limit.
         """
         is_silent = self._turn is _WORKER and monotonic() >= self.turn_changed_at + SILENCE_S
         if not is_silent or self.client_has_left or not self._may_stream:
@@ -342,14 +373,18 @@ class Exchange(TempDirOwner):
         return True
 
     def check_lane(self) -> None:
-        """Notice a stop or the loss of the balancer while the worker has the turn, and so waits for
-        no message. Either ends a stream. A request without a response can still be answered after a
-        stop. After the loss of the balancer its client has left, but it keeps its lane."""
+        """Notice that the worker stops or has lost its balancer, while it is the worker's turn.
+        During the balancer's turn, ``_receive`` notices that instead.
+
+        Either event ends a stream. A request that is no stream can still be answered after a stop.
+        After the loss of the balancer its client counts as gone, but the request keeps its lane
+        until the application ends.
+        """
         if self._turn is not _WORKER or self.client_has_left:
             return
         if self.is_stream and (self._lane.is_stopped or self._lane.has_lost_balancer):
             self._leave()
-            # Not END_REPLY, with which the client would take the response for complete.
+            # Do not send END_REPLY: the client would take the unfinished response for complete.
             self._finish(_FINISHED, worker_messages.RETURNED_NONE_REPLY)
         elif self._lane.has_lost_balancer:
             self._leave()
@@ -365,7 +400,9 @@ class Exchange(TempDirOwner):
         self._lane.finish(reply)
 
     def _receive(self, timeout_ms: int) -> bool:
-        """Take the balancer's message. Return True if that gives the worker its turn."""
+        """Wait for the balancer's next message. Return True if it has come, which gives the worker
+        the turn. If none will come, because the balancer is lost or the worker stops, end the
+        exchange."""
         task = self._lane.receive_continuation(timeout_ms)
         now = monotonic()
         if task is None:
@@ -386,7 +423,8 @@ class Exchange(TempDirOwner):
         self.response.take(self.response.unsent_bytes)
 
     def _last_reply(self) -> list[bytes] | None:
-        """Return the reply that ends the exchange, if it is time for it."""
+        """Return the reply that ends the exchange, or None if the application still runs or chunks
+        must be sent first."""
         if not self.is_ended:
             return None
         if self.client_has_left:
@@ -456,5 +494,7 @@ class Exchange(TempDirOwner):
         return value
 
     def _has_version_2(self) -> bool:
-        """Return False if the request comes from the first release, which knows fewer replies."""
+        """Return False if the request comes from a gateway of the first release. That release knows
+        neither a status text, nor the question whether the client waits, nor an early end of the
+        body."""
         return self.request.get("version", 1) >= 2

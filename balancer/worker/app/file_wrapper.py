@@ -1,4 +1,8 @@
-"""``wsgi.file_wrapper``: let the gateway's kernel send a large file, and read any other."""
+"""``wsgi.file_wrapper``: send a file as the body of a WSGI response.
+
+A large regular file is passed to the HTTP gateway, which has the kernel send it to the client. The
+worker reads any other file, and sends its bytes in messages.
+"""
 
 import io
 import os
@@ -12,7 +16,9 @@ from balancer.worker.app.request_body import give_file
 
 
 def wrap_file(file: Any, block_size: int = 8192) -> FileWrapper:
-    """Read a stored file in large blocks. Any other source may make a large read wait."""
+    """Return an iterable over the file's blocks. A regular file or a BytesIO is read in large
+    blocks. Any other source, such as a pipe, keeps ``block_size``, because a large read might have
+    to wait."""
     is_stored = isinstance(file, io.BytesIO)
     with suppress(AttributeError, OSError, ValueError):
         is_stored = is_stored or stat.S_ISREG(os.fstat(file.fileno()).st_mode)
@@ -20,9 +26,11 @@ def wrap_file(file: Any, block_size: int = 8192) -> FileWrapper:
 
 
 def send_by_kernel(exchange: Exchange, wrapper: FileWrapper) -> bool:
-    """Send the file from its position on, and move that. Return False if it must be read instead.
+    """Have the gateway send the file from its current position on, and move the position past the
+    bytes that were sent. Return False if the caller must read the file instead.
 
-    A file that fits into one chunk is read, because that frees the worker at once.
+    A file that fits into one chunk is left to the caller, because reading it frees the worker at
+    once.
     """
     file = _plain_file(wrapper.filelike)
     if file is None or not (exchange.request.get("takes_file") and exchange.response.status):
@@ -43,8 +51,12 @@ def send_by_kernel(exchange: Exchange, wrapper: FileWrapper) -> bool:
 
 
 def _plain_file(source: Any) -> Any:
-    """Return the file whose unchanged bytes ``source.read`` gives, or None. A descriptor alone
-    proves nothing: ``gzip.open`` has that of the compressed file."""
+    """Return the operating system's file behind ``source``, if ``source.read`` gives that file's
+    bytes unchanged; else None.
+
+    It is not enough that ``source`` has a descriptor: the descriptor of ``gzip.open`` is that of
+    the compressed file.
+    """
     read = getattr(source, "read", None)
     file: Any = getattr(read, "__self__", None)
     raw = file.raw if type(file) in (io.BufferedReader, io.BufferedRandom) else file

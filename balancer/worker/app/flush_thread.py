@@ -1,6 +1,8 @@
-"""The thread that sends what an application has written while that keeps the main thread busy."""
+"""A thread that sends what a web application has written, while the application keeps the main
+thread busy."""
 
-# Not ``threading``: an application may make gevent turn those threads into greenlets.
+# Use ``_thread``, not ``threading``: the application may have gevent patch ``threading``, whose
+# threads then become greenlets.
 from _thread import allocate_lock, start_new_thread
 from collections.abc import Callable
 from time import sleep
@@ -17,7 +19,7 @@ class Ticker:
         self._asleep = allocate_lock()
 
     def start(self) -> None:
-        """Begin to tick. Only the main thread may call this."""
+        """Start the ticks, or resume them. Only the main thread may call this."""
         if not self._has_thread:
             start_new_thread(self._run, ())
             self._has_thread = True

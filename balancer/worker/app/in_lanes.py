@@ -1,4 +1,9 @@
-"""Run a web application in lanes: ASGI as tasks, and WSGI in threads."""
+"""Run a web application with ``--concurrency``: ASGI in asyncio tasks, and WSGI in threads.
+
+The worker has several *lanes*, each of which carries one request at a time. The *router* reads the
+sockets, and opens a lane for each request. An *exchange* sends the response of one request to the
+balancer, whole or as a stream of chunks.
+"""
 
 import asyncio
 from _thread import RLock
@@ -24,7 +29,8 @@ from balancer.worker.lanes.router import ListenWithLanes, Router
 from balancer.worker.lanes.threads import Threads
 
 SILENT_MESSAGES_PER_S = 200
-"""How many chunks and questions the silent responses of a worker may send, if they must."""
+"""The most messages a second that all silent responses of a worker send together. It applies to
+responses that must send empty chunks or questions at short intervals (see ``LaneCall``)."""
 
 
 async def serve_asgi(app: AsgiApp, listen: ListenWithLanes, stop_grace_s: float) -> None:
@@ -57,12 +63,15 @@ async def serve_wsgi(app: WSGIApplication, listen: ListenWithLanes, stop_grace_s
 
     with listen() as setup:
         await Router(setup, start, {}).serve()
-    # An application whose stream was ended learns that only at its next write.
+    # Give the threads time to finish. An application whose stream was ended notices that only at
+    # its next write.
     await threads.wait_until_idle(stop_grace_s * TASKS_SHARE_OF_GRACE)
 
 
 class AppSockets:
-    """A lane as an ``Exchange`` uses it. The event loop does the work of the ticker."""
+    """Adapts a lane to the interface that an ``Exchange`` needs. It is also the exchange's
+    *ticker*, which sends waiting output at intervals, and uses timers of the event loop for that.
+    """
 
     def __init__(self, lane: Lane, max_body_bytes: int) -> None:
         self.max_body_bytes = max_body_bytes
@@ -75,7 +84,8 @@ class AppSockets:
         self._has_sent_chunk = False
 
     def open(self) -> Exchange | None:
-        """Return the exchange of the lane's request. If that is no HTTP request, answer it."""
+        """Return a new exchange for the lane's request. If the request is no HTTP request or has
+        expired, answer it at once and return None."""
         try:
             opened = open_exchange(self, self._lane.task)
         except WireError as error:
@@ -114,13 +124,15 @@ class AppSockets:
         return self
 
     def start(self) -> None:
-        """Send what the application has written after TICK_S, unless it does so itself."""
+        """Start the ticks. Every TICK_S they send what the application has written and not sent
+        itself, until nothing is left."""
         if not self._is_ticking:
             self._is_ticking = True
             self._lane.in_loop(self._loop.call_later, TICK_S, self._tick)
 
     def _tick(self) -> None:
-        # A thread holds the lock while it waits for a message, which only this loop can deliver.
+        # Never block on the lock here. A WSGI thread holds it while it waits for a message, and
+        # only this event loop can deliver that message.
         if not self.lock.acquire(blocking=False):
             self._loop.call_later(TICK_S, self._tick)
             return
@@ -137,10 +149,14 @@ class AppSockets:
 class LaneCall:
     """Passes the events of a lane to one call of an ASGI application.
 
-    The balancer says when the client has left, and the router when the lane is abandoned. So a
-    silent stream only renews its time limit, which the gateway makes long. A response with a known
-    length sends empty chunks at short intervals, which show that it stalls. So does any response
-    for an earlier release.
+    It also decides how often a stream that has nothing to send must send an empty chunk. The
+    balancer reports by itself when a client has left, and the router when a stream must end. So
+    usually an empty chunk is only needed to renew the stream's time limit, which the gateway makes
+    long.
+
+    Two kinds of response send empty chunks at short intervals instead. One is a response with a
+    known length, where they show that it has stalled. The other is any response for a balancer of
+    an earlier release, which reports a client that has left only in its answer to a message.
     """
 
     def __init__(

@@ -11,7 +11,8 @@ AsgiApp = Callable[..., Awaitable[None]]
 
 
 class Lifespan:
-    """The call of an application that lasts from its startup to its shutdown."""
+    """The ASGI lifespan: one call of the application that lasts from its startup to its
+    shutdown."""
 
     def __init__(self, app: AsgiApp) -> None:
         self.state: dict[str, Any] = {}
@@ -47,10 +48,13 @@ class Lifespan:
         try:
             await app(scope, receive, self._results.put)
         except Exception as error:
-            # An application without a lifespan raises at once. ``announce`` raises a reported
-            # failure. After any other exception, the specification has the server go on.
+            # Do not raise the exception again. An application that does not support the lifespan
+            # raises at once, which is no error. If the application has reported a failure in a
+            # message, ``announce`` raises that. After any other exception, the ASGI specification
+            # says that the server goes on.
             is_reported = not self._results.empty()
-            # The exception of a failed shutdown ends the process, and is logged then.
+            # Do not log a shutdown failure that the application has reported. The exception from
+            # ``announce`` ends the process, and is logged then.
             if has_lifespan and not (is_reported and self._event == "shutdown"):
                 what = "the application's lifespan raised"
                 log_error(what, error, is_printed_elsewhere=is_reported)

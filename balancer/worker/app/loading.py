@@ -48,7 +48,8 @@ def import_app(spec: str) -> App:
 
 
 def lacks_event_loop(error: BaseException | None) -> bool:
-    """Return True if asyncio has raised this exception, or its cause, because no loop runs."""
+    """Return True if this exception, or one in its chain, is asyncio's complaint that no event loop
+    is running."""
     if error is None:
         return False
     is_own = isinstance(error, RuntimeError) and any(text in str(error) for text in _WITHOUT_LOOP)
@@ -64,7 +65,8 @@ def chosen_loop_module() -> str:
 
 
 def import_in_event_loop(spec: str, loop_module: str) -> App:
-    """Call ``import_app`` on a new event loop of this module, which will serve the requests."""
+    """Call ``import_app`` inside a new event loop, which later serves the requests. ``loop_module``
+    names the module that makes the loop: "asyncio" or "uvloop"."""
     from balancer.worker.async_handlers import process_loop
 
     async def run_import() -> App:
@@ -88,7 +90,7 @@ def serve_app(app: App, listen: Listen, stop_grace_s: float) -> None:
 
 
 def serve_app_in_lanes(app: App, listen: "ListenWithLanes", stop_grace_s: float) -> None:
-    """Do the same as ``serve_app``, for several requests at once."""
+    """Start the application, and answer several HTTP requests at once until the worker stops."""
     from balancer.worker.app import in_lanes
     from balancer.worker.async_handlers import print_tasks_on, process_loop
 
@@ -101,7 +103,9 @@ def serve_app_in_lanes(app: App, listen: "ListenWithLanes", stop_grace_s: float)
 
 
 def _is_factory(target: Any) -> bool:
-    """Return True if the target takes no arguments, and does not just pass on any."""
+    """Return True if the target is a function that can be called without arguments, and so may
+    create the application. A function with ``*args`` does not count: it may be a wrapper that
+    passes its arguments on to an application."""
     if not inspect.isroutine(target) or not _takes(target, 0):
         return False
     parameters = inspect.signature(target).parameters.values()
@@ -118,6 +122,7 @@ def _takes(function: App, count: int) -> bool:
         inspect.signature(function).bind(*[None] * count)
     except TypeError:
         return False
-    except ValueError:  # written in C, without a signature
+    except ValueError:
+        # A function that is written in C may have no signature. Assume that it takes arguments.
         return count > 0
     return True

@@ -1,4 +1,7 @@
-"""Notice an ASGI application that writes parts without letting the event loop run."""
+"""Notice an ASGI application that writes parts of a body without letting the event loop run.
+
+Such an application *holds* the loop. Nothing else runs meanwhile, and it cannot be cancelled.
+"""
 
 import asyncio
 from time import monotonic
@@ -6,16 +9,18 @@ from typing import ClassVar
 
 HOLD_S_MAX = 0.2
 HOLD_BYTES_MAX = 64 * 1024 * 1024
-"""After its client has left, an application gets so much time and so many bytes to reach an
-``await`` of its own, where it can be cancelled. All requests of one turn of the loop share the
-time, because many clients may leave together."""
+"""After its client has left, an application may write for this long, and this many bytes, without
+reaching an ``await`` of its own, where it can be cancelled. Beyond that, ``send()`` gives the loop
+a turn. All requests in one turn of the loop share the time, because many clients may leave
+together."""
 
 
 class LoopHold:
-    """The time from the end of a ``send()`` to the next turn of the event loop."""
+    """Tracks whether the event loop has had a turn since the application's last ``send()``."""
 
     _dropping_since: ClassVar[list[float]] = []
-    """When a request first dropped a part in this turn of the loop; empty if none has."""
+    """The time at which any request first dropped a part in the current turn of the loop, as the
+    only item. The list is empty if none has. All requests share it."""
 
     def __init__(self) -> None:
         self.is_held = False
@@ -25,7 +30,8 @@ class LoopHold:
         self._has_exceeded_limits = False
 
     def begin(self) -> None:
-        """Note that the application goes on after a ``send()``."""
+        """Note that a ``send()`` returns to the application. The hold lasts until the loop's next
+        turn."""
         if not self.is_held:
             self.is_held, self._dropped_bytes = True, 0
             self._loop.call_soon(self._end)
@@ -34,7 +40,8 @@ class LoopHold:
         self.is_held = False
 
     def exceeds_limits_with(self, size_bytes: int) -> bool:
-        """Count a part that nobody reads. Return True if this or an earlier hold was too long."""
+        """Count a part that is dropped because the client has left. Return True if the application
+        has exceeded HOLD_S_MAX or HOLD_BYTES_MAX, now or earlier in this request."""
         if self.is_held:
             if not (since := self._dropping_since):
                 since.append(monotonic())

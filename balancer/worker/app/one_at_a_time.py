@@ -1,4 +1,7 @@
-"""The sockets on which a worker takes one HTTP request at a time."""
+"""The sockets on which a worker without ``--concurrency`` takes HTTP requests, one at a time.
+
+Each request gets an *exchange*, which sends its response to the balancer, whole or in chunks.
+"""
 
 from _thread import RLock
 from collections.abc import Callable, Sequence
@@ -23,10 +26,12 @@ if TYPE_CHECKING:
 
 
 class Lane:
-    """Receives HTTP requests and the messages that continue them. Answers all other messages."""
+    """Receives HTTP requests, and the balancer's later messages about the open request. It answers
+    all other messages, such as pings, itself."""
 
     def __init__(self, setup: WorkerSetup, on_tick: Callable[[], object] = lambda: None) -> None:
-        """``on_tick`` is called in the ticker's thread, after that has advanced an exchange."""
+        """Use the sockets in ``setup``. While the application is busy, a *ticker* thread sends what
+        it has written, and calls ``on_tick`` after each time."""
         self.max_body_bytes = setup.max_body_bytes
         self.lock = RLock()
         """Held by the thread that uses the sockets or changes the exchange."""
@@ -47,7 +52,8 @@ class Lane:
 
     @property
     def has_lost_balancer(self) -> bool:
-        """True if a new balancer has sent a message, so that the open exchange has no reader."""
+        """True if a message has arrived that is not about the open exchange. Only a new balancer
+        sends that, so nobody will read the rest of the response."""
         return self._other_message is not None
 
     def begin_exchange(self, timeout_ms: int) -> Exchange | None:
@@ -69,7 +75,8 @@ class Lane:
         return None
 
     def _exchange_of(self, task: Task) -> Exchange | None:
-        """Return the exchange that a task begins. Answer the task if it begins none."""
+        """Return a new exchange if the message is an HTTP request. Otherwise answer it, and return
+        None."""
         opened: Exchange | list[bytes]
         if task.asks_idle:
             opened = worker_messages.encode_idle_answer(background_work())
@@ -104,7 +111,8 @@ class Lane:
             self._inbox.send(reply)
 
     def finish(self, reply: list[bytes] | None) -> None:
-        """End the open exchange with its last reply, if anybody waits for one."""
+        """End the open exchange, and send its last reply. ``reply`` is None if nobody waits for
+        one."""
         self.exchange = None
         self._is_spoilt = current_request.spoilt_because is not None
         if reply is not None and self._is_spoilt:

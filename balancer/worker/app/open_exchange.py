@@ -1,4 +1,4 @@
-"""Check that a task holds an HTTP request, and open its exchange."""
+"""Check that a message holds an HTTP request, and open the ``Exchange`` that sends its response."""
 
 from time import monotonic
 
@@ -12,12 +12,13 @@ _KEYS = {
     *("method", "raw_path", "query_string", "http_version"),
     *("scheme", "client", "server", "headers"),
 }
-"""The required keys of an HttpRequest. Compiled, that class counts all its keys as required."""
+"""The keys that an HttpRequest must have. They are listed here because that TypedDict reports all
+its keys as required once it is compiled with mypyc."""
 
 
 def open_exchange(sockets: Sockets, task: Task) -> Exchange | list[bytes]:
-    """Return the exchange that a new request begins, or else the reply to it. Raise WireError if
-    it is unreadable."""
+    """Return the exchange for a new request. If the request is no HTTP request or has expired,
+    return the reply that refuses it instead. Raise WireError if it cannot be decoded."""
     request = unpack_value(task.payload)
     now = monotonic()
     if type(request) is not dict or not request.keys() >= _KEYS:

@@ -1,7 +1,8 @@
-"""Open the body of an HTTP request.
+"""Open the body of an HTTP request, and exchange file descriptors with the HTTP gateway.
 
-A large one is in a temporary file of the gateway, if that runs on this machine. Only ``_socket`` is
-used, because the application may have replaced Python's socket class.
+A small body arrives in the request itself. If the gateway runs on this machine, it keeps a large
+body in a temporary file, and passes the descriptor over a Unix socket. This module uses ``_socket``
+and not ``socket``, because the application may have replaced Python's socket class.
 """
 
 import _socket
@@ -17,7 +18,8 @@ from balancer.wire.http_messages import FILE_ANSWER, FILE_QUESTION, FILES_SOCKET
 
 BUFFER_BYTES = 64 * 1024
 SOCKET_WAIT_S, RETRY_S = 5.0, 0.05
-"""If the runtime directory was removed, the gateway's socket is back within this time."""
+"""How long to keep trying to reach the gateway's socket, and the pause between two tries. If the
+cluster's runtime directory was removed, the gateway creates the socket again within that time."""
 _DESCRIPTOR_BYTES = 4
 
 
@@ -34,8 +36,9 @@ def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO
         except ConnectionError:
             raise BadRequest("the gateway no longer has the body of this request") from None
         except (FileNotFoundError, PermissionError):
-            # The upload was already waiting when the cluster got its first endpoint. Only a worker
-            # on the gateway's machine can read it.
+            # The gateway's socket cannot be reached. If this worker is at an endpoint, it may be on
+            # another machine: the gateway had put the body into a file before the cluster got its
+            # first endpoint. Decline, so that a worker on the gateway's machine gets the request.
             if is_at_endpoint:
                 raise Decline from None
             if time.monotonic() >= waits_until:
@@ -49,8 +52,11 @@ def body_bytes_of(request: HttpRequest) -> int:
 
 
 def ask_for_file(request: HttpRequest, response_bytes: int) -> tuple[int, int]:
-    """Return the descriptor and the number of a new file for a response of this size; for 0, of the
-    request's body. Raise ConnectionError if there is none."""
+    """Get a file from the gateway, and return its descriptor and its number in this request.
+
+    If ``response_bytes`` is 0, the file holds the request's body. Otherwise it is a new file for a
+    response of that size. Raise ConnectionError if the gateway gives no file.
+    """
     answer, rights = _ask(request, response_bytes, [])
     if not rights or not rights[0][2]:
         raise OSError("the worker cannot open a body: raise its limit of open files")
@@ -60,7 +66,8 @@ def ask_for_file(request: HttpRequest, response_bytes: int) -> tuple[int, int]:
 
 
 def give_file(request: HttpRequest, descriptor: int) -> None:
-    """Give the gateway a file to send. Raise OSError if it does not take it."""
+    """Pass the gateway the descriptor of a file that it is to send as the response's body. Raise
+    OSError if the gateway does not accept it."""
     packed = descriptor.to_bytes(_DESCRIPTOR_BYTES, sys.byteorder)
     _ask(request, 0, [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, packed)])
 
@@ -68,7 +75,7 @@ def give_file(request: HttpRequest, descriptor: int) -> None:
 def _ask(request: HttpRequest, response_bytes: int, given: list[Any]) -> tuple[bytes, list[Any]]:
     directory, token = request["files"]
     with closing(_socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)) as gateway:
-        gateway.setblocking(True)  # user code may have changed the default timeout
+        gateway.setblocking(True)  # user code may have changed the default timeout of sockets
         gateway.connect(os.path.join(directory, os.fsencode(FILES_SOCKET)))
         question = FILE_QUESTION.pack(token, response_bytes)
         gateway.sendmsg([question], given, getattr(_socket, "MSG_NOSIGNAL", 0))
@@ -79,7 +86,8 @@ def _ask(request: HttpRequest, response_bytes: int, given: list[Any]) -> tuple[b
 
 
 class _BodyFile(io.RawIOBase):
-    """A file with a position of its own. That of the descriptor is shared with other workers."""
+    """Reads a request's body from a descriptor, and keeps the read position itself. The
+    descriptor's own position is shared with other workers that were given the same body."""
 
     def __init__(self, descriptor: int, size_bytes: int) -> None:
         self.size_bytes = size_bytes
@@ -108,7 +116,8 @@ class _BodyFile(io.RawIOBase):
 
 
 class _BufferedBody(io.BufferedReader):
-    """Allocates no more for a read than the body has, and reads all of it in one step."""
+    """A buffered reader that limits each ``read`` to the size of the body. So a large ``size``
+    allocates no more memory than the body needs, and ``read()`` gets the whole body in one step."""
 
     raw: _BodyFile
 

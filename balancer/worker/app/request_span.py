@@ -9,22 +9,26 @@ from balancer.worker.app.exchange import Exchange
 from balancer.worker.handler import current_request
 from balancer.worker.logs.error_log import log_error
 
-if TYPE_CHECKING:  # without the option, nothing of OpenTelemetry is imported
+if TYPE_CHECKING:  # without --otel, nothing of OpenTelemetry is imported
     from balancer.tracing.attempt_spans import AttemptSpan
 
 _NO_SPAN = nullcontext(lambda: None)
 
 
 def span_of(exchange: Exchange) -> AbstractContextManager[Callable[[], None]]:
-    """Return what runs a web application inside the span of its attempt, if that is traced. It
-    yields a function that ends the span early, for an application that works on after its
-    response."""
+    """Return a context manager that runs a web application inside the span of this attempt. Without
+    tracing it does nothing.
+
+    It yields a function that ends the span early, for an application that keeps working after its
+    response.
+    """
     spans = current_request.spans
     if spans is None:
         return _NO_SPAN
     try:
         return _in_span(spans.start_http(exchange.task, exchange.request), exchange)
-    except Exception as error:  # samplers and propagators are user code
+    except Exception as error:
+        # Starting a span runs the user's sampler and propagators, which may raise anything.
         log_error(f"request {exchange.task.id!r} has no span", error, exchange.task.id)
         return _NO_SPAN
 

@@ -7,22 +7,25 @@ from functools import lru_cache
 from balancer.wire.http_messages import Headers
 
 _FRAMING_BYTES = 16
-"""The most that msgpack adds to a header, or to the status and the body."""
+"""The most bytes that msgpack adds around one header, or around the status and the body. It is used
+to estimate whether a response fits into one reply."""
 _is_name = re.compile(rb"[\w!#$%&'*+.^`|~-]+").fullmatch
 _has_control_character = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
 
 
 class AppResponse:
-    """Checks what an application writes, and keeps it until it is taken."""
+    """Checks the response that an application writes, and buffers its body until ``take`` is
+    called."""
 
     def __init__(self, method: str) -> None:
         self.status = 0
-        """0 until the application has given one."""
+        """The HTTP status of the response; 0 until the application has begun the response."""
         self.status_text = b""
         self.headers: Headers = ()
         self.head_bytes = self.unsent_bytes = 0
         self.is_complete = False
-        """True if the client needs no more bytes: the body has ended, or has its Content-Length."""
+        """True if the client needs no more bytes: the body has ended, or has reached its
+        Content-Length."""
         self._method = method
         self._missing_bytes: int | None = None
         self._unsent: deque[bytes | memoryview] = deque()
@@ -51,11 +54,13 @@ class AppResponse:
         self._missing_bytes = 0 if has_no_body else length_bytes
 
     def add(self, part: bytes) -> None:
-        """Keep as much of a part of the body as the head allows."""
+        """Append a part to the body. Drop bytes beyond the Content-Length, and all bytes of a
+        response that must have no body, such as the response to HEAD."""
         if not self.status:
             raise RuntimeError("the application has not begun a response")
         if type(part) is not bytes:
-            part = bytes(memoryview(part))  # the application may use its buffer again
+            # Copy the part, because the application may reuse its buffer.
+            part = bytes(memoryview(part))
         if self._missing_bytes is not None:
             part = part[: self._missing_bytes]
             self._missing_bytes -= len(part)
@@ -65,11 +70,13 @@ class AppResponse:
             self.unsent_bytes += len(part)
 
     def allowed_of(self, size_bytes: int) -> int:
-        """Return how many of these bytes the head allows."""
+        """Return how many of ``size_bytes`` further bytes the body may have, given its
+        Content-Length."""
         return size_bytes if self._missing_bytes is None else min(size_bytes, self._missing_bytes)
 
     def skip(self, size_bytes: int) -> None:
-        """Count bytes of the body that are sent in another way."""
+        """Count bytes of the body against its Content-Length that do not pass through ``add``,
+        because the gateway sends them from a file."""
         if self._missing_bytes is not None:
             self._missing_bytes -= size_bytes
             self.is_complete = not self._missing_bytes
@@ -103,7 +110,8 @@ class AppResponse:
 
 @lru_cache(maxsize=256)
 def _check_header(name: bytes, value: bytes) -> int | None:
-    """Raise ValueError unless HTTP allows the header. Return its number if it is Content-Length."""
+    """Raise ValueError unless HTTP allows the header. Return the value of a Content-Length header
+    as a number, and None for any other header."""
     if not _is_name(name) or _has_control_character(value):
         raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
     if name.lower() != b"content-length":

@@ -1,4 +1,7 @@
-"""Hand large parts of a response to a gateway on this machine in a file, and not in messages."""
+"""Pass large parts of a response to the HTTP gateway in a temporary file instead of in messages.
+
+This works only if the gateway runs on the same machine.
+"""
 
 import os
 from collections.abc import Sequence
@@ -8,12 +11,15 @@ from balancer.wire.http_messages import FileRange, HttpRequest
 from balancer.worker.app.request_body import BUFFER_BYTES, ask_for_file
 
 MESSAGE_BYTES_MAX = 256 * 1024
-"""Up to this size, a message costs less than a file."""
+"""Data up to this size is sent in the message itself, because that costs less than a file."""
 
 
 class ResponseFile:
-    """A temporary file of the gateway, with ``places`` of ``place_bytes`` each that are written in
-    turn. A stream needs two, because the gateway reads one chunk while it waits for the next."""
+    """A temporary file that the worker writes and the gateway reads.
+
+    The file has ``places`` regions of ``place_bytes`` each, which are written in turn. A stream
+    needs two, because the gateway still reads one chunk while the worker writes the next.
+    """
 
     def __init__(self, request: HttpRequest, place_bytes: int, places: int) -> None:
         self._request = request
@@ -23,8 +29,9 @@ class ResponseFile:
         self._number = self._start = 0
 
     def write(self, parts: Sequence[bytes | memoryview]) -> FileRange | None:
-        """Write the parts to the next place, and return that. Return None if they are to travel in
-        the message, because they are small or there is no room."""
+        """Write the parts to the next region of the file, and return the file's number, the offset
+        and the size. Return None if the parts must be sent in the message instead, because they are
+        small or the file cannot be used."""
         size_bytes = sum(map(len, parts))
         if size_bytes <= MESSAGE_BYTES_MAX or not self._is_usable:
             return None
@@ -45,7 +52,10 @@ class ResponseFile:
                 file.seek(self._start)
                 file.writelines(parts)
         except OSError:
-            if is_first:  # the gateway keeps the file until the request has ended
+            # Free the space that was written, because the gateway keeps the file until the request
+            # has ended. After the first write that is not safe: the gateway may still read an
+            # earlier chunk.
+            if is_first:
                 os.ftruncate(self._descriptor, 0)
             raise
 
@@ -57,7 +67,8 @@ class ResponseFile:
 
 
 def whole_body(request: HttpRequest, parts: Sequence[bytes | memoryview]) -> bytes | FileRange:
-    """Return what stands for the body in a whole response."""
+    """Return the body for a response that is sent in one reply: the bytes themselves, or for a
+    large body, its place in a temporary file."""
     size_bytes = sum(map(len, parts))
     if size_bytes <= MESSAGE_BYTES_MAX:
         return b"".join(parts)

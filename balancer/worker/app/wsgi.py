@@ -102,13 +102,16 @@ class WsgiCall:
             raise RuntimeError("start_response() was called twice")
         number, text = _read_status(status)
         encoded = [*filter(None, starmap(_encode_header, headers))]
-        if number == 204:  # RFC 9110, 8.6; Django's CommonMiddleware adds it
+        # A 204 response must have no Content-Length (RFC 9110, 8.6), but Django's CommonMiddleware
+        # adds one.
+        if number == 204:
             encoded = [one for one in encoded if one[0].lower() != b"content-length"]
         self._response.start(number, encoded, text)
         return self._write
 
     def _write(self, part: bytes) -> None:
-        """Send a part of the body. Wait while the client is too far behind."""
+        """Send a part of the body. Wait while too much of the body is unsent because the client
+        reads slowly."""
         exchange = self._exchange
         with exchange.lock:
             if exchange.client_has_left and not self._response.is_complete:
@@ -122,14 +125,16 @@ class WsgiCall:
 
 @lru_cache(maxsize=64)
 def _read_status(status: str) -> tuple[int, bytes]:
-    """Return the number and the text of a status. Most are "200 OK", which needs no text."""
+    """Return the number and the text of a WSGI status line. For the usual "200 OK" the text is left
+    empty, because it need not be sent to the gateway."""
     number, _, text = status.partition(" ")
     return int(number), b"" if status == "200 OK" else text.encode("latin-1", "replace")
 
 
 @lru_cache(maxsize=256)
 def _encode_header(name: str, value: str) -> tuple[bytes, bytes] | None:
-    """Return a header of the response as bytes; None if it is for the gateway to set."""
+    """Return a header of the response as bytes. Return None for a hop-by-hop header such as
+    Connection, which only the gateway may set."""
     if is_hop_by_hop(name):
         return None
     return name.encode("latin-1"), value.strip(" \t").encode("latin-1")
@@ -168,11 +173,15 @@ def environ_of(request: HttpRequest, body: BinaryIO) -> WSGIEnvironment:
                 text = f"{environ[key]}{'; ' if key == 'HTTP_COOKIE' else ','}{text}"
             environ[key] = text
     if codings := environ.pop("HTTP_TRANSFER_ENCODING", None):
-        environ["CONTENT_LENGTH"] = str(body_bytes_of(request))  # Django needs a known length
-        # The gateway has decoded only the last coding, which is always "chunked".
+        # The body came in chunks, and the gateway has collected it. Django reads a body only if its
+        # length is given.
+        environ["CONTENT_LENGTH"] = str(body_bytes_of(request))
+        # The gateway has undone only the last transfer coding, which is always "chunked". Tell the
+        # application about the others.
         if others := codings.rpartition(",")[0].strip():
             environ["HTTP_TRANSFER_ENCODING"] = others
-    if server[1] is None:  # a Unix socket
+    # The gateway listens on a Unix socket, which has neither a host nor a port.
+    if server[1] is None:
         environ["SERVER_NAME"], environ["SERVER_PORT"] = _named_server(environ)
     return environ
 
@@ -188,8 +197,11 @@ def _named_server(environ: WSGIEnvironment) -> tuple[str, str]:
 
 @lru_cache(maxsize=256)
 def _variable_of(header: bytes) -> str:
-    """Return the variable for a header; nothing for one with an underscore, because it could pose
-    as a header with a hyphen that a proxy has checked."""
+    """Return the name of the WSGI variable for a request header, or "" if the header is dropped.
+
+    A header with an underscore in its name is dropped. ``X_User`` would get the same variable as
+    ``X-User``, and so could pose as a header that a proxy has checked.
+    """
     name = header.decode("latin-1").upper().replace("-", "_")
     if b"_" in header:
         return ""

@@ -1,4 +1,5 @@
-"""Decode a task's request, and check that its handler may still be called."""
+"""Decode the request in a message from the balancer (a ``Task``), and check that it has not
+expired."""
 
 import time
 from typing import Any
@@ -9,7 +10,8 @@ from balancer.wire.binary_task import Task
 
 
 class TaskRefused(Exception):
-    """Raised if a task gets ``reply`` without a call of the handler."""
+    """Raised if the handler must not be called for a request. ``reply`` is sent instead of a
+    result."""
 
     def __init__(self, reply: list[bytes]) -> None:
         super().__init__()
@@ -21,12 +23,15 @@ def request_of(task: Task) -> tuple[Any, float]:
     if it is unreadable or has expired."""
     try:
         request = encoding.unpack(task.payload, strict_map_key=False)
-    except Exception:  # rare; the line above saves plain values two calls
+    except Exception:
+        # The payload is invalid, or it holds typed values such as dates. ``unpack_value`` handles
+        # both, and plain values, too. Plain msgpack is tried first because it is the usual case,
+        # and saves two function calls.
         try:
             request = unpack_value(task.payload)
         except encoding.WireError as error:
             raise TaskRefused(worker_messages.encode_error(400, str(error))) from None
-    # This comes second, because a large request takes time to decode.
+    # Check the time after decoding, because a large request may expire while it is decoded.
     now = time.monotonic()
     expires_at = task.expires_at
     if expires_at is not None and now >= expires_at:

@@ -1,9 +1,12 @@
 """Answer the usual message, a single request from the balancer's Unix stream, in one function.
 
-``answer`` in ``handler_calls.py`` gives the same reply, and handles all other messages too, but in
-a dozen functions. After other processes have used the caches, each function costs some
-microseconds: together 40 of the 130 that a worker took beside its handler. A change to one of the
-two ways needs the same change in the other; ``tests/worker/test_request_loop.py`` compares them.
+``answer`` in ``handler_calls.py`` gives the same reply, and handles all other messages too, but it
+calls a dozen functions. Other processes run between two requests and evict the processor's caches,
+so each of those calls costs some microseconds. Together they took 40 of the 130 µs that a worker
+needed for a request, apart from its handler.
+
+A change to one of the two ways needs the same change in the other. The tests of ``request_loop.py``
+compare them.
 """
 
 import time
@@ -41,8 +44,9 @@ def answer_single(
 ) -> bytes | list[bytes] | None:
     """Run the handler on one ordinary request from the local balancer.
 
-    Return the reply as bytes ready for the stream, or as frames if it is large. Return None if the
-    message is anything else or has expired. Nothing has then been done; pass it on to ``answer``.
+    Return the reply, either as bytes that are ready for the Unix stream or as a list of frames.
+    Return None if the message is anything else, or has expired. Nothing has been done in that case,
+    and the caller must pass the message on to ``answer``.
     """
     # Decode the request. Leave everything unusual to ``answer``.
     if len(message) < SHORTEST_BYTES or handler.is_batch_handler:
@@ -75,7 +79,8 @@ def answer_single(
         return reply_to_error(task_of(message), error)
     current_request.make_current = None
 
-    # Encode the result. Only a plain value that is not empty is packed here.
+    # Encode the result. Only the usual case is packed here: a value that is not empty, and that
+    # plain msgpack can represent. The functions of the general way encode all others.
     if flags & BEGINS_STREAM and isinstance(result, GENERATORS):
         return first_reply(result, task_of(message), handler, max_body_bytes)
     if result is None or (isinstance(result, TEXTS) and not 0 < len(result) < LARGE_BYTES):

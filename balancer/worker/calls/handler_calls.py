@@ -1,4 +1,9 @@
-"""Call the handler for a message with one request or a batch, and return the reply."""
+"""Call the handler for a message with one request or a batch, and return the reply.
+
+A ``Task`` is one request as the worker gets it: its payload and its header fields. A *batch* is
+several requests in one message. An ordinary handler is called once for each of them. A handler
+class with a method ``batch()`` gets them all in one call.
+"""
 
 import os
 import sys
@@ -29,7 +34,8 @@ from balancer.worker.task import TaskLimits
 from balancer.worker.unwinding import is_from_unwinding
 
 _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 0.001)
-"""For the rest of a batch, after the handler has called ``replace_worker``."""
+"""The reply to each request of a batch that has not begun when the handler calls
+``replace_worker``. It tells the balancer to try the request again."""
 
 
 class _SpoiltBatch(Exception):
@@ -37,7 +43,8 @@ class _SpoiltBatch(Exception):
 
 
 def pong(handler: Handler) -> list[bytes]:
-    """Return the reply to the balancer's ping: how it takes batches, and its tasks' limits."""
+    """Return the reply to the balancer's ping. It tells whether the handler takes a batch whole or
+    request by request, and which ``try_timeout`` and ``retries`` were set with ``@task``."""
     usual = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
     reply = worker_messages.add_task_limits(usual[0], "try_timeouts", task_timeouts_s(handler))
     tasks = _limits_by_method(handler)
@@ -50,7 +57,8 @@ def _limits_by_method(handler: Handler) -> dict[str, TaskLimits]:
 
 
 def task_timeouts_s(handler: Handler) -> dict[str, float]:
-    """Return each ``@task(try_timeout=…)`` by method. The name is empty for a plain function."""
+    """Return the ``@task(try_timeout=…)`` of each method that has one, by the method's name. For a
+    handler that is a single function, the name is ""."""
     tasks = _limits_by_method(handler)
     return {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
 
@@ -69,17 +77,22 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
     except encoding.WireError as error:
         return worker_messages.encode_error(400, str(error))
     except _SpoiltBatch:
-        # No request gets an answer. As after a death, each goes to another process alone.
+        # Send one empty reply for the whole batch, so that none of its requests is answered. The
+        # balancer then sends each of them alone to another worker, as it does after a worker's
+        # death.
         return worker_messages.EMPTY_REPLY
     return answer_task(task, handler, max_body_bytes)
 
 
 def answer_task(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
-    """Do the same as ``answer`` for a decoded message that is no batch."""
+    """Return the reply to one decoded message that is not a batch: a ping, a request, or a step of
+    a streamed result."""
     if task.is_ping:
         if task.asks_idle:
             return worker_messages.encode_idle_answer(background_work())
-        handler.end_stream()  # its balancer is gone, and this is the next one
+        # A ping is the first message of a new balancer. So a stream that is still open belongs to a
+        # balancer that is gone.
+        handler.end_stream()
         traced_calls.record_lost(task)
         return pong(handler)
     spans = current_request.spans
@@ -110,7 +123,7 @@ def last_reply(reply: list[bytes], *, is_for_balancer: bool) -> list[bytes] | No
     return worker_messages.mark_as_last(reply) if is_for_balancer else reply
 
 
-# --- one call for each request --------------------------------------------------------------------
+# --- a batch, with one call of the handler for each request ---------------------------------------
 
 
 def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> list[list[bytes]]:
@@ -123,7 +136,9 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
         else:
             replies.append(_NOT_BEGUN_REPLY)
         if not handler_forks.is_original[0]:
-            os._exit(0)  # a child that the handler forked came back: the rest is not its own
+            # The handler has forked, and has returned in the child, too. Only the parent may run
+            # the rest of the batch.
+            os._exit(0)
         if current_request.temp_dir_owner is not None:
             current_request.remove_temp_dir()
     return replies
@@ -143,7 +158,7 @@ def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
     return encode_reply(task, result, handler, max_body_bytes)
 
 
-# --- one call for all of them ---------------------------------------------------------------------
+# --- a batch, with one call of batch() for all requests -------------------------------------------
 
 
 def _respond_together(
@@ -159,11 +174,11 @@ def _respond_together(
 def _respond_to_batch(
     batch: list[Task], handler: Handler, max_body_bytes: int, logged: set[str] | None = None
 ) -> list[list[bytes]]:
-    """Answer all requests with one call of the handler's ``batch()``. Tracebacks in ``logged`` are
-    not logged again."""
+    """Answer all requests with one call of the handler's ``batch()``. ``logged`` holds the
+    tracebacks that were already logged for this batch, which are not logged in full again."""
     replies = [worker_messages.EMPTY_REPLY] * len(batch)
     requests: dict[int, Any] = {}
-    """By their number in the batch, without those that were refused."""
+    """The decoded requests by their position in the batch, without those that were refused."""
     validate = handler.validate_in_batch
     for number, task in enumerate(batch):
         try:
@@ -171,7 +186,7 @@ def _respond_to_batch(
             requests[number] = request if validate is None else validate(request)
         except TaskRefused as refused:
             replies[number] = refused.reply
-        except BaseException as error:  # a validator is user code
+        except BaseException as error:  # validation runs user code, which may raise anything
             replies[number] = reply_to_error(task, error, logged)
     if requests:
         tasks = [batch[number] for number in requests]
@@ -204,8 +219,9 @@ def _call_batch(
         ]
     if current_request.spoilt_because is not None:
         raise _SpoiltBatch
-    # Call the handler again only after the ``except`` block. The exception keeps the objects of
-    # user code alive, and would become the context of the next one.
+    # ``batch()`` has raised, so call it again for each request alone. Do that outside the
+    # ``except`` block: there the exception would keep the objects of user code alive, and would
+    # become the context of the next exception.
     logged = set()
     replies = _respond_one_by_one(batch, handler, max_body_bytes, logged)
     if stack and stack not in logged:
@@ -215,8 +231,8 @@ def _call_batch(
 
 def _checked_results(results: Any, count: int, may_be_none: bool) -> list[Any]:
     """Check that a handler's ``batch()`` returned ``count`` results, and return them as a list.
-    Raise TypeError or ValueError if not. With ``may_be_none``, a lone None is each request's
-    result."""
+    Raise TypeError or ValueError if not. With ``may_be_none``, ``batch()`` may return None instead
+    of a list, and the result of every request is then None."""
     if results is None and may_be_none:
         return [None] * count
     if not isinstance(results, list) and not _has_rows(results):
@@ -229,8 +245,8 @@ def _checked_results(results: Any, count: int, may_be_none: bool) -> list[Any]:
 
 
 def _has_rows(value: Any) -> bool:
-    """Return True for a sequence, an array or a tensor. A map yields its keys instead, and a data
-    frame its columns."""
+    """Return True if iterating over the value gives one result for each request, as for a sequence,
+    an array or a tensor. A map would give its keys, and a data frame its column names."""
     if isinstance(value, str | bytes | bytearray | Set | Mapping) or hasattr(value, "columns"):
         return False
     return isinstance(value, Sized) and getattr(value, "ndim", 1) > 0
@@ -251,8 +267,12 @@ def _reply_to_part(
 
 
 def _log_batch_error(batch: list[Task], error: BaseException) -> str:
-    """Log that ``batch()`` failed. Return the traceback if that must still be logged: the retries
-    show which request it belongs to."""
+    """Log that ``batch()`` has raised for a batch of several requests.
+
+    If the requests will be tried again one by one, log only a warning, and return the traceback.
+    Those calls normally raise the same exception, and log it for the request that causes it. If
+    none does, the caller logs the returned traceback. Return "" if nothing is left to log.
+    """
     _let_child_exit(error)
     if isinstance(error, Decline | Retry) or _is_bad_request(error) or is_from_unwinding(error):
         return ""
@@ -272,7 +292,8 @@ def _failure_of(batch: list[Task]) -> str:
 def _respond_one_by_one(
     batch: list[Task], handler: Handler, max_body_bytes: int, logged: set[str]
 ) -> list[list[bytes]]:
-    """Call ``batch()`` for one request at a time, so that a bad one does not fail the others."""
+    """Call ``batch()`` for one request at a time, so that a bad request does not fail the
+    others."""
     replies = []
     for task in batch:
         handler_forks.exit_if_forked()
@@ -280,7 +301,8 @@ def _respond_one_by_one(
         if current_request.spoilt_because is not None:
             replies.append(_NOT_BEGUN_REPLY)
             continue
-        # Decode the payload again, because user code may have changed the first request object.
+        # This decodes the payload again, because the failed call may have changed the decoded
+        # request.
         replies += _respond_to_batch([task], handler, max_body_bytes, logged)
     return replies
 
@@ -312,7 +334,8 @@ if sys.platform == "linux":
 else:
 
     def _waits() -> int:
-        """Return a new value each time, as if the thread had always waited."""
+        """Return a new value each time. The waits of a thread cannot be counted on this system, so
+        ``Stopwatch`` assumes that it has waited."""
         return time.monotonic_ns()
 
 
@@ -329,9 +352,10 @@ class Stopwatch:
     def needed_s(self) -> float:
         """Return how many seconds the handler has needed since the stopwatch was created.
 
-        If the thread has never waited, except for a processor, return only its processor time. The
-        result decides how many requests share a batch. That must not depend on other processes:
-        smaller batches would make a busy machine even busier.
+        If the thread has blocked meanwhile, as on I/O, return the elapsed time. Otherwise return
+        only its processor time, without the time for which other processes had the processor. The
+        balancer uses the result to decide how many requests share a batch. If other processes
+        counted, a busy machine would get smaller batches, which would make it even busier.
         """
         if self._waits != _waits():
             return time.monotonic() - self._began_at

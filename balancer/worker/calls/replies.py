@@ -1,4 +1,7 @@
-"""Turn the result or the exception of a handler into a reply."""
+"""Turn the result or the exception of a handler into a reply.
+
+A ``Task`` is the request as the worker gets it: its payload and its header fields.
+"""
 
 import math
 import time
@@ -41,14 +44,17 @@ def current_for(task: Task, began_at: float) -> Current:
 
 
 TEXTS = (str, bytes)
-"""An empty value of these types counts as no result, unless the task keeps it."""
+"""An empty result of these types is treated like None, that is, as no result. A request with
+``keeps_empty`` (``--on-empty answer``) accepts it as a result."""
 
 
 def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int) -> list[bytes]:
     """Return the reply for the handler's result."""
     if (result is None or (isinstance(result, TEXTS) and not result)) and not task.keeps_empty:
         if task.expires_at is None and (not handler.has_key or task.remaining_s is None):
-            return worker_messages.EMPTY_REPLY  # older balancers know no other empty reply
+            # The sender is neither this worker's own balancer nor one with a key. It may be of an
+            # older release, which knows only this kind of empty reply.
+            return worker_messages.EMPTY_REPLY
         return (
             worker_messages.DONE_REPLY
             if handler.never_returns
@@ -56,8 +62,8 @@ def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int)
         )
     try:
         reply = pack_result(task, result)
-    # Catch everything: msgpack documents three exceptions, but packing also runs user code, for
-    # example items() of a subclass of dict.
+    # Catch everything. msgpack documents only three exceptions, but packing also runs user code,
+    # for example items() of a subclass of dict.
     except BaseException as error:
         return reply_to_unpackable(task, result, error)
     if len(reply[0]) > max_body_bytes:
@@ -88,8 +94,9 @@ def reply_to_too_large(task: Task, size_bytes: int, max_body_bytes: int) -> list
 def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = None) -> list[bytes]:
     """Log an exception of the handler and return the error reply.
 
-    Any exception counts as an answer, including SystemExit and an uncaught CancelledError. For a
-    traceback in ``logged`` only a warning of one line is logged.
+    Every exception gets a reply, including SystemExit and an uncaught CancelledError. ``logged``
+    holds the tracebacks that were already logged for the same batch. If this one is among them,
+    only a warning of one line is logged.
     """
     if isinstance(error, Decline) or is_from_unwinding(error):
         return worker_messages.EMPTY_REPLY
@@ -110,10 +117,12 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
 
 
 def _class_and_traceback(error: BaseException) -> tuple[str, str]:
-    """Return the name of the exception's class and its traceback, or empty texts."""
+    """Return the name of the exception's class and its traceback; two empty texts if that fails."""
     try:
         return class_name_of(error), format_traceback(error)
-    except BaseException:  # User code again: the error or its class may compute any attribute.
+    except BaseException:
+        # Reading an attribute of the exception or of its class may run user code, which may raise
+        # anything.
         return "", ""
 
 
@@ -149,8 +158,11 @@ def log_failure(
 def log_in_request(
     task: Task, what: str, error: BaseException | None, level: str = "error", stack: str = ""
 ) -> None:
-    """Log an error of a call that has ended. ``current()`` still gives its request, with no time
-    left, because the user's filters and Sentry's hooks may ask for it."""
+    """Log an error of a handler's call that has already ended.
+
+    The user's logging filters and Sentry's hooks may call ``current()`` for the record. So while
+    the error is logged, ``current()`` still returns the request, with no time left.
+    """
     ended = current_for(task, 0.0)._replace(deadline=time.monotonic())
     token = own_request.set(lambda: ended)
     try:
@@ -166,7 +178,9 @@ def pack_result(task: Task, result: Any) -> list[bytes]:
     except NOT_PLAIN:
         pass
     packed = pack_typed(result)
-    if task.remaining_s is None:  # a plain client has sent the task, without a balancer
+    # A plain ZeroMQ client has sent the request, without a balancer. Send it only the plain msgpack
+    # value, without the description of its types.
+    if task.remaining_s is None:
         return [bytes(typed_payload.view_of(typed_payload.split(packed)[1]))]
     return [packed]
 
@@ -174,7 +188,8 @@ def pack_result(task: Task, result: Any) -> list[bytes]:
 def packing_problem(result: Any, error: BaseException) -> str:
     """Return the error text for a handler's result that could not be serialised."""
     if isinstance(result, CoroutineType):
-        result.close()  # It has not begun. Python would warn about that.
+        # Close the coroutine, or Python warns that it was never awaited.
+        result.close()
         return (
             "the handler returned a coroutine, but does not look async: use functools.wraps in its "
             "decorator, or define it with async def"

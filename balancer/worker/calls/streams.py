@@ -1,4 +1,8 @@
-"""Streams: take what a handler yields chunk by chunk, each when the client asks for it."""
+"""Streams: send what a handler yields chunk by chunk, each when the client asks for it.
+
+The first message of a stream (BEGIN) calls the handler. Each later one asks for the next chunk
+(NEXT), or ends the stream (CLOSE). A ``Task`` is any such message as the worker gets it.
+"""
 
 import time
 from collections.abc import Iterator
@@ -40,7 +44,9 @@ class GeneratorStream:
         self._handler = handler
         self._has_begun = False
         self._temp_dir_owner = current_request.temp_dir_owner
-        """Kept here between two chunks, so that the directory lasts as long as the stream."""
+        """The owner of the request's ``temp_dir``. The worker removes the directory of
+        ``current_request`` after each reply, so between two chunks the owner is kept here instead.
+        The directory then lasts as long as the stream."""
 
     def next_reply(self, task: Task, max_body_bytes: int) -> tuple[list[bytes], bool]:
         """Advance the handler's generator, and return the reply (a chunk, the end or an error) and
@@ -65,7 +71,9 @@ class GeneratorStream:
         return reply, is_chunk
 
     def _last_reply(self, task: Task, returned: Any, max_body_bytes: int) -> list[bytes]:
-        """Return the end of the stream, or the value that was returned in place of any chunk."""
+        """Return the reply for a generator that has finished. Normally that is the end of the
+        stream. If the generator has returned a value without yielding any chunk, that value is the
+        answer."""
         if returned is not None and not self._has_begun:
             return encode_reply(task, returned, self._handler, max_body_bytes)
         if returned is not None:
@@ -83,7 +91,9 @@ class GeneratorStream:
         finally:
             current_request.make_current = None
             current_request.remove_temp_dir()
-            current_request.temp_dir_owner = other  # with ``workers=0``, of the calling handler
+            # Restore the previous owner. With ``workers=0``, another handler in this process may be
+            # the one that closes this stream, and it must keep its own directory.
+            current_request.temp_dir_owner = other
 
 
 def reply_with_chunk(task: Task, chunk: Any, max_body_bytes: int) -> tuple[list[bytes], bool]:
@@ -98,7 +108,8 @@ def reply_with_chunk(task: Task, chunk: Any, max_body_bytes: int) -> tuple[list[
 
 
 def reply_to_late_error(task: Task, error: BaseException) -> list[bytes]:
-    """Return the reply to an exception after the first chunk, when no worker can take over."""
+    """Return the error reply to an exception after the first chunk. By then no other worker can
+    take the request over, so Decline and Retry become ordinary errors."""
     if isinstance(error, Decline | Retry):
         text = f"{describe(error)} (raised after the first chunk)"
         error = RuntimeError(text).with_traceback(error.__traceback__)
@@ -123,7 +134,9 @@ def answer_without_stream(task: Task) -> list[bytes]:
     """Answer a message about a stream that is not open."""
     if task.stream == worker_messages.CLOSE:
         return worker_messages.END_REPLY
-    return worker_messages.RETURNED_NONE_REPLY  # another balancer has used this worker
+    # The balancer asks for the next chunk, but the stream was ended, because another balancer has
+    # used this worker in between.
+    return worker_messages.RETURNED_NONE_REPLY
 
 
 def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | None:
@@ -141,7 +154,8 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
         return reply_to_error(task, error)
     finally:
         current_request.make_current = None
-    if not isinstance(result, GENERATORS):  # a whole response, or a decorator has collected it
+    # The handler has returned its whole answer, or a decorator has collected the chunks.
+    if not isinstance(result, GENERATORS):
         return encode_reply(task, result, chosen, max_body_bytes)
     return first_reply(result, task, handler, max_body_bytes)
 

@@ -7,14 +7,15 @@ from balancer.wire.binary_task import BEGIN, Task
 from balancer.wire.worker_messages import EMPTY_REPLY
 from balancer.worker.handler import Handler, current_request
 
-if TYPE_CHECKING:  # without the option, nothing of OpenTelemetry is imported
+if TYPE_CHECKING:  # without --otel, nothing of OpenTelemetry is imported
     from balancer.tracing.attempt_spans import AttemptSpan, AttemptSpans
 
 Answerer = Callable[[Task, Handler, int], list[bytes]]
 
 
 def record_lost(ping: Task) -> None:
-    """Record the lost attempts of other workers that have come with a ping."""
+    """Record a span for each lost attempt that the balancer has listed in its ping. An attempt is
+    lost if its own worker could not record it, as after a crash."""
     if current_request.spans is not None:
         current_request.spans.record_lost(ping)
 
@@ -22,7 +23,8 @@ def record_lost(ping: Task) -> None:
 def answer_in_span(
     spans: "AttemptSpans", answer: Answerer, task: Task, handler: Handler, max_body_bytes: int
 ) -> list[bytes]:
-    """Return what ``answer`` returns. If that begins a stream, the span ends with the stream."""
+    """Call ``answer`` inside the span of this attempt, and return its reply. If the reply begins a
+    stream, the span stays open until the stream ends."""
     if task.stream not in (None, BEGIN):
         return answer(task, handler, max_body_bytes)
     span = spans.start(task)
@@ -58,7 +60,8 @@ class TracedStream:
 def answer_batch_in_spans(
     spans: "AttemptSpans", answer: Callable[[], list[list[bytes]]], batch: list[Task]
 ) -> list[list[bytes]]:
-    """Return what one call of ``batch()`` answers. The span of the first request is current."""
+    """Call ``answer``, which runs the handler's ``batch()``, and return its replies. Each request
+    gets a span, and the span of the first request is the current one during the call."""
     started = [spans.start(task) for task in batch]
     replies = [EMPTY_REPLY] * len(batch)
     try:

@@ -1,4 +1,7 @@
-"""The tasks in which async handlers and ASGI applications run."""
+"""The asyncio tasks in which async handlers and ASGI applications run with ``--concurrency``.
+
+A *lane* stands for one request of such a worker.
+"""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -12,16 +15,20 @@ from balancer.worker.lanes.thread_jobs import ThreadJobs
 
 
 class Tasks:
-    """Runs each lane as a task of the event loop, and cancels it with the lane."""
+    """Runs each lane's request as an asyncio task, and cancels the task when the lane is
+    cancelled."""
 
     def __init__(self, concurrency: int) -> None:
         self.running: set[asyncio.Task[None]] = set()
         self._loop = asyncio.get_running_loop()
-        process_loop().request_task = None  # that is the router, which is no request
+        # The loop has recorded the worker's main task, which reads the sockets, as the task of the
+        # current request. It is no request, and must not be shown or cancelled as one.
+        process_loop().request_task = None
         self._thread_jobs = ThreadJobs(self._loop, concurrency)
 
     def run(self, lane: Lane, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Start ``work``, which must finish the lane, even if it is cancelled."""
+        """Run ``work`` as the lane's task. It must call ``lane.finish``, even if it is
+        cancelled."""
         lane.enter()
         task = self._loop.create_task(work(), name=LANE_TASK + repr(lane.task.id))
         self.running.add(task)
@@ -33,5 +40,6 @@ class Tasks:
             request = lane.task.id
             log_stack(f"request {request!r} is cancelled here", where_task_waits(task), request)
         lane.has_work_left = partial(self._thread_jobs.works_for, lane)
-        # A task that is cancelled before its first step would run none of its code.
+        # Cancel the task only in the loop's next turn. If it were cancelled before its first step,
+        # none of its code would run, and it would never finish its lane.
         self._loop.call_soon(task.cancel)

@@ -1,12 +1,16 @@
-"""Find and log the line that blocks the event loop, from a thread.
+"""Find and log the line of code that blocks the event loop of a worker with ``--concurrency``.
 
-The balancer notices a blocked loop by itself. This only names the cause, which is not possible
-while C code holds the GIL.
+A thread watches the loop. The balancer notices a blocked loop by itself, so this module only names
+the cause: the line, and the *lane*, which stands for one request. It cannot do so while C code
+holds the GIL.
 """
 
 import asyncio
 import sys
-from _thread import get_ident, start_new_thread  # gevent does not turn these into greenlets
+
+# gevent turns the threads of ``threading`` into greenlets, but not those that these functions
+# start.
+from _thread import get_ident, start_new_thread
 from collections.abc import Callable
 from contextvars import Context
 from time import sleep
@@ -17,15 +21,17 @@ from balancer.worker.lanes.stacks import log_stack, stack_of
 
 TICK_S = 0.25
 LOOKS_MAX = 5
-"""The loop is blocked if it is found in tasks so many times without a turn of its timers."""
+"""The loop counts as blocked once the watchdog has found it inside a task this many times, without
+a call of ``note_turn`` in between."""
 
 
 class Watchdog:
-    """While it is entered, looks at the event loop every TICK_S. Call ``note_turn`` from the loop
-    as often."""
+    """A context manager whose thread checks every TICK_S whether the event loop is blocked. The
+    loop must call ``note_turn`` just as often, to show that it runs."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, report: Callable[[Lane], None]) -> None:
-        """``report`` is called in the watchdog's thread, with the lane that blocks the loop."""
+        """Prepare to watch the loop. If one request blocks it, ``report`` is called with that
+        request's lane, in the watchdog's thread."""
         self._loop = loop
         self._report = report
         self._loop_thread = get_ident()
@@ -45,7 +51,8 @@ class Watchdog:
     def _watch(self) -> None:
         turns = self._turns
         tasks: list[int] = []
-        """The id of the running task, for each look since the loop's last turn."""
+        """The id of the task that was running at each check since the last call of
+        ``note_turn``."""
         while self._is_watching:
             sleep(TICK_S)
             if turns != self._turns:
@@ -57,7 +64,9 @@ class Watchdog:
     def _look(self, tasks: list[int]) -> None:
         task = asyncio.current_task(self._loop)
         if task is None:
-            return  # the loop itself runs, and other threads leave it little time
+            # No task blocks the loop. It runs its own code, and is only late because other threads
+            # leave it little time.
+            return
         tasks.append(id(task))
         if len(tasks) == LOOKS_MAX:
             self._on_blocked(task, is_only_task=len(set(tasks)) == 1)
@@ -67,7 +76,8 @@ class Watchdog:
         context = _context_of(task, frame)
         lane = None if context is None else context.get(own_lane)
         if lane is not None and lane.is_finished:
-            lane = None  # a background task
+            # The task is background work of a request that has already been answered.
+            lane = None
         if lane is not None and is_only_task:
             self._report(lane)
         who = "a task" if lane is None else f"request {lane.task.id!r}"
@@ -78,10 +88,12 @@ class Watchdog:
 
 
 def _context_of(task: "asyncio.Task[object]", frame: FrameType | None) -> Context | None:
-    """Return the context in which the loop runs now. A request's own tasks inherit its lane."""
+    """Return the context variables of the task that blocks the loop. They name its lane, even for a
+    task that a request has started, because such a task inherits them."""
     if sys.version_info >= (3, 12):
         return task.get_context()
-    # Python 3.11 has no public way, but its private parts no longer change.
+    # Python 3.11 has no Task.get_context(), so take the context from the Handle that the loop runs.
+    # These are private parts of asyncio, but those of 3.11 will not change any more.
     while frame is not None and frame.f_code is not asyncio.Handle._run.__code__:
         frame = frame.f_back
     return None if frame is None else frame.f_locals["self"]._context

@@ -1,4 +1,7 @@
-"""Run a handler in lanes: an async function as a task, and a plain one in a thread."""
+"""Run a handler with ``--concurrency``: an async function as a task, and a plain one in a thread.
+
+Each request has a *lane*, through which it gets its messages and sends its replies.
+"""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -40,7 +43,8 @@ async def serve(handler: Handler, listen: ListenWithLanes) -> None:
 
 def _answer_in_thread(shared: Handler, max_body_bytes: int, lane: Lane) -> None:
     """Answer a request, and each further message of its stream, as a worker without lanes does."""
-    handler = copy(shared) if lane.task.stream == BEGIN else shared  # the copy holds the stream
+    # A Handler holds at most one open stream, so each streaming request gets a copy of its own.
+    handler = copy(shared) if lane.task.stream == BEGIN else shared
     message: Task | None = lane.task
     while message is not None:
         reply = answer_task(message, handler, max_body_bytes)
@@ -63,7 +67,8 @@ class AsyncCall:
         self._has_sent_chunk = False
 
     async def run(self) -> None:
-        """Call the handler and send its replies. Any exception is an answer."""
+        """Call the handler and send its replies. An exception of the handler becomes an error
+        reply."""
         lane = self._lane
         if current_request.spans is None:
             reply = await self._reply()

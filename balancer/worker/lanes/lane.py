@@ -1,4 +1,8 @@
-"""One request of a worker with lanes, from its arrival to the last reply."""
+"""A *lane*: one request of a worker with ``--concurrency``, from its arrival to the last reply.
+
+The *router* reads the worker's sockets on the event loop, and opens a lane for each request. The
+request itself runs in an asyncio task or in a thread, and uses its lane to receive and to send.
+"""
 
 import asyncio
 import math
@@ -22,14 +26,16 @@ own_lane = ContextVar["Lane | None"]("own_lane", default=None)
 
 
 class Address(NamedTuple):
-    """Where the replies of a lane go: a socket, and the envelope that names peer and lane."""
+    """Where the replies of a lane go: a socket, and the ZeroMQ envelope. The envelope's first frame
+    names the peer, and a balancer puts the number of the lane into the second."""
 
     socket: RouterSocket
     envelope: tuple[bytes, ...]
 
     @property
     def peer(self) -> tuple[RouterSocket, bytes]:
-        """What all lanes of one connection have in common."""
+        """The socket and the peer's identity, which are the same for all lanes of one
+        connection."""
         return self.socket, self.envelope[0]
 
 
@@ -51,39 +57,50 @@ class Lane(TempDirOwner):
     def __init__(self, owner: Owner, address: Address, task: Task) -> None:
         self.address = address
         self.task = task
-        """The request. It has the time limit of the current chunk, if this is a stream."""
+        """The request. In a stream, its ``remaining_s`` is replaced by the time limit of each
+        chunk."""
         self.began_at = monotonic()
         self.is_finished = False
         self.is_cancelled = False
         self.is_abandoned = False
-        """True if a stream is to end: the worker stops, or has a new balancer or none."""
+        """True if the lane's stream must end, because the worker stops, has lost its balancer, or
+        has a new one. ``receive`` then no longer waits."""
         self.has_lost_balancer = False
-        """True if the connection of the request has closed, so that no reply can arrive."""
+        """True if the connection that the request came on has closed, so that no reply can be
+        delivered."""
         self.may_be_endless = True
-        """False for an HTTP request, unless its response has begun without a known length."""
+        """True if the request may be a stream that never ends by itself. A worker that is being
+        replaced ends such streams after ``stop_grace``. For an HTTP request it is only True once
+        the response has begun without a known length."""
         self.on_message: Callable[[], object] = _nothing
         self.on_silence: Callable[[bool], object] = _nothing
-        """Called from ``silent_at`` on, and with True if the request may have ended."""
+        """A callback that lets a silent request send a message. From the time ``silent_at`` on, the
+        router calls it with False at each tick. It is called with True when the balancer hints that
+        the request may have ended, as when its client has left."""
         self.silent_at = math.inf
         self.on_cancel: Callable[[bool], object] = _nothing
-        """Stops the work, if that is possible. Its argument is True after a timeout."""
+        """A callback that stops the request's task, if that is possible, when the lane is
+        cancelled. Its argument is True if the cause is a timeout."""
         self._loop = asyncio.get_running_loop()
         self._is_in_thread = False
         self.has_work_left: Callable[[], object] = _nothing
-        """Returns True while a thread still works for the lane's cancelled task."""
+        """A callback that returns True while a thread still works for the lane's cancelled task.
+        Until then ``finish`` does not free the lane."""
         self._owner = owner
         self._messages = SimpleQueue[Task | None]()
 
     @property
     def ends_at(self) -> float:
-        """Return when the balancer gives up the request or its current chunk."""
+        """The time at which the balancer gives up on the request, or on the current chunk of its
+        stream."""
         remaining_s = self.task.remaining_s
         return math.inf if remaining_s is None else self.began_at + remaining_s
 
     # --- for the router ---------------------------------------------------------------------------
 
     def deliver(self, message: Task | None) -> None:
-        """Hand over the balancer's message about this request. None only wakes the reader."""
+        """Queue a message from the balancer for this request, and wake the code that waits for it.
+        With None, only wake that code."""
         if message is not None and message.stream == worker_messages.NEXT:
             self.task = self.task._replace(remaining_s=message.remaining_s)
             self.began_at = monotonic()
@@ -91,7 +108,8 @@ class Lane(TempDirOwner):
         self.on_message()
 
     def cancel(self, *, is_late: bool) -> None:
-        """Stop the work, and end its stream at the next chunk. One last reply follows."""
+        """Stop the request's work if that is possible, and end its stream at the next chunk. The
+        work still sends one last reply. ``is_late`` says that the cause is a timeout."""
         if not self.is_cancelled:
             self.is_cancelled = True
             self.on_cancel(is_late)
@@ -107,14 +125,16 @@ class Lane(TempDirOwner):
         self.deliver(None)
 
     def unread_message(self) -> Task | None:
-        """Return a message that has come after the work had ended, if there is one."""
+        """Return a message that was delivered and that the request has ended without reading, or
+        None. The balancer still waits for a reply to it."""
         while not self._messages.empty():
             if (message := self._messages.get_nowait()) is not None:
                 return message
         return None
 
     def close(self) -> None:
-        """Drop the callbacks, which would keep the request in memory until a garbage collection."""
+        """Mark the lane as finished, and drop its callbacks. They form reference cycles, which
+        would keep the request in memory until a garbage collection."""
         self.is_finished = True
         self.on_message = _nothing
         self.on_silence = _nothing
@@ -132,7 +152,8 @@ class Lane(TempDirOwner):
         return owned_by(self, current_for(self.task, self.began_at))
 
     def leave_loop(self) -> None:
-        """Note that a thread uses this lane from now on."""
+        """Note that the request runs in a thread from now on, so that ``in_loop`` must pass calls
+        to the event loop."""
         self._is_in_thread = True
 
     def in_loop(self, function: Callable[..., object], *arguments: object) -> None:
@@ -140,7 +161,8 @@ class Lane(TempDirOwner):
         if not self._is_in_thread:
             function(*arguments)
             return
-        with suppress(RuntimeError):  # the loop is closed, because the worker ends
+        # The loop is already closed if the worker is exiting, and the call is then dropped.
+        with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(function, *arguments)
 
     def receive(self, timeout_s: float | None) -> Task | None:
@@ -153,19 +175,22 @@ class Lane(TempDirOwner):
             return None
 
     def send(self, reply: list[bytes]) -> None:
-        """Send a reply after which the request goes on: a chunk or a question."""
+        """Send a reply after which the request stays open: a chunk, or the question whether the
+        client still waits."""
         exit_if_forked()
         self.in_loop(self._owner.send, self.address, reply)
 
     def begin_response(self, *, has_known_length: bool) -> None:
-        """Note that the first chunk of an HTTP response follows."""
+        """Note that an HTTP response is about to send its first chunk. If its length is known, tell
+        the balancer, which then waits for the response's end before it replaces this worker."""
         exit_if_forked()
         self.may_be_endless = not has_known_length
         if has_known_length:
             self.in_loop(self._owner.report_length, self)
 
     def finish(self, reply: list[bytes] | None) -> None:
-        """Free the lane, with a last reply if anybody waits for one."""
+        """Send the last reply, and free the lane. ``reply`` is None if nobody waits for one. While
+        a thread still works for the cancelled request, both are put off."""
         exit_if_forked()
         if self.has_work_left():
             self._loop.call_later(WORK_CHECK_S, self.finish, reply)

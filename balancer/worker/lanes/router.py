@@ -1,10 +1,13 @@
-"""The main loop of a worker with lanes: read the sockets, and open a lane for each request.
+"""The main loop of a worker with ``--concurrency``: read the sockets, and run each request in a
+lane.
 
-A lane is an envelope: each peer, and each lane of a balancer, has one request at a time. The event
-loop does all I/O, so it also shows by its answers to the balancer's pulses that it is not blocked.
+A *lane* carries one request at a time, and is identified by the ZeroMQ envelope of its messages. A
+plain client has one lane. A balancer has many, which it numbers from 1, and it uses *lane 0* for
+messages about the whole process. There it first sends a *ping*, and then a *pulse* at intervals.
+The event loop does all I/O, so its answers to the pulses show that it is not blocked.
 
-If the balancer is lost or a new one connects, the streams of the earlier one end. Its other
-requests keep their lanes until they end or their time is over.
+If the balancer is lost or a new one connects, the lanes of the earlier balancer are *abandoned*.
+That ends their streams. Other requests keep their lanes until they end or their time is over.
 """
 
 import asyncio
@@ -32,10 +35,12 @@ from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
 
 MESSAGES_PER_TURN = 64
-"""After so many messages the tasks get their turn."""
+"""The most messages that are read in one turn of the event loop, so that the requests' tasks get to
+run in between."""
 FULL_RETRY_S = 0.05
 PULSE_OVERDUE_S = 0.75
-"""A balancer sends a pulse at least twice a second."""
+"""If a balancer has sent no pulse for this long, the worker tests whether it is still connected. A
+balancer sends a pulse at least twice a second."""
 _ORDERS = (lane_messages.CANCEL_LATE, lane_messages.CANCEL_UNNEEDED)
 
 
@@ -52,7 +57,7 @@ class LaneSetup(NamedTuple):
 
 
 ListenWithLanes = Callable[[], AbstractContextManager[LaneSetup]]
-"""Opens the sockets and reports that the worker is ready."""
+"""A function that opens the worker's sockets and reports that the worker is ready."""
 
 
 class Router:
@@ -61,27 +66,34 @@ class Router:
     def __init__(
         self, setup: LaneSetup, start: Callable[[Lane], None], timeouts_s: dict[str, float]
     ) -> None:
-        """``start`` begins the work of a new lane. ``timeouts_s`` are the limits of tasks."""
+        """Prepare to serve. ``start`` is called with each new lane, and begins its work.
+        ``timeouts_s`` holds the ``@task(try_timeout=…)`` of each method, which the reply to a ping
+        tells the balancer."""
         self._setup = setup
         self._start = start
         pong = lane_messages.encode_pong(setup.concurrency)
         self._pong = worker_messages.add_task_limits(pong, "try_timeouts", timeouts_s)
         self._loop = asyncio.get_running_loop()
         self._context = copy_context()
-        """Reading runs in this, so that no request sees the context variables of another."""
+        """The context variables as they were at the start. Messages are read in this context, and
+        each request starts in a copy of it, so that no request sees the variables of another."""
         self._lock = RLock()
         """Held while the sockets are used, because the watchdog's thread sends, too."""
         self.lanes: dict[Address, Lane] = {}
         self._waiting: dict[Lane, None] = {}
-        """Lanes that begin when another ends. There are some only while the worker also has
-        requests of other peers, or of an earlier balancer. Used as an ordered set."""
+        """The lanes whose requests wait until a running one ends, oldest first; the dict is used as
+        an ordered set. A balancer never sends more than ``concurrency`` requests, so lanes wait
+        only while the worker also runs requests of other peers, or of an earlier balancer."""
         self._balancer: Address | None = None
-        """Lane 0 of the latest balancer, once it has its answer to the ping."""
+        """The address of lane 0 of the current balancer, to which notices are sent. It is set when
+        the worker answers that balancer's ping."""
         self._pinged_by: Address | None = None
         self._pulsed_at: dict[Address, float] = {}
-        """When each connected balancer has sent its ping or its latest pulse, by its lane 0."""
+        """The time of each connected balancer's latest ping or pulse, by the address of its lane 0.
+        It is used to notice a balancer that has gone."""
         self._streams_end_at: float | None = None
-        """Set once the worker is closing."""
+        """The time at which open streams are ended, once the worker has begun to close; None before
+        that. A worker that is closing refuses new requests."""
         self._will_read = False
         self._has_reported_hang = False
         self._watchdog = Watchdog(self._loop, self._report_blocker)
@@ -102,7 +114,8 @@ class Router:
     async def _until_stopped(self) -> None:
         try:
             await asyncio.shield(self._stopped)
-        except asyncio.CancelledError:  # user code has cancelled all tasks of the loop
+        except asyncio.CancelledError:
+            # User code has cancelled all tasks of the loop, and so this one, too. Keep serving.
             await self._until_stopped()
 
     def _tick(self) -> None:
@@ -120,8 +133,11 @@ class Router:
         self._on_readable()
 
     def _find_lost_balancers(self, now: float) -> None:
-        """Tell the lanes of each balancer whose connection has closed. A missing pulse does not
-        prove that, because the balancer or this loop may only have been slow."""
+        """Find each balancer whose connection has closed, and tell its lanes.
+
+        An overdue pulse is no proof, because the balancer or this loop may only have been slow. So
+        the worker sends a probe, which fails only if the connection has closed.
+        """
         for balancer, pulsed_at in list(self._pulsed_at.items()):
             if now < pulsed_at + PULSE_OVERDUE_S:
                 continue
@@ -134,7 +150,8 @@ class Router:
                     lane.lose_balancer()
 
     def _give_up(self, lane: Lane, now: float) -> None:
-        """Do what the balancer would do about a late request, because it has left."""
+        """Cancel a request that is past its time limit, and whose balancer is no longer there to do
+        that. If it still runs HANG_GRACE_S later, ask for this worker to be replaced."""
         lane.cancel(is_late=True)
         if now > lane.ends_at + HANG_GRACE_S and not self._has_reported_hang:
             self._has_reported_hang = True
@@ -148,7 +165,8 @@ class Router:
         self._read()
 
     def _read(self) -> None:
-        """Take the messages that have come. An exception of the sockets ends the worker."""
+        """Handle the messages that have arrived. If the sockets raise an exception, ``serve``
+        raises it, which ends the worker."""
         if self._stopped.done():
             return
         self._will_read = True
@@ -177,7 +195,9 @@ class Router:
             if lane in self._waiting:
                 del self._waiting[lane]
                 self.finish(lane, worker_messages.END_REPLY)
-            elif lane is not None:  # else its last reply has crossed the order
+            elif lane is not None:
+                # If the lane is gone, its last reply was sent before this order to cancel arrived,
+                # and nothing is left to do.
                 lane.cancel(is_late=frames == lane_messages.CANCEL_LATE)
         else:
             try:
@@ -222,7 +242,9 @@ class Router:
             return worker_messages.EXPIRED_REPLY
         if self._setup.sockets.has_removed_key(address.socket):
             return worker_messages.KEY_REMOVED_REPLY
-        if lane is not None or len(self._waiting) >= self._setup.concurrency:  # only other peers
+        # A single balancer never exceeds its lanes. This happens only if other peers send requests,
+        # too.
+        if lane is not None or len(self._waiting) >= self._setup.concurrency:
             why = "the worker has no free lane: raise its --concurrency"
             return worker_messages.encode_retry(why, FULL_RETRY_S)
         return None
@@ -232,7 +254,9 @@ class Router:
     def send(self, address: Address, reply: list[bytes]) -> None:
         with self._lock:
             address.socket.send_to(address.envelope, reply)
-        if not self._will_read:  # sending may have consumed the wake-up for a message
+        # ZeroMQ's descriptor signals only changes, and a send may use up the signal for a message
+        # that has just arrived. So read once after sending.
+        if not self._will_read:
             self._will_read = True
             self._loop.call_soon(self._read, context=self._context)
 
@@ -240,7 +264,9 @@ class Router:
         del self.lanes[lane.address]
         lane.close()
         if current_request.spoilt_because is not None:
-            self._follow_signals()  # before the reply, which would bring the next request
+            # The handler has asked for its replacement. Tell the balancer before the reply goes
+            # out, because it would answer the reply with the next request.
+            self._follow_signals()
         if reply is None and lane.is_cancelled:
             reply = worker_messages.END_REPLY
         if reply is None and (unread := lane.unread_message()) is not None:
@@ -265,7 +291,8 @@ class Router:
         return balancer is not None and lane.address.envelope[0] == balancer.envelope[0]
 
     def report_length(self, lane: Lane) -> None:
-        """Tell the balancer that the lane's response has a known length."""
+        """Tell the balancer that the lane's HTTP response has a known length. The balancer then
+        waits for the response's end before it replaces this worker."""
         if self._is_for_balancer(lane):
             self._notify(Notice("sized", lane_messages.lane_of(lane.address.envelope[1])))
 
@@ -277,11 +304,15 @@ class Router:
                 notice = Notice("blocked", lane_messages.lane_of(lane.address.envelope[1]))
                 balancer.socket.send_to(balancer.envelope, lane_messages.encode_notice(notice))
 
-    # --- a new balancer, and the end --------------------------------------------------------------
+    # --- a new balancer, and the end of the worker
+    # ----------------------------------------------------
 
     def _on_ping(self, address: Address) -> None:
-        """End the streams of the earlier balancer, and answer the new one once a lane is free."""
-        while self._waiting:  # nobody would get their replies
+        """Handle the ping of a new balancer: end the streams of the earlier one, and answer the
+        ping once a lane is free."""
+        # Refuse the requests that have not begun. They belong to an earlier balancer, so nobody
+        # would get their results.
+        while self._waiting:
             self.finish(self._waiting.popitem()[0], worker_messages.EXPIRED_REPLY)
         self._pinged_by = address
         for lane in list(self.lanes.values()):
@@ -292,7 +323,9 @@ class Router:
         address = self._pinged_by
         sockets = self._setup.sockets
         has_room = len(self.lanes) < self._setup.concurrency
-        # The supervisor may have the order to kill this process for a cancelled request.
+        # If a cancelled request still runs, the earlier balancer may already have ordered the
+        # supervisor to kill this process. Take no requests from the new balancer until that request
+        # has ended.
         may_be_killed = sockets.has_supervisor and any(
             one.is_cancelled for one in self.lanes.values()
         )
@@ -305,15 +338,21 @@ class Router:
             self.send(address, [self._pong])
 
     def _follow_signals(self) -> None:
-        """Close the worker after the stop signal or ``replace_worker``, and end it when it is
-        empty. The stop signal ends streams at once. Otherwise they get ``stop_grace``, and
-        the balancer decides about those with a known length."""
+        """Begin to close the worker after the stop signal or ``replace_worker``, and end it once it
+        has no request left.
+
+        The stop signal ends all streams at once. After ``replace_worker``, streams may go on for
+        ``stop_grace``. An HTTP response with a known length may go on beyond that, until the
+        balancer ends it.
+        """
         setup = self._setup
         reason = current_request.spoilt_because
         if reason is not None and self._streams_end_at is None:
             self._streams_end_at = monotonic() + setup.stop_grace_s
             self._notify(Notice("spoilt"))
-            if self.lanes:  # the replacement need not wait for them
+            # Other requests still run. Ask for the replacement now, so that it can start without
+            # waiting for them.
+            if self.lanes:
                 setup.request_recycling(
                     f"its handler asked to be replaced{reason and ': '}{reason}"
                 )

@@ -1,4 +1,7 @@
-"""The ROUTER sockets of a worker with lanes, without a key and with one."""
+"""The ROUTER sockets of a worker with lanes, without a key and with one.
+
+A worker has *lanes* with ``--concurrency``: each carries one of the requests that run at once.
+"""
 
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
@@ -24,11 +27,12 @@ from balancer.worker.sockets.polls import DescriptorSet
 from balancer.worker.sockets.rep_socket import RouterSocket
 
 Message = tuple[RouterSocket, tuple[bytes, ...], Sequence[Blob]]
-"""A socket, the envelope for the reply, and the frames of the message."""
+"""A received message: the socket that it came on, the envelope for its reply, and its frames."""
 
 
 class LaneSockets:
-    """The sockets of a worker with lanes. They share one descriptor with the stop signal."""
+    """The sockets of a worker with lanes. ``fileno`` is a single descriptor for the event loop,
+    which is readable when any socket has news or a signal has arrived."""
 
     has_supervisor = False
 
@@ -56,13 +60,15 @@ class LaneSockets:
         return self._descriptors.fileno()
 
     def handle_events(self) -> None:
-        """Handle what the descriptor has signalled, except for messages."""
+        """Handle everything but messages that has made the descriptor readable: signals, refused
+        peers, and the authentication of peers with a key."""
         for descriptor, _ in self._descriptors.poll(0):
             if descriptor in self._callbacks:
                 self._callbacks[descriptor]()
 
     def receive(self) -> Message | None:
-        """Return the next message, or None. Call this until then, and again after each send."""
+        """Return the next message, or None if there is none. ZeroMQ's descriptors signal only
+        changes, so after each wake-up and after each send, call this until it returns None."""
         for router in self._routers:
             if (frames := self._receive(router)) is not None:
                 return router, router.envelope, frames
@@ -72,10 +78,12 @@ class LaneSockets:
         return False
 
     def set_balancer(self, identity: bytes) -> None:
-        """Record which peer's ping was answered last."""
+        """Record that the peer with this identity is the current balancer. Only a worker with a key
+        needs to know."""
 
     def watch(self, lanes: Collection[Lane]) -> None:
-        """Note that the event loop runs, and which lanes are open."""
+        """Do the periodic work for the open ``lanes``. The event loop calls this at intervals. A
+        worker without a key has nothing to do."""
 
     def close(self) -> None:
         for router in self._routers:
@@ -83,7 +91,8 @@ class LaneSockets:
 
 
 class KeyedLaneSockets(LaneSockets):
-    """The same with ``--key``. The supervisor is told when the worker counts as hung."""
+    """The encrypted sockets of a worker with lanes and ``--key``. They also keep a deadline up to
+    date, after which the worker's supervisor ends it as hung."""
 
     has_supervisor = True
 
@@ -108,11 +117,16 @@ class KeyedLaneSockets(LaneSockets):
         return self._keyed.has_removed_key(router)
 
     def set_balancer(self, identity: bytes) -> None:
-        self._shared.sender = identity  # its kill orders count from now on
+        # From now on, the supervisor follows the kill orders of this balancer.
+        self._shared.sender = identity
 
     def watch(self, lanes: Collection[Lane]) -> None:
-        """Follow the key file, and renew the supervisor's deadline. That ends a blocked loop, or a
-        thread that hangs for an earlier balancer, if no kill order does."""
+        """Apply changes of the key file, and move the supervisor's deadline forward.
+
+        The supervisor ends the worker at that deadline, even without a kill order from a balancer.
+        That happens if the event loop is blocked, so that this method is no longer called, or if a
+        request of an earlier balancer hangs in a thread.
+        """
         self._keyed.follow_key_file(REMOVED_KEY_STREAM_GRACE_S if lanes else REMOVED_KEY_GRACE_S)
         abandoned = [lane.ends_at for lane in lanes if lane.is_abandoned]
         ends_at = max([lane.ends_at for lane in lanes if lane.ends_at < math.inf], default=0.0)
@@ -129,7 +143,8 @@ class KeyedLaneSockets(LaneSockets):
 
 
 def _hold_all_messages(socket: zmq.Socket[bytes]) -> None:
-    socket.hwm = lane_messages.MESSAGES_MAX  # above it, a ROUTER drops replies
+    # Raise the high-water mark, because a ROUTER socket silently drops replies beyond it.
+    socket.hwm = lane_messages.MESSAGES_MAX
 
 
 def _announce_lanes(socket: zmq.Socket[bytes]) -> None:

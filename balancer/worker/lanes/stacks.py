@@ -1,4 +1,4 @@
-"""Log where one request of a worker with lanes is, while the worker goes on."""
+"""Log the stack of one request in a worker with ``--concurrency``, without ending the worker."""
 
 from traceback import extract_stack
 from types import FrameType
@@ -8,7 +8,8 @@ from balancer.worker.logs.error_log import log_error
 
 
 def stack_of(frame: FrameType | None) -> list[str]:
-    """Return a thread's stack, the most recent call first, with the source of that call."""
+    """Return the lines of the stack that ends in this frame, the most recent call first. The source
+    line of that call is included."""
     entries = extract_stack(frame, FRAMES_PRINTED_MAX)[::-1] if frame is not None else []
     lines = [f'  File "{one.filename}", line {one.lineno} in {one.name}' for one in entries]
     if entries and entries[0].line:

@@ -1,7 +1,9 @@
-"""Find out whether a thread still works for a task that was cancelled.
+"""Find out whether a thread still works for an asyncio task that was cancelled.
 
-A cancellation does not stop such a thread. Unnoticed, calls that hang would take up all threads or
-connections of the worker for ever. So the lane stays taken, and the balancer replaces the process.
+A request may run a job in a thread, as with ``asyncio.to_thread``. Cancelling the request's task
+does not stop that thread. If nobody noticed, jobs that hang would in time take up all threads or
+connections of the worker. So the request's *lane*, its place in a worker with ``--concurrency``,
+stays taken while the job runs, and the balancer replaces the process if it hangs.
 """
 
 import asyncio
@@ -19,14 +21,15 @@ from balancer.process.assumptions import private
 from balancer.worker.lanes.lane import Lane, own_lane
 
 USUAL_THREADS = min(32, (os.cpu_count() or 1) + 4)
-"""As in asyncio's own executor. Each lane adds one."""
+"""The number of threads in asyncio's own default executor. Ours has one more for each lane."""
 OUTER_FRAMES = 4
-"""A pool of threads has the context of its job in one of so many outermost frames, not counting
-those of ``threading``."""
+"""How many of a thread's outermost frames are searched for the context of its job, not counting the
+frames of ``threading``. A thread pool keeps that context in a local variable of such a frame."""
 
 
 class ThreadJobs(ThreadPoolExecutor):
-    """The loop's default executor, which ``asyncio.to_thread`` uses. It knows each job's lane."""
+    """The loop's default executor, which ``asyncio.to_thread`` uses. It records which lane has
+    submitted each job."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, concurrency: int) -> None:
         """Become the default executor of the loop, unless user code has set one."""
@@ -47,13 +50,16 @@ class ThreadJobs(ThreadPoolExecutor):
 
 
 def _has_executor_of_user(loop: asyncio.AbstractEventLoop) -> bool:
-    """Return True if user code has set the loop's default executor. uvloop does not show that."""
+    """Return True if user code has set the loop's default executor. With uvloop that cannot be
+    seen, and the result is False."""
     if not isinstance(loop, asyncio.BaseEventLoop):
         return False
     executor = private(loop, "_default_executor")
     if type(executor) is not ThreadPoolExecutor:
         return executor is not None
-    # A loop creates an executor itself for its first job. A new loop shows how it names that one.
+    # The executor may also be the one that a loop creates by itself for its first job. That one is
+    # recognised by the prefix of its threads' names. Make a new loop create one, to learn the
+    # prefix that this Python uses.
     with closing(asyncio.SelectorEventLoop()) as new_loop:
         new_loop.run_in_executor(None, int)
         with private(new_loop, "_default_executor") as usual:
@@ -62,8 +68,9 @@ def _has_executor_of_user(loop: asyncio.AbstractEventLoop) -> bool:
 
 
 def _runs_in_context_of(lane: Lane) -> bool:
-    """Return True if a thread has entered a copy of the lane's context. AnyIO runs the plain
-    endpoints of FastAPI and Starlette in this way."""
+    """Return True if another thread is running code in a copy of the lane's context variables.
+    AnyIO runs the non-async endpoints of FastAPI and Starlette in this way, in threads of its own.
+    """
     for thread, innermost in sys._current_frames().items():
         frames = [frame for frame, _ in walk_stack(innermost)] if thread != get_ident() else []
         frames = [frame for frame in frames if frame.f_globals.get("__name__") != "threading"]

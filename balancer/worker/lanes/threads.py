@@ -1,6 +1,7 @@
-"""The threads in which plain functions and WSGI applications run.
+"""The threads in which plain functions and WSGI applications run with ``--concurrency``.
 
-``ThreadPoolExecutor`` would keep the process from ending while a handler hangs.
+A *lane* stands for one request. ``ThreadPoolExecutor`` is not used, because Python waits for its
+threads at the exit, so a handler that hangs would keep the process from ending.
 """
 
 import asyncio
@@ -32,30 +33,35 @@ class LaneThread(threading.Thread):
         self._on_idle = on_idle
 
     def run(self) -> None:
-        # A thread that a handler starts inherits this, and the worker waits for it at its end. For
-        # this thread the interpreter has read the flag already.
+        # A new thread inherits the daemon flag of the thread that starts it. The threads that a
+        # handler starts should be no daemons, so that the worker waits for them at its exit. So
+        # clear the flag here. This thread stays a daemon, because Python has read its flag already.
         self._daemonic = False
         try:
             while True:
                 self.jobs.get()()
                 self.has_job = False
                 self._on_idle(self)
-        except SystemExit as error:  # only in a child that the handler has forked
+        except SystemExit as error:
+            # This happens only in a child that the handler has forked, when it calls sys.exit().
             os._exit(error.code if isinstance(error.code, int) else int(error.code is not None))
-        except BaseException as error:  # its lane would never be answered
+        except BaseException as error:
+            # The request of this thread would never be answered, so end the whole worker.
             log_error("the thread of a lane raised", error)
             os._exit(1)
 
 
 class Threads:
-    """Runs each lane in a thread. It starts one only if none is idle, and uses the latest first."""
+    """Runs each lane's request in a thread. It reuses the thread that became idle last, and starts
+    a new thread only if none is idle."""
 
     def __init__(self) -> None:
         self._idle: list[LaneThread] = []
         self._count = 0
 
     def run(self, lane: Lane, work: Callable[[Lane], None]) -> None:
-        """Call ``work`` in a thread, with a context of its own. It must finish the lane."""
+        """Call ``work`` in a thread, with its own copy of the context variables. ``work`` must call
+        ``lane.finish``."""
         try:
             thread = self._idle.pop() if self._idle else self._start_thread()
         except RuntimeError:
@@ -81,7 +87,9 @@ class Threads:
 
 
 def _log_if_late(lane: Lane, thread: LaneThread, is_late: bool) -> None:
-    """Log where a thread is. Among the stacks of all threads at a kill, it is hard to find."""
+    """Log the stack of a request's thread if the request was cancelled for a timeout. A later kill
+    prints the stacks of all threads, but among those the right one is hard to find."""
     frame = sys._current_frames().get(thread.ident or 0) if is_late else None
-    if frame is not None:  # a greenlet has none
+    # There is no frame if gevent has turned the thread into a greenlet.
+    if frame is not None:
         log_stack(f"request {lane.task.id!r} takes too long here", stack_of(frame), lane.task.id)
