@@ -5,9 +5,22 @@ worker's sockets through a *lane*, which carries one request at a time. The *hea
 its status and its headers. A *part* is what the application writes in one call, and a *chunk* is
 one message of a stream, which may hold several parts.
 
-TURNS
+**Worker and balancer take turns** (``Turn``). The worker has the first turn. Each chunk or question
+that it sends gives the turn to the balancer. The balancer gives it back when the client has room
+for more, or has left. The worker's last reply ends the exchange. If the worker stops or has lost
+its balancer, no answer will come, and the exchange ends without a last reply. ::
 
-BODY
+    WORKER --SENT--> BALANCER --ANSWERED--> WORKER
+    WORKER --FINISHED--> OVER <--ABANDONED-- BALANCER
+
+**The body goes out whole if it can** (``Body``). A single reply frees the worker at once, and until
+that reply is sent, another worker can repeat the request. So a complete body that fits into one
+reply is held back for up to HOLD_S, in case the application ends by then. Any other body goes out
+as soon as the worker has the turn, and after its first chunk the response stays a stream. A request
+that allows no stream always gets a single reply. ::
+
+    EMPTY --WRITTEN--> HELD --FIRST_CHUNK--> STREAMING --LAST_CHUNK--> END_TOLD
+    EMPTY -----------------FIRST_CHUNK-----> STREAMING
 
 Each of these two states changes only as its table says. A missing entry is our bug, and raises
 KeyError.
