@@ -1,9 +1,11 @@
 """Find the background work of an idle worker, which would be lost if the worker were stopped.
 
 Background work is an unfinished asyncio task or gevent greenlet, or a running thread that is no
-daemon, if it began after the worker was ready. A thread of a pool counts only while it has a job.
+daemon, if it began after the worker was ready. A thread of a thread pool counts only while it has a
+job.
 
-This module imports none of those libraries: one that is not loaded has started nothing.
+This module imports none of those libraries. If user code has not imported a library, that library
+cannot have started any work.
 """
 
 import sys
@@ -16,20 +18,23 @@ from balancer.process.assumptions import private
 from balancer.worker.logs.exception_text import describe
 
 _from_start: WeakSet[Any] = WeakSet()
-"""The tasks and threads of the import, the constructor, the lifespan and the worker itself."""
+"""The tasks and threads that already ran when the worker became ready. They belong to the handler's
+import, constructor or lifespan, or to the worker itself, and do not count as background work."""
 _greenlets: WeakSet[Any] = WeakSet()
-"""Those that gevent has started since the worker was ready."""
+"""The greenlets that gevent has started since the worker became ready."""
 
 
 def note_ready() -> None:
-    """Record that the worker is ready. What runs now is no background work."""
+    """Record that the worker is ready. The tasks and threads that run at this point never count as
+    background work."""
     _from_start.update([*_tasks(), *_threads()])
     if "gevent" in sys.modules:
         sys.modules["gevent"].Greenlet.add_spawn_callback(_note_greenlet)
 
 
 def _note_greenlet(greenlet: Any) -> None:
-    # After gevent's patch, the thread that watches the event loop is a greenlet, too.
+    # Skip the worker's own watchdog of the event loop. If gevent has patched threads, that watchdog
+    # is a greenlet, too.
     if getattr(greenlet._run, "__module__", None) != "balancer.worker.lanes.blocked_loop":
         _greenlets.add(greenlet)
 
@@ -38,17 +43,22 @@ def background_work() -> str:
     """Return a text that names one piece of background work, or an empty one if there is none."""
     try:
         return next(_all_work(), "")
-    except Exception as error:  # a library has changed its private parts
+    except Exception as error:
+        # The search uses private parts of libraries, which may have changed. Report that as
+        # background work, so that the worker is not taken for idle.
         return f"unknown, because the search for it raised {describe(error)}"
 
 
 def _all_work() -> Iterator[str]:
     if executors := sys.modules.get("concurrent.futures.process"):
-        private(executors, "_ExecutorManagerThread")  # ``_is_working`` knows it by its name
+        # ``_is_working`` recognises this class by its name. Raise here if Python has renamed it,
+        # instead of overlooking its threads.
+        private(executors, "_ExecutorManagerThread")
     for task in _tasks():
         if task not in _from_start:
             yield f"task {task.get_name()} ({_name_of(task.get_coro())})"
-    # A thread that gevent has patched is a greenlet, and has its id.
+    # If gevent has patched ``threading``, each thread is really a greenlet, and its ``ident`` is
+    # the id() of that greenlet. Its frame must then be taken from the greenlet.
     greenlets = {id(one): one for one in _greenlets if one}
     frames = sys._current_frames() | {ident: one.gr_frame for ident, one in greenlets.items()}
     for thread in _threads():
@@ -83,11 +93,14 @@ def _threads() -> list[Any]:
 
 
 def _is_working(thread: Any, innermost: FrameType | None) -> bool:
-    """Return True if the thread is background work. No pool has a public way to tell that."""
+    """Return True if the thread counts as background work. A thread of a pool counts only while it
+    has a job. No pool has a public way to tell that, so this looks at their private parts."""
     executors = sys.modules.get("concurrent.futures.thread")
     if executors is not None and thread in private(executors, "_threads_queues"):
         if innermost is None:
-            return True  # a greenlet that is not known, so it may have a job
+            # The thread has no frame, so it is a greenlet that was not recorded. Assume that it has
+            # a job.
+            return True
         if not executors._threads_queues[thread].empty():
             return True
         run_job = private(private(executors, "_WorkItem"), "run").__code__
@@ -95,9 +108,10 @@ def _is_working(thread: Any, innermost: FrameType | None) -> bool:
     match type(thread).__module__, type(thread).__name__:
         case "balancer.worker.lanes.threads", "LaneThread":
             return bool(thread.has_job)
-        case "anyio._backends._asyncio", "WorkerThread":  # for FastAPI and Starlette
+        case "anyio._backends._asyncio", "WorkerThread":  # the thread pool of FastAPI and Starlette
             return bool(thread.queue.unfinished_tasks)
-        case _, "_ExecutorManagerThread":  # of ProcessPoolExecutor, or of loky in joblib
+        # The manager thread of a ProcessPoolExecutor, or of joblib's loky.
+        case _, "_ExecutorManagerThread":
             return bool(private(thread, "pending_work_items"))
     return not thread.daemon and thread not in _from_start
 

@@ -1,4 +1,8 @@
-"""Follow the balancer's orders in a worker with ``--key``, and pass them to its supervisor."""
+"""Follow the balancer's orders in a worker with ``--key``, and pass them to its supervisor.
+
+An *order* sets the limits of the worker's pool, or asks the supervisor to test new code or to
+restart the worker. It travels through the worker, because the supervisor cannot decrypt.
+"""
 
 import json
 from collections.abc import Sequence
@@ -13,7 +17,7 @@ from balancer.worker.lifetime.remote_supervisor_files import SharedRequest
 
 
 class BalancerOrders:
-    """Answers each order with the state of this process."""
+    """Applies each order of the balancer, and answers it with the state of this worker."""
 
     def __init__(self, limits: RecycleLimits, supervisor: LauncherPipe, directory: str) -> None:
         self.latest: Order | None = None
@@ -25,7 +29,8 @@ class BalancerOrders:
         self._supervisor.request_recycling("it was told to stop", stops="in order")
 
     def answer(self, frames: Sequence[Blob], *, is_trusted: bool) -> list[bytes]:
-        """Return the answer to an order. Follow it only if it ``is_trusted``."""
+        """Apply an order and return the answer to it. If the order came with a key that has been
+        removed, ``is_trusted`` is False, and the order is answered but not applied."""
         order = supervisor_messages.decode(Order, frames)
         if is_trusted and order != self.latest:
             self.latest = order

@@ -1,7 +1,9 @@
-"""Detect that this process is a child forked by the handler. It must not use the worker's sockets.
+"""Detect that this process is a child that the handler has forked.
 
-If a handler forks, it may return in both processes. The kernel clears a page in every child,
-however it was forked (MADV_WIPEONFORK in madvise(2)). Reading the page needs no system call.
+A handler that forks may return in both processes, and the child must not use the worker's sockets.
+The worker checks that after every request, so the check must be cheap. It keeps a flag in a page of
+memory that the kernel clears in every child, even one that C code has forked (MADV_WIPEONFORK in
+madvise(2)). Reading that flag needs no system call.
 """
 
 import contextlib
@@ -13,7 +15,8 @@ _MADV_WIPEONFORK = 18
 
 
 class _Pid:
-    """Detects a forked child by getpid(), on systems without the cheaper MADV_WIPEONFORK."""
+    """A substitute for the page on systems without MADV_WIPEONFORK. Its item 0 compares getpid()
+    with the pid of the worker."""
 
     def __init__(self) -> None:
         self._pid = os.getpid()
@@ -27,7 +30,7 @@ class _Pid:
 
 def _make_page() -> mmap.mmap | _Pid:
     if sys.platform == "linux":
-        with contextlib.suppress(OSError):  # before Linux 4.14
+        with contextlib.suppress(OSError):  # Linux before 4.14 has no MADV_WIPEONFORK
             page = mmap.mmap(-1, mmap.PAGESIZE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
             page.madvise(_MADV_WIPEONFORK)
             page[0] = 1

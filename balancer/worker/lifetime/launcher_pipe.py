@@ -10,7 +10,8 @@ from balancer.worker.logs.exception_text import describe, format_traceback
 
 
 class LauncherPipe:
-    """Reports the worker's state to the process that started it, as JSON lines, or on stderr."""
+    """Reports the worker's state to the process that started it, as JSON lines on the descriptor
+    ``fd``. A worker that was started by hand has no such descriptor, and prints text on stderr."""
 
     def __init__(self, fd: int | None) -> None:
         self._fd = fd
@@ -21,7 +22,8 @@ class LauncherPipe:
             level = "error" if "error" in fields else "info"
             print(for_stderr(text, level), end="", file=sys.stderr, flush=True)
             if event == "ready" and "endpoint" in fields and "NOTIFY_SOCKET" in os.environ:
-                from balancer.process import systemd  # it imports socket, which is slow to load
+                # Imported here, because it needs the slow module socket.
+                from balancer.process import systemd
 
                 systemd.notify("READY=1")
             return
@@ -30,13 +32,14 @@ class LauncherPipe:
             stream.write(line.encode("utf-8", "backslashreplace"))
 
     def request_recycling(self, why: str, **fields: str) -> None:
-        # User code may have closed this descriptor; then the report is lost.
+        # User code may have closed the descriptor to the launcher. The request is then lost.
         with contextlib.suppress(OSError):
             self.report("worn", f"worn: {why}", why=why, **fields)
 
     def report_spoilt(self, why: str) -> None:
         """Report that this process ends now at its handler's request, and needs a replacement."""
-        # A supervisor and an engine log only the output of the worker.
+        # Print the reason, too. The supervisor of a remote worker and the Dask engine log only the
+        # worker's output, and not its reports.
         with contextlib.suppress(Exception):  # user code may have closed stderr
             print(f"the worker ends: {why}", file=sys.stderr, flush=True)
         if self._fd is not None:

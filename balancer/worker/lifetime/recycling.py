@@ -11,17 +11,20 @@ from balancer.wire.encoding import Blob
 from balancer.wire.worker_messages import continues_stream
 
 MAX_REQUESTS_SPREAD = 0.2
-"""A process may serve up to this share fewer than ``max_requests`` requests, so that not all are
-recycled at once."""
+"""Each worker lowers its ``max_requests`` by a random share of up to this much, so that the workers
+of a pool are not all replaced at the same time."""
 OWN_MEMORY_INTERVAL_S = 1.0
-"""Shortest time between two measurements of the worker's own memory, which take milliseconds."""
+"""The shortest time between two measurements of the worker's *own* memory, the part that it shares
+with no other process. Each measurement takes milliseconds."""
 OWN_MEMORY_CPU_SHARE_MAX = 0.005
-"""A large worker is measured less often, so that measuring takes at most this share of its time."""
+"""The largest share of its time that a worker spends on measuring its own memory. A large worker
+takes longer to measure, and so is measured less often."""
 
 
 class RecycleLimits:
-    """Checks ``max_requests`` and ``max_rss`` after each message, and calls ``report`` once with
-    the reason. The worker continues to serve until the launcher replaces it.
+    """Checks ``max_requests`` and ``max_rss`` after each message. When the worker first exceeds one
+    of them, ``report`` is called with the reason. The worker continues to serve until the launcher
+    replaces it.
 
     With ``counts_shared=False``, memory that the worker shares with other processes does not count
     against ``max_rss``.
@@ -36,7 +39,8 @@ class RecycleLimits:
         counts_shared: bool = True,
     ) -> None:
         self.exceeded = ""
-        """The reason that was reported."""
+        """A text that names the limit which the worker has exceeded and reported; empty until
+        then."""
         self._own_limits = max_requests, max_rss_bytes
         self._spread = MAX_REQUESTS_SPREAD * random.random()
         self.set_pool_limits(0, 0)
@@ -46,7 +50,8 @@ class RecycleLimits:
         self._served = 0
 
     def set_pool_limits(self, max_requests: int, max_rss_bytes: int) -> None:
-        """Apply the limits of a remote worker's pool, 0 for none, unless its own are lower."""
+        """Apply the limits that the balancer has sent to a remote worker; 0 means no limit. Where
+        the worker has a limit from its own command line, too, the lower one applies."""
         most = min(filter(None, (max_requests, self._own_limits[0])), default=None)
         self._max_requests = most and most - int(most * self._spread)
         self._max_rss_bytes = min(filter(None, (max_rss_bytes, self._own_limits[1])), default=None)
@@ -71,7 +76,8 @@ class RecycleLimits:
         if not self._counts_shared and time.monotonic() < self._measure_at:
             return ""
         used_bytes, what = rss_bytes(), "memory"
-        # The own memory is a part of the resident memory, which is much cheaper to read.
+        # The worker's own memory is slow to measure, and cannot exceed its resident memory, which
+        # is cheap to read. So measure it only if the resident memory is above the limit.
         if used_bytes > limit_bytes and not self._counts_shared:
             started_s = time.thread_time()
             if use := memory_use(os.getpid()):

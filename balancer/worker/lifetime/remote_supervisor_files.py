@@ -24,24 +24,31 @@ def has_sockets(directory: str) -> bool:
     """Return False if the worker's directory or all sockets in it were removed."""
     try:
         return any(name != _REQUEST_FILE for name in os.listdir(directory))
-    except OSError as error:  # others, such as a lack of descriptors, say nothing about them
+    except OSError as error:
+        # Only a missing directory shows that the sockets are gone. Other errors, such as a lack of
+        # descriptors, say nothing about them.
         return not isinstance(error, FileNotFoundError)
 
 
 class SharedRequest:
-    """What a worker's supervisor knows about its current request. Shared memory needs no system
-    call, and is readable while C code holds the GIL."""
+    """Memory that a worker shares with its supervisor, mainly to tell it about the current request.
+
+    The worker can write it without a system call, and the supervisor can read it even while the
+    worker hangs in C code that holds the GIL.
+    """
 
     def __init__(self, directory: str) -> None:
         with open(os.path.join(directory, _REQUEST_FILE), "a+b", buffering=0) as file:
-            file.truncate(_SHARED_BYTES)  # an older supervisor has made it shorter
+            # The supervisor of an older release creates a shorter file, so extend it.
+            file.truncate(_SHARED_BYTES)
             self._memory = mmap.mmap(file.fileno(), _SHARED_BYTES)
         self._deadline = memoryview(self._memory)[:_DOUBLE_BYTES].cast("d")
         self.clear()
 
     @property
     def deadline(self) -> float:
-        """When the worker counts as hung, by ``time.monotonic()``; infinite if it is idle."""
+        """The time at which the supervisor ends the worker as hung, by ``time.monotonic()``. It is
+        infinite while the worker is idle."""
         return self._deadline[0]
 
     @deadline.setter
@@ -50,7 +57,9 @@ class SharedRequest:
 
     @property
     def sender(self) -> bytes:
-        """The identity of the request's connection, in the length of a kill token."""
+        """The ZeroMQ identity of the connection that the request came from, cut or padded to
+        TOKEN_BYTES. The supervisor compares it with the token in a balancer's order to kill the
+        worker."""
         return self._memory[_DOUBLE_BYTES:_UNWIND_AT]
 
     @sender.setter
@@ -59,7 +68,8 @@ class SharedRequest:
 
     @property
     def may_unwind(self) -> bool:
-        """True if the request cannot run again after ``deadline``."""
+        """True if the handler may run its ``finally`` blocks when the supervisor ends it at
+        ``deadline``. That is allowed only if the request cannot run again on another worker."""
         return bool(self._memory[_UNWIND_AT])
 
     @may_unwind.setter
@@ -68,7 +78,9 @@ class SharedRequest:
 
     @property
     def test_result(self) -> str:
-        """The name of the supervisor's latest test of the import, a space, and any error."""
+        """The result of the supervisor's latest test whether the handler's code can be imported:
+        the name that the balancer gave the test, a space, and the error if there was one. The
+        supervisor writes it, and the worker passes it on to the balancer."""
         is_whole = self._memory[_TESTED_AT]
         return self._memory[-_RESULT_BYTES:].rstrip(b"\0").decode(errors="ignore") * is_whole
 

@@ -14,38 +14,43 @@ _handlers: dict[int, Callable[[int, FrameType | None], None]] = {}
 def set_signal_handler(number: int, react: Callable[[], object]) -> None:
     """Call ``react`` when this process receives the signal.
 
-    Child processes of user code, forked or executed, still die of the signal. They would not if it
-    were blocked or ignored, because children inherit that.
+    Child processes of user code, forked or executed, still die of the signal. That is why the
+    worker uses a handler even for a signal that it wants to ignore: children would inherit a
+    blocked or ignored signal.
     """
     pid = os.getpid()
 
     def on_signal(signum: int, frame: FrameType | None) -> None:
-        if os.getpid() != pid:  # forked by C code, so _reset_in_child did not run
+        # This is a child that C code has forked, so ``_reset_in_child`` has not run. Take the
+        # signal's default action.
+        if os.getpid() != pid:
             signal.signal(signum, signal.SIG_DFL)
             os.kill(os.getpid(), signum)
         react()
 
     _handlers[number] = on_signal
     signal.signal(number, on_signal)
-    # System calls of user code that the signal interrupts are restarted.
+    # Have the kernel restart a system call of user code that this signal interrupts.
     signal.siginterrupt(number, False)
 
 
 def ignore_handled_signals() -> None:
     """Ignore the signals that have a handler from ``set_signal_handler``. Call this at the exit.
 
-    Python restores their default action before it flushes the files that are still open. A second
-    stop signal would then kill the process.
+    While Python exits, it restores the default action of these signals before it flushes the files
+    that are still open. A second stop signal would then kill the process, and lose their data.
     """
     for number, handler in _handlers.items():
         if signal.getsignal(number) is handler:
             signal.signal(number, signal.SIG_IGN)
-    # They refer to user code. Its objects must be deleted while the modules they use still work.
+    # Drop the signal handlers, because they keep objects of user code alive. Those objects must be
+    # deleted while the modules that they use still work.
     _handlers.clear()
 
 
 def _reset_in_child() -> None:
-    # Restore the defaults, because a Python handler would wait for C code to return.
+    # Give a forked child the default actions back. A signal handler in Python runs only when C code
+    # returns, so a child that is busy in C code would not die of the signal.
     for number, handler in _handlers.items():
         if signal.getsignal(number) is handler:
             # Python code expects a KeyboardInterrupt after SIGINT.
@@ -62,9 +67,9 @@ class StopSignal:
     The descriptor becomes readable after any signal that this process handles. Call ``clear``, then
     check ``is_given``.
 
-    After the signal the worker receives no further message; the balancer sends what is pending to
-    another worker. Reading one more message would not help, because another could always arrive
-    right after it.
+    After the signal the worker receives no further message. If a request is already waiting in its
+    socket, the balancer sends that request to another worker. Reading one more message before the
+    exit would not avoid this, because another could always arrive right after it.
     """
 
     def __init__(self, *numbers: int) -> None:
@@ -72,8 +77,9 @@ class StopSignal:
         self._wakeup_read_fd, self._wakeup_write_fd = os.pipe()
         os.set_blocking(self._wakeup_read_fd, False)
         os.set_blocking(self._wakeup_write_fd, False)
-        # Python writes to this descriptor as soon as the signal arrives, so a signal just before a
-        # poll is not missed. Python's own handlers run only after the poll.
+        # Python runs a signal handler only between two bytecodes. If the signal came just before a
+        # poll, the handler would not run until the poll has ended. But Python writes to the wake-up
+        # descriptor at once, which ends the poll.
         signal.set_wakeup_fd(self._wakeup_write_fd, warn_on_full_buffer=False)
         for number in numbers:
             set_signal_handler(number, self._on_stop)
@@ -82,8 +88,8 @@ class StopSignal:
         return self._wakeup_read_fd
 
     def clear(self) -> None:
-        """Empty the pipe that signals wake the worker through, but remember a stop signal. Raise
-        OSError if user code has closed the pipe."""
+        """Empty the wake-up pipe; ``is_given`` keeps its value. Raise OSError if user code has
+        closed the pipe."""
         with contextlib.suppress(BlockingIOError):
             if not os.read(self._wakeup_read_fd, 4096):
                 raise OSError(EBADF, "the signal pipe was closed")

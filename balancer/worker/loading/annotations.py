@@ -34,7 +34,8 @@ def evaluate(annotation: Any, names: Names) -> Any:
 
 
 def resolve(annotation: Any, names: Names) -> Any:
-    """Return an annotation as a type without its ``Annotated`` parts, or None if that fails."""
+    """Return an annotation as a type without its ``Annotated`` parts, or None if it cannot be
+    evaluated."""
     return type_hints(_owner_of(annotation), names).get("it")
 
 
@@ -43,7 +44,8 @@ def _owner_of(annotation: Any) -> Any:
 
 
 def type_hints(owner: Any, names: Names | None = None) -> Names:
-    """Return the evaluated annotations, or none if that fails."""
+    """Return the evaluated annotations of a function or a class, by name; an empty dict if they
+    cannot be evaluated. A name that is not defined at run time gets a placeholder."""
     undefined: Names = {}
     while True:
         try:
@@ -52,7 +54,7 @@ def type_hints(owner: Any, names: Names | None = None) -> Names:
             if error.name is None or error.name in undefined:
                 return {}
             undefined[error.name] = getattr(typing, error.name, _Undefined)
-        except Exception:  # an annotation can be any expression
+        except Exception:  # an annotation is any expression, and may raise anything
             return {}
 
 
@@ -76,8 +78,9 @@ def is_model(kind: type) -> bool:
 
 
 def hint_about_validation(call: Any, *, gets_whole_request: bool) -> str:
-    """For a function that expects a model or a dataclass, but gets a dict, return a text that names
-    the option. Return "" for any other."""
+    """Return a hint for the log that suggests ``@task(validate=True)``, if the function is
+    annotated with a pydantic model or a dataclass but would get a plain dict. Otherwise return "".
+    """
     signature = signature_of(call, trusts_decorators=True)
     parameters = [*signature.parameters.values()] if signature else []
     for parameter in parameters[:1] if gets_whole_request else parameters:

@@ -1,7 +1,8 @@
 """Make the arguments of a handler from its request: unpack it, validate it, or pass it whole.
 
-The modules that do this are slow to import, so a worker loads them only for a function that needs
-them.
+To *unpack* a request is to fill the function's parameters from its items: from a map by name, or
+from a list by position. The modules that unpack and validate are slow to import, so a worker loads
+them only for a function that needs them.
 """
 
 import os
@@ -20,8 +21,9 @@ if TYPE_CHECKING:
 def taking_requests(
     call: Callable[..., Any], parameters: "Parameters | None"
 ) -> Callable[[Any], Any]:
-    """Return a function that takes a request and calls ``call``. If it has ``parameters``, the
-    items of the request fill them."""
+    """Return a function that takes one request and calls ``call`` with the right arguments. If
+    ``parameters`` is given, the items of the request fill them. With ``@task(validate=True)``, the
+    arguments are validated first."""
     checked = _validating(call, parameters is not None) if validate_option_of(call) else call
     if parameters is not None:
         return _unpacking(checked, parameters)
@@ -33,8 +35,13 @@ def taking_requests(
 
 
 def named_parameters(call: Callable[..., Any]) -> "Parameters | None":
-    """For a function that gets its request whole, return the parameters that a map fills because
-    ``validate`` would refuse it as the first argument. Return None if it gets maps whole, too."""
+    """Return the parameters that a map fills by name, for a function that otherwise gets its
+    request whole. Return None if the function gets maps whole, too.
+
+    This concerns a function with ``@task(validate=True)`` whose first parameter can never be a map,
+    such as ``f(text: str, size: int = 1)``. Validation would refuse the map as the first argument,
+    so the map is unpacked instead.
+    """
     if not validate_option_of(call):
         return None
     from balancer.worker.loading.validation import parameters_for_maps
@@ -63,7 +70,8 @@ def _validating(call: Callable[..., Any], unpacks: bool) -> Callable[..., Any]:
 
 
 def batch_validator(batch: Callable[..., Any]) -> Callable[[Any], Any] | None:
-    """Return the function that converts one request for ``batch``, if that has ``validate``."""
+    """Return a function that validates and converts one request for the handler's ``batch``. Return
+    None if ``batch`` does not have ``@task(validate=True)``."""
     if not validate_option_of(batch):
         return None
     from balancer.worker.loading.validation import request_validator
@@ -72,7 +80,8 @@ def batch_validator(batch: Callable[..., Any]) -> Callable[[Any], Any] | None:
 
 
 def mention_options(call: Callable[..., Any], *, gets_whole_request: bool) -> None:
-    """Name ``unpack`` and ``validate`` in the log if a function may need them, once a pool."""
+    """Log a hint if the function looks as if it needs the option ``unpack`` or ``validate`` of
+    ``@task``. Only the first worker of a pool does so, so that the hint appears once."""
     if os.environ.get("WORKER_NUMBER", "1") != "1":
         return
     hints = []
@@ -80,11 +89,14 @@ def mention_options(call: Callable[..., Any], *, gets_whole_request: bool) -> No
         from balancer.worker.loading.parameters import hint_about_unpacking
 
         hints.append(hint_about_unpacking(call))
-    # No model or dataclass exists unless this module is loaded.
+    # The hint is about pydantic models and dataclasses. Neither can exist unless ``dataclasses``
+    # has been imported, so the slow search is skipped without it.
     if "dataclasses" in sys.modules and validate_option_of(call) is None:
         from balancer.worker.loading.annotations import hint_about_validation
 
-        with suppress(Exception):  # it runs user code, and must not keep a worker from starting
+        # Evaluating annotations runs user code, and an error there must not keep the worker from
+        # starting.
+        with suppress(Exception):
             hints.append(hint_about_validation(call, gets_whole_request=gets_whole_request))
     for hint in filter(None, hints):
         print(getattr(call, "__qualname__", type(call).__name__), hint, file=sys.stderr)

@@ -16,8 +16,9 @@ _READING_METHODS = ("get", "items", "keys", "values", "copy")
 
 
 def passes_arguments_on(wrapper: Any, *, is_trusted: bool) -> bool:
-    """Return True if a decorator's wrapper calls the function inside with just the arguments that
-    it gets. If it ``is_trusted``, it only has to take any number of them."""
+    """Return True if a decorator's wrapper calls the function inside with exactly the arguments
+    that it gets. With ``is_trusted`` the source is not read, and any wrapper with ``*args`` counts.
+    """
     if isinstance(wrapper, _CACHED_FUNCTION):
         return True
     is_function = isinstance(wrapper, FunctionType)
@@ -34,19 +35,22 @@ def passes_arguments_on(wrapper: Any, *, is_trusted: bool) -> bool:
 
 
 def _names_of_wrapped(wrapper: Any, function: FunctionType) -> list[str]:
-    """Return the expressions by which the wrapper's code can name the function inside."""
+    """Return the expressions by which the wrapper's code can refer to the wrapped function:
+    variables of its closure, and attributes such as ``self.function``."""
     code = function.__code__
     values = {
         f"{own}.{name}": one for own in code.co_varnames[:1] for name, one in vars(wrapper).items()
     }
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
-        with suppress(ValueError):  # the variable has no value yet
+        with suppress(ValueError):  # the closure variable has no value yet
             values[name] = cell.cell_contents
     return [name for name, one in values.items() if one is wrapper.__wrapped__]
 
 
 def _source_passes_on(code: CodeType, callees: list[str], skipped: int) -> bool:
-    """Read the wrapper's source. It keeps the first ``skipped`` parameters for itself."""
+    """Return True if the wrapper's source shows that every call of one of the ``callees`` gets the
+    wrapper's own arguments unchanged. The first ``skipped`` parameters, such as ``self``, need not
+    be passed on."""
     try:
         source = inspect.getsource(code)
         tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
@@ -65,13 +69,15 @@ def _source_passes_on(code: CodeType, callees: list[str], skipped: int) -> bool:
 
 
 def _changes(node: ast.AST, names: tuple[str | None, ...]) -> bool:
-    """Return True if this part of the source may change ``args`` or ``kwargs``, so named."""
+    """Return True if this node of the source may change the wrapper's ``*args`` or ``**kwargs``.
+    ``names`` are the names of these two parameters."""
     match node:
         case ast.Name(id=name, ctx=ast.Store()) | ast.Subscript(ast.Name(name), ctx=ast.Store()):
             return name in names
         case ast.Attribute(ast.Name(name), method):
             return name in names and method not in _READING_METHODS
-        case ast.Call(args=items, keywords=keywords):  # another function may fill the dict
+        # If the dict ``kwargs`` is passed to another function, that function may add to it.
+        case ast.Call(args=items, keywords=keywords):
             passed = [*items, *(one.value for one in keywords if one.arg)]
             return any(isinstance(one, ast.Name) and one.id == names[-1] for one in passed)
     return False

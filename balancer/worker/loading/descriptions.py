@@ -28,7 +28,8 @@ from balancer.worker.loading.schemas import Json, Schemas
 from balancer.worker.task import validate_option_of
 
 BYTES_MAX = 200_000
-"""The launcher takes reports of up to 256 KiB."""
+"""The largest description. It is sent to the launcher in the report that the worker is ready, and
+the launcher accepts reports of up to 256 KiB."""
 _REQUESTS, _ANSWERS = Schemas(is_answer=False), Schemas(is_answer=True)
 
 
@@ -38,7 +39,8 @@ def describe_handler(spec: str) -> str:
     handler."""
     module, _, path = spec.partition(":")
     found: dict[str, Json] = {}
-    with suppress(Exception):  # it runs user code, and must not keep a worker from starting
+    # Describing runs user code, and an error there must not keep the worker from starting.
+    with suppress(Exception):
         found = _describe_all(attrgetter(path)(sys.modules[module]))
     summaries = {name: {"text": one["text"].partition("\n")[0]} for name, one in found.items()}
     texts = map(json.dumps, (found, summaries, {}))
@@ -76,7 +78,7 @@ def _own_text(target: Any) -> str:
 def _describe_call(call: Any) -> Json:
     function = unwrap(call)
     request = answer = None
-    with suppress(ValueError):  # written in C
+    with suppress(ValueError):  # a function that is written in C may have no signature
         signature = inspect.signature(call, **KEEP_UNDEFINED_NAMES)
         for parameter in [*signature.parameters.values()][:1]:
             request = parameter
@@ -94,8 +96,12 @@ def _describe_call(call: Any) -> Json:
 
 
 def _form_description(call: Any) -> Json:
-    """Describe the form of a function that gets only a map by name, and any other request whole.
-    The first parameter counts as required, so that a file alone is always its argument."""
+    """Return the schema of the HTML form for a function that gets a map unpacked by name, but any
+    other request whole. Return an empty dict for every other function.
+
+    The first parameter is listed as required, so that a form with only a file always passes that
+    file as the first argument.
+    """
     named = named_parameters(call)
     if named is None:
         return {}
@@ -117,7 +123,8 @@ def _parameters_schema(parameters: Parameters, call: Any) -> Json:
 
 
 def _argument_schema(parameter: inspect.Parameter, call: Any) -> Json:
-    """Return the schema of one parameter. With ``validate``, it says what pydantic checks."""
+    """Return the schema of one parameter. With ``@task(validate=True)`` it is pydantic's schema,
+    which includes the constraints that pydantic checks."""
     names = names_of(call)
     own = _REQUESTS.of(resolve(parameter.annotation, names))
     if not validate_option_of(call) or parameter.annotation is parameter.empty:
@@ -126,6 +133,7 @@ def _argument_schema(parameter: inspect.Parameter, call: Any) -> Json:
 
 
 def _default_schema(value: Any) -> Json:
-    """Return a default as part of a schema. Texts are left out, because one may be a password."""
+    """Return the ``default`` entry of a schema for this default value. Only numbers and booleans
+    are shown, because a text may be a password."""
     is_shown = type(value) in (int, bool) or (type(value) is float and math.isfinite(value))
     return {"default": value} if is_shown else {}

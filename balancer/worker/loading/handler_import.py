@@ -1,10 +1,14 @@
 """Import a handler by its name and check its signature, without calling it.
 
-A handler is a callable that takes one request or its items, a class with such instances, a class
-with a method ``batch`` that takes a list of requests, or a class with a method for each route.
+A handler is one of these:
 
-A method that requires several parameters serves a route if it has ``@task``, or if no other kind of
-method serves one. Otherwise it counts as a helper, and the log says so.
+- a callable that takes one request, or the items of a request as its arguments
+- a class whose instances are such callables
+- a class with a method ``batch`` that takes a list of requests
+- a class with a method for each *route*, the name by which a client chooses what to call
+
+In the last kind, a method that requires several parameters serves a route only if it has ``@task``,
+or if the class would otherwise have no route. If not, it counts as a helper, and the log says so.
 """
 
 import importlib
@@ -19,7 +23,8 @@ if TYPE_CHECKING:
     from balancer.worker.loading.parameters import Parameters
 
 is_importing = False
-"""True while the module of a handler is imported. A script must not start clusters then."""
+"""True while the module of a handler is being imported. If that module is a script that starts a
+cluster, it must be stopped, or every worker would start a cluster of its own."""
 
 GUARDED_NAME_HINT = (
     "workers import a script without what stands under  if __name__ == '__main__':  so define "
@@ -66,17 +71,18 @@ def import_object(spec: str) -> Any:
 
 
 def takes_batches(target: Any) -> bool:
-    """Return True if a handler or its class has a method ``batch``. It then gets all requests."""
+    """Return True if the handler or its class has a method ``batch``. All requests then go to that
+    method, in lists."""
     batch = attribute_of_class(target if isinstance(target, type) else type(target), "batch")
     return callable(batch) or isinstance(batch, classmethod)
 
 
 def routes_of(target: type) -> list[str]:
-    """Return the routes of a handler class: the names of the methods that serve them.
+    """Return the routes of a handler class: the names of the methods that clients may call.
 
-    These are the public methods that take one request or are tasks, if the class has neither
-    ``__call__`` nor ``batch``. Methods with several parameters are helpers beside those with one,
-    and clients must not reach a helper. Without any of the others, they are the routes.
+    A class with ``__call__`` or ``batch`` has none. In any other class they are the public methods
+    that take one request or have ``@task``. Methods that require several parameters are then taken
+    for helpers, which clients must not reach. They are the routes only if the class has no other.
     """
     if takes_batches(target) or attribute_of_class(target, "__call__") is not None:
         return []
@@ -93,15 +99,17 @@ def _is_task(method: FunctionType) -> bool:
 
 
 def _bound(method: Any) -> MethodType:
-    """Return a function of a class with the signature that it has on an instance."""
+    """Bind a function of a class to a dummy object, so that its signature has no ``self``."""
     return MethodType(method, object())
 
 
 def parameters_of(call: Any) -> "Parameters | None":
-    """Return the parameters that a request fills, or None if the function gets it whole."""
+    """Return the parameters that the items of a request fill, or None if the function gets the
+    request whole, as one argument."""
     if is_plain(call):
         return None
-    from balancer.worker.loading.parameters import unpacked_parameters  # It is slow to import.
+    # Imported here, because it needs the slow module inspect.
+    from balancer.worker.loading.parameters import unpacked_parameters
 
     return unpacked_parameters(call)
 
@@ -118,7 +126,8 @@ def is_plain(call: Any) -> bool:
 
 
 def _explain_missing_routes(target: type) -> None:
-    """Print a note for each task, and each method with several parameters, that serves no route."""
+    """Print a note for each method that looks like a route but is none: one that has ``@task``, or
+    one with several parameters."""
     routes = routes_of(target)
     for name, method in _public_methods(target).items():
         if name in routes or name == "batch":
@@ -143,7 +152,8 @@ def _public_methods(target: type) -> dict[str, FunctionType]:
 
 def attribute_of_class(target: type, name: str) -> object:
     """Return the class attribute as it is stored, without binding it, or None if there is none."""
-    # Not getattr(): it also finds the metaclass's __call__, which creates instances.
+    # Do not use getattr(): for "__call__" it would also find the method of the metaclass, which
+    # creates instances.
     return next((vars(c)[name] for c in target.__mro__ if name in vars(c)), None)
 
 
@@ -199,14 +209,15 @@ def _guard_hint(module: ModuleType) -> str:
 
     try:
         is_script = "__main__" in inspect.getsource(module)
-    except (OSError, TypeError):  # there is no source
+    except (OSError, TypeError):  # the module has no source
         is_script = False
     return f"; {GUARDED_NAME_HINT}" if is_script else ""
 
 
 def _check_constructor(target: object) -> None:
     """Raise TypeError if the handler is a class whose constructor needs arguments."""
-    # A metaclass, __new__ or a proxy of the function may supply the arguments.
+    # Skip a class with a metaclass or its own __new__, because either may supply the arguments. For
+    # the same reason, check only an __init__ that is a plain function.
     if type(target) is not type or attribute_of_class(target, "__new__") is not object.__new__:
         return
     init = attribute_of_class(target, "__init__")
@@ -249,10 +260,13 @@ def _check_call(call: object, spec: str, arguments: int, *, is_batch: bool = Fal
             f"{spec} is an async generator: batch must return its results, not yield them"
         )
     try:
-        # Check the arguments of the decorator's function, not of the function that it wraps.
+        # For a decorated function, check the signature of the outer wrapper, which the worker
+        # calls. The wrapper may supply further arguments to the function inside.
         signature = inspect.signature(call, follow_wrapped=False)
     except ValueError:
-        return  # Written in C without a signature: the first request shows whether it works.
+        # The function is written in C and has no signature. Accept it, and let the first request
+        # show whether it works.
+        return
     try:
         signature.bind(*[None] * arguments)
     except TypeError as error:
@@ -287,4 +301,5 @@ _APP_PARAMETERS = ({"environ", "start_response"}, {"scope", "receive", "send"})
 _CHOICES_MAX = 10
 _CO_VARARGS = 0x4
 _CO_ASYNC_GENERATOR = 0x200
-"""The flags of these names in ``inspect``, without the slow import."""
+"""The code flags CO_VARARGS and CO_ASYNC_GENERATOR, copied here because ``inspect`` is slow to
+import."""

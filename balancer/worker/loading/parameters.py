@@ -1,15 +1,16 @@
 """Find the parameters of a handler, and take their arguments from a request.
 
-``inspect`` is slow to import, so a worker loads this module only if a function has more than the
-plain parameter for its request.
-
-A function that requires several parameters, or a keyword-only one, gets the items of its request. A
-list fills them by position, and a map by name. None stands for no arguments, and any other value is
-the first argument.
+A function that requires several parameters, or a keyword-only one, gets its request *unpacked*. A
+list fills the parameters by position, and a map by name. None stands for no arguments, and any
+other value is the first argument.
 
 A function that can be called with one argument gets the whole request, unless it has
-``unpack=True``. If it has further parameters, the log says so at the start. ``unpack=False`` ends
-that, and so does the name ``request`` or ``payload`` for the first one.
+``@task(unpack=True)``. If such a function has further, optional parameters, the worker logs a hint
+about that option when it starts. There is no hint with ``unpack=False``, or if the first parameter
+is named ``request`` or ``payload``.
+
+``inspect`` is slow to import, so a worker does not load this module for a plain function with a
+single parameter.
 """
 
 import inspect
@@ -27,10 +28,13 @@ from balancer.worker.task import unpack_option_of
 KEEP_UNDEFINED_NAMES: dict[str, Any] = (
     {"annotation_format": 3} if sys.version_info >= (3, 14) else {}
 )
-"""annotationlib.Format.FORWARDREF. Since Python 3.14, ``signature`` evaluates annotations."""
+"""Options for ``inspect.signature``. Since Python 3.14 it evaluates annotations, and fails on a
+name that is not defined. The value 3, annotationlib.Format.FORWARDREF, keeps such names
+unevaluated."""
 _NAMES_OF_A_WHOLE_REQUEST = ("request", "payload")
 _LAYERS_MAX = 100
-"""The most wrappers that are followed around one function. An object may wrap itself."""
+"""The most wrappers that are followed around one function. The limit ends the search if an object
+wraps itself."""
 
 
 class Parameters:
@@ -91,7 +95,8 @@ class Parameters:
 
 
 def unpacked_parameters(call: Any) -> Parameters | None:
-    """Return the parameters that a request fills, or None if the function gets it whole."""
+    """Return the parameters that the items of a request fill, or None if the function gets the
+    request whole, as one argument."""
     option = unpack_option_of(call)
     signature = None if option is False else signature_of(call, trusts_decorators=bool(option))
     if signature is None:
@@ -101,8 +106,8 @@ def unpacked_parameters(call: Any) -> Parameters | None:
 
 
 def hint_about_unpacking(call: Any) -> str:
-    """For a function that gets its request whole, but may expect several arguments, return a text
-    that names the option. Return "" for any other."""
+    """Return a hint for the log that suggests ``@task(unpack=True)``, if the function gets its
+    request whole but has further parameters. Otherwise return ""."""
     signature = signature_of(call, trusts_decorators=True)
     names = [*Parameters(signature).named] if signature else []
     if len(names) < 2 or names[0] in _NAMES_OF_A_WHOLE_REQUEST:
@@ -116,15 +121,17 @@ def hint_about_unpacking(call: Any) -> str:
 
 
 def signature_of(call: Any, *, trusts_decorators: bool = False) -> Signature | None:
-    """Return the signature that a caller must meet, or None if that is unknown.
+    """Return the signature that a caller of ``call`` must meet, or None if that is unknown.
 
-    A decorator may supply arguments. So the function inside counts only if the decorator is seen to
-    pass its own on unchanged, or with ``trusts_decorators``, if it takes any number.
+    A decorator may supply arguments itself, and the signature of the function inside would then be
+    wrong. So that signature is used only if the decorator's source shows that it passes its
+    arguments on unchanged. With ``trusts_decorators``, every decorator that takes ``*args`` is
+    assumed to do so.
     """
     try:
         receiver = _receiver(call, trusts_decorators, _LAYERS_MAX)
         return inspect.signature(receiver, follow_wrapped=False, **KEEP_UNDEFINED_NAMES)
-    except (ValueError, TypeError):  # written in C
+    except (ValueError, TypeError):  # a function that is written in C may have no signature
         return None
 
 

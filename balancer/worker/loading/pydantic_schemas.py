@@ -1,4 +1,5 @@
-"""Take the JSON schema of a type from pydantic, and write out its references."""
+"""Get the JSON schema of a type from pydantic, and replace each ``$ref`` in it by its
+definition."""
 
 import math
 from typing import Any
@@ -8,12 +9,16 @@ from pydantic.json_schema import GenerateJsonSchema
 
 _REFERENCE = "#/$defs/"
 _PARTS_MAX = 50_000
-"""Models that share other models can have a very large schema without references."""
+"""After this many parts of a schema, references are no longer expanded. A model that is used in
+many places is repeated in each of them, so the expanded schema could become very large."""
 
 
 def pydantic_schema(hint: Any, *, is_answer: bool) -> dict[str, Any] | None:
-    """Return the schema, or None if pydantic has none. An answer has the names of its fields, not
-    their aliases, because it is sent as its ``model_dump()``."""
+    """Return the JSON schema of a type, or None if pydantic cannot make one.
+
+    The schema of an answer normally uses the names of a model's fields and not their aliases,
+    because the answer is sent as its ``model_dump()``.
+    """
     try:
         adapter = TypeAdapter(hint)
         if is_answer:
@@ -23,15 +28,18 @@ def pydantic_schema(hint: Any, *, is_answer: bool) -> dict[str, Any] | None:
             )
         else:
             schema = adapter.json_schema(schema_generator=_Generator)
-    except Exception:  # it runs user code
+    except Exception:  # making a schema runs user code, which may raise anything
         return None
     whole: dict[str, Any] = _Inliner(schema.pop("$defs", {}), is_answer).inline(schema, ())
     return whole
 
 
 class _Generator(GenerateJsonSchema):
-    """Describes bytes as they travel. pydantic goes by the setting ``ser_json_bytes``, which
-    neither decodes a request nor changes ``model_dump()``."""
+    """A schema generator that gives ``bytes`` the format in which they are really sent.
+
+    pydantic would choose the format by the setting ``ser_json_bytes``. That is wrong here, because
+    the setting affects neither how a request is decoded nor what ``model_dump()`` returns.
+    """
 
     def bytes_schema(self, schema: Any) -> dict[str, Any]:
         is_decoded = self.mode == "validation" and self._config.val_json_bytes == "base64"
@@ -39,8 +47,11 @@ class _Generator(GenerateJsonSchema):
 
 
 class _Inliner:
-    """Replaces references by their definitions, so that two pools may have models of one name. A
-    model within itself allows any value."""
+    """Replaces the references in a schema by their definitions. The schemas of all pools end up in
+    one document, where two models of the same name would otherwise clash.
+
+    Where a model refers to itself, the reference becomes an empty schema, which allows any value.
+    """
 
     def __init__(self, definitions: dict[str, Any], is_answer: bool) -> None:
         self._is_answer = is_answer
@@ -59,7 +70,9 @@ class _Inliner:
             is_cut = reference in enclosing or self._parts_left < 0
             definition = {} if is_cut else self._definitions[reference]
             return self.inline(definition | own, (*enclosing, reference))
-        if "oneOf" in part and "discriminator" in part:  # it has references, too
+        # A discriminator holds references, too, which would lead nowhere. Drop it, and allow any of
+        # the alternatives.
+        if "oneOf" in part and "discriminator" in part:
             part = {key: value for key, value in part.items() if key != "discriminator"}
             part["anyOf"] = part.pop("oneOf")
         shown = {key: one for key, one in part.items() if _is_shown(key, one, part)}
@@ -69,13 +82,17 @@ class _Inliner:
         return {key: self._inline_value(key, one, enclosing) for key, one in shown.items()}
 
     def _inline_value(self, key: str, value: Any, enclosing: tuple[str, ...]) -> Any:
-        if key == "properties" and isinstance(value, dict):  # a field may be named like a keyword
+        # The keys of "properties" are the names of fields, which may be spelt like a keyword of
+        # JSON Schema, such as "default". They must not be treated as keywords.
+        if key == "properties" and isinstance(value, dict):
             return {name: self.inline(one, enclosing) for name, one in value.items()}
         return self.inline(value, enclosing)
 
 
 def _is_shown(key: str, value: Any, schema: dict[str, Any]) -> bool:
-    """Leave out a default that may be a password, or hold one. A choice of an enum is none."""
+    """Return False for an entry of a schema that must be left out: a number that JSON cannot
+    represent, or a default that may be or contain a password. The default of an enum is shown,
+    because it is one of the listed choices."""
     is_private = key == "default" and isinstance(value, str | dict | list) and "enum" not in schema
     return not is_private and _fits_json(value)
 

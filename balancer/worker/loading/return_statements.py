@@ -11,7 +11,8 @@ from balancer.process.supported_systems import UnsupportedPython
 from balancer.worker.loading.handler_import import attribute_of_class
 
 _LAYERS_MAX = 100
-"""The most wrappers that are followed around one function. An object may wrap itself."""
+"""The most wrappers that are followed around one function. The limit ends the search if an object
+wraps itself."""
 
 
 def never_returns_a_value(call: Callable[..., Any]) -> bool:
@@ -50,7 +51,9 @@ def _returns(call: Any, layers: int) -> Iterator[bool]:
     inner = _inside(call) if layers else []
     own = list(_returns_of(call)) if isinstance(call, FunctionType) else []
     if own and not any(own):
-        yield False  # also a decorator that drops the result of the function inside
+        # This function only returns None. If it is a decorator's wrapper, it drops the result of
+        # the function inside, so that function does not matter.
+        yield False
     elif inner:
         for one in inner:
             yield from _returns(one, layers - 1)
@@ -63,9 +66,10 @@ def _returns(call: Any, layers: int) -> Iterator[bool]:
 def _inside(call: Any) -> list[Any]:
     """Return the callables that a wrapper, partial or method delegates to, if any."""
     attributes = getattr(call, "__dict__", {})
-    if isinstance(attributes.get("registry"), MappingProxyType):  # of functools.singledispatch
+    # A function made with functools.singledispatch.
+    if isinstance(attributes.get("registry"), MappingProxyType):
         return [*attributes["registry"].values()]
-    # Not hasattr(): a proxy for a remote object claims to have every attribute.
+    # Do not use hasattr(): a proxy for a remote object claims to have every attribute.
     if "__wrapped__" in attributes or attribute_of_class(type(call), "__wrapped__") is not None:
         return [call.__wrapped__]
     match call:
@@ -93,7 +97,8 @@ def _returns_of_code(code: CodeType) -> Iterator[bool]:
     for instruction in dis.get_instructions(code):
         steps.append((instruction.opname, instruction.argrepr))
         if "RETURN" in instruction.opname and instruction.opname != "RETURN_GENERATOR":
-            # In ``return a and None``, a jump brings another value past the load of None.
+            # A return that follows a load of None may still return a value if a jump leads straight
+            # to it, past that load. That happens in ``return a and None``.
             is_bypassed = len(ending) > 1 and instruction.is_jump_target
             yield is_bypassed or steps[-len(ending) :] != ending
 
@@ -101,14 +106,18 @@ def _returns_of_code(code: CodeType) -> Iterator[bool]:
 @cache
 def _ending_that_returns_none() -> list[tuple[str, str]]:
     """Return the instructions that this Python compiles ``return None`` to."""
-    _, *ending = dis.get_instructions(lambda: None)  # each function begins with RESUME
+    # Skip the first instruction, RESUME, with which every function begins.
+    _, *ending = dis.get_instructions(lambda: None)
     return [(one.opname, one.argrepr) for one in ending]
 
 
 @cache
 def _check_reading() -> None:
-    """Raise UnsupportedPython unless functions with known results are read correctly. Bytecode
-    changes with each Python, and a wrong reading would run one request in every worker."""
+    """Raise UnsupportedPython unless this module judges some sample functions correctly.
+
+    Bytecode changes with each Python. If a handler that never returns a value were not recognised,
+    its None would count as declining, and each request would run in every worker.
+    """
 
     def plain(x: Any) -> None:
         x()

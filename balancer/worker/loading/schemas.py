@@ -1,4 +1,4 @@
-"""Turn a Python type into a JSON schema. That of a pydantic model comes from pydantic."""
+"""Turn a Python type into a JSON schema. The schema of a pydantic model comes from pydantic."""
 
 import typing
 from collections import abc
@@ -11,12 +11,14 @@ from balancer.worker.loading.annotations import is_model, type_hints
 Json = dict[str, Any]
 
 _BYTES_IN_REQUEST = {"format": "binary"}
-"""A file. The HTTP gateway decodes no text of a request as base64."""
+"""The schema of ``bytes`` in a request: an uploaded file. It is not base64 as in an answer, because
+the HTTP gateway never decodes a text in a request as base64."""
 _BYTES_IN_ANSWER = {"contentEncoding": "base64"}
 
 _JSON_TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", NoneType: "null"}
 _DEPTH_MAX = 3
-"""Of classes within classes. Deeper ones have no properties, which also ends a recursive type."""
+"""How deeply classes within classes are described. A deeper class is shown as an object without
+properties, which also ends the description of a recursive type."""
 
 
 @dataclass(frozen=True)
@@ -55,7 +57,8 @@ class Schemas:
         return {"type": "array"} | ({"items": self.of(arguments[0], depth)} if arguments else {})
 
     def from_pydantic(self, hint: Any) -> Json | None:
-        """Return pydantic's schema of a type, or None. Call this only if the handler uses it."""
+        """Return pydantic's schema of a type, or None if it has none. This imports pydantic, so
+        call it only for a handler that uses pydantic."""
         from balancer.worker.loading.pydantic_schemas import pydantic_schema
 
         return pydantic_schema(hint, is_answer=self.is_answer)
@@ -64,7 +67,8 @@ class Schemas:
         """Return the fields of a dataclass or a TypedDict as parts of a schema."""
         hints = type_hints(kind)
         if is_dataclass(kind):
-            # Both are MISSING in a field without a default.
+            # A field is required if it has neither a default nor a default factory. Both attributes
+            # are then the same object, MISSING.
             is_required = {one.name: one.default is one.default_factory for one in fields(kind)}
         elif hasattr(kind, "__required_keys__"):
             is_required = {name: name in kind.__required_keys__ for name in hints}

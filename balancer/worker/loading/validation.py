@@ -1,7 +1,8 @@
 """``@task(validate=True)``: have pydantic check and convert the arguments of a handler.
 
-pydantic validates a call of a stand-in with the handler's signature. So a ``ValidationError`` that
-the handler itself raises stays an error of the handler, and is not taken for a wrong request.
+pydantic does not wrap the handler itself, but a stand-in: a function with the handler's signature
+that only returns its arguments. So a ``ValidationError`` that the handler raises stays an error of
+the handler, and is not taken for a wrong request.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -27,9 +28,10 @@ Arguments = tuple[Iterable[Any], dict[str, Any]]
 
 PROBLEMS_MAX = 10
 _CONFIG = pydantic.ConfigDict(arbitrary_types_allowed=True)
-"""An argument of a class that pydantic does not know, such as an array, must be an instance."""
+"""The configuration for pydantic. It allows annotations with classes that pydantic does not know,
+such as arrays. An argument must then be an instance of that class."""
 _NEVER_A_MAP = ("bytes", "str", "int", "float", "bool", "list")
-"""The kinds of pydantic's schemas that refuse every map."""
+"""The types of pydantic's core schemas that never accept a map as their value."""
 
 
 def argument_validator(call: Any, *, unpacks: bool) -> Callable[..., Arguments]:
@@ -39,27 +41,37 @@ def argument_validator(call: Any, *, unpacks: bool) -> Callable[..., Arguments]:
     if not unpacks:
         try:
             signature.bind(None)
-        except TypeError:  # a decorator may supply any of them
+        except TypeError:
+            # The function requires several arguments, but gets its request whole, so a decorator
+            # must supply the others. It is unknown which parameter gets the request.
             raise _unusable(call, "has several parameters: write unpack=True, too") from None
     return _validator(call, signature, names_parameter=unpacks)
 
 
 def parameters_for_maps(call: Any) -> Parameters | None:
-    """For a function that gets its request whole, return the parameters that a map fills instead,
-    because the first one would refuse it. Return None if it has no others, or may take a map."""
+    """Return the parameters that a map fills by name, for a function that otherwise gets its
+    request whole.
+
+    A map is unpacked in this way only if the function has several parameters, and validation would
+    refuse any map for the first one. In all other cases, return None.
+    """
     signature = signature_of(call) if unpack_option_of(call) is None else None
     parameters = Parameters(signature) if signature else None
     if parameters is None or len(parameters.named) < 2 or parameters.takes_more_items:
         return None
     first = _type_of(next(iter(parameters.named.values())), call)
-    # In a list, a model or a dataclass accepts the configuration, too.
+    # Build the schema of a list of that type. TypeAdapter refuses a configuration for a model or a
+    # dataclass itself, but accepts it for a list of them.
     schema: Mapping[str, Any] = pydantic.TypeAdapter(list[first], config=_CONFIG).core_schema  # type: ignore[valid-type]
     return parameters if _refuses_maps(_inner(schema)["items_schema"]) else None
 
 
 def _inner(schema: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the schema that gets the value first. A validator of the user that runs before the
-    type's own could convert a map, so it stays."""
+    """Return the part of a core schema that sees the value first, without the wrappers around it.
+
+    A user's validator that runs before the type's own is not skipped, because it could convert a
+    map into that type.
+    """
     while schema["type"] in ("definitions", "nullable", "function-after"):
         schema = schema["schema"]
     return schema
@@ -73,7 +85,9 @@ def _refuses_maps(schema: Mapping[str, Any]) -> bool:
 
 
 def request_validator(batch: Any) -> Callable[[Any], Any]:
-    """Do the same for one of the requests that a handler's ``batch()`` gets in a list."""
+    """Return a function that validates and converts one of the requests that a handler's
+    ``batch()`` gets in a list, or raises BadRequest. Raise UnknownHandler if the annotation cannot
+    be used."""
     first = next(iter(_evaluated_signature(batch).parameters.values()))
     kind, items = get_origin(first.annotation), get_args(first.annotation)
     if not (isinstance(kind, type) and issubclass(list, kind) and len(items) == 1):
@@ -96,7 +110,7 @@ def _type_of(parameter: Parameter, call: Any) -> Any:
         return Any
     try:
         return evaluate(parameter.annotation, names_of(call))
-    except Exception as error:  # an annotation can be any expression
+    except Exception as error:  # an annotation is any expression, and may raise anything
         fix = "define or import its names at the top level of the module"
         problem = f"cannot evaluate the type of {parameter.name} ({error}): {fix}"
         raise _unusable(call, problem) from error
@@ -129,8 +143,11 @@ def _validator(
 
 
 def _describe(problem: Mapping[str, Any], positional: list[str], names_parameter: bool) -> str:
-    """Return the field and what is wrong with it. A caller who sends the request whole does not
-    know the name of its parameter, so that is left out before a field."""
+    """Return a text that names the invalid field and says what is wrong with it.
+
+    A client that sends its request whole does not know the name of the handler's parameter. So
+    unless ``names_parameter`` is set, that name is left out of the path to a field.
+    """
     parameter, *fields = problem["loc"]
     if isinstance(parameter, int):
         parameter = positional[min(parameter, len(positional) - 1)]

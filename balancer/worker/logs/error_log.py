@@ -1,7 +1,7 @@
 """Log the errors of user code: print each one once, and pass it to ``logging``.
 
-The worker prints an error itself, so no configuration of ``logging`` can hide it. Files, Sentry and
-their like get it from the logger ``balancer.worker``.
+The worker prints an error itself, so no configuration of ``logging`` can hide it. The user's own
+log handlers, such as files or Sentry, get it from the logger ``balancer.worker``.
 """
 
 import os
@@ -27,14 +27,20 @@ def log_error(
     is_printed_elsewhere: bool = False,
     stack: str = "",
 ) -> None:
-    """Log ``what`` went wrong, with the exception and the id of its request. Never raise: user
-    code may have closed stderr or set up a handler that fails, and the reply must still be sent.
-    ``stack`` is the traceback as text, if the caller has it, because formatting is slow."""
+    """Log the text ``what``, with the exception and the id of its request.
+
+    This never raises. User code may have closed stderr or set up a log handler that fails, and the
+    reply must still be sent. With ``is_printed_elsewhere``, the error is only passed to
+    ``logging``. ``stack`` is the traceback as text. Pass it if you have it, because formatting is
+    slow.
+    """
     if not is_printed_elsewhere:
         with suppress(Exception):
             text = what if error is None else f"{what}: {stack or format_traceback(error)}"
             _print(OutputRecord(printable_block(text), level, request))
-    if "logging" in sys.modules:  # else nothing listens, and the import would only take time
+    # If user code has not imported ``logging``, it has no log handlers, and the import would only
+    # take time.
+    if "logging" in sys.modules:
         with suppress(Exception):
             from balancer.worker.logs.logging_bridge import pass_to_logging
 
@@ -51,9 +57,11 @@ def _print(record: OutputRecord) -> None:
 
 
 def for_stderr(text: str, level: str) -> str:
-    """Return whole lines, with their priority if they end in systemd's journal."""
+    """Return the text as it must be written to stderr, with a final newline. If stderr goes to
+    systemd's journal, each line gets the prefix that marks its level."""
     if "JOURNAL_STREAM" in os.environ:
-        from balancer.process import systemd  # it imports socket, which is slow to load
+        # Imported here, because it needs the slow module socket.
+        from balancer.process import systemd
 
         if systemd.JOURNAL_VARIABLE in os.environ or systemd.is_journal():
             return systemd.with_priority(text, level)
@@ -61,7 +69,8 @@ def for_stderr(text: str, level: str) -> str:
 
 
 def switch_to_json(find_id: Callable[[], str]) -> None:
-    """Write errors, uncaught exceptions and what ``logging`` prints as records from now on."""
+    """Switch to a JSON log. From now on, errors, uncaught exceptions and what ``logging`` prints
+    are written as records, from which the worker's parent process makes lines of JSON."""
     records_to_parent.switch_on(find_id)
     if "logging" in sys.modules:
         _import_bridge()
@@ -74,7 +83,8 @@ def _import_bridge() -> None:
 
 
 class _LoggingFinder:
-    """Imports the bridge right after ``logging``. A handler that does not log waits for neither."""
+    """An import hook that imports ``logging_bridge`` as soon as user code imports ``logging``. A
+    worker whose handler does not log saves the time of both imports."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None

@@ -6,9 +6,11 @@ import sys
 from types import TracebackType
 
 ERROR_CHARS_MAX = 1000
-"""Four bytes each at most, so that an error always fits into a reply's header."""
+"""The most characters in the text of an error. Each takes at most four bytes in UTF-8, so the text
+always fits into the header of a reply."""
 TRACEBACK_CHARS_MAX = 8_000
-"""Small enough that sending the report of a failed start never blocks."""
+"""The most characters in a traceback. The limit is small enough that a worker never blocks while it
+sends the launcher the report of a failed start."""
 
 
 def describe(error: BaseException) -> str:
@@ -27,8 +29,11 @@ def class_name_of(error: BaseException) -> str:
 
 
 def _script_name() -> str:
-    """Return the name by which a worker would import the running script. So a class has the same
-    name if the handler runs in the script's own process."""
+    """Return the module name under which a worker would import the running script.
+
+    It is used in place of "__main__". An exception class then has the same name whether the handler
+    runs in a worker or in the script's own process.
+    """
     main = sys.modules["__main__"]
     if main.__spec__ is not None:
         return main.__spec__.name
@@ -40,7 +45,8 @@ def message_of(error: BaseException) -> str:
     try:
         has_no_status = isinstance(error, SystemExit) and error.code is None
         return _bounded("sys.exit() was called without a status" if has_no_status else str(error))
-    except BaseException:  # User code again: its __str__ may raise anything.
+    except BaseException:
+        # The exception's __str__ is user code, and may raise anything.
         return "(it has no readable message)"
 
 
@@ -52,12 +58,15 @@ def _bounded(text: str) -> str:
 
 def format_traceback(error: BaseException) -> str:
     """Return the traceback as Python prints it, shortened and without the worker's own frames."""
-    import traceback  # Slow to import, and most workers never need it.
+    # The module is slow to import, and most workers never need it.
+    import traceback
 
     frames = _from_user_code(error.__traceback__)
     try:
         text = _indent_messages(traceback.format_exception(type(error), error, frames)).rstrip()
-    except Exception:  # User code again: Python reads attributes that the error may compute.
+    except Exception:
+        # Formatting reads attributes of the exception, which may run user code that raises. Fall
+        # back to the bare stack and the message.
         place = traceback.format_tb(frames)
         text = _indent_messages(["Traceback (most recent call last):\n", *place, describe(error)])
     if len(text) <= TRACEBACK_CHARS_MAX:
@@ -67,12 +76,14 @@ def format_traceback(error: BaseException) -> str:
 
 
 def _indent_messages(parts: list[str]) -> str:
-    """Join the parts of a traceback. Indent the further lines of each message and its notes: they
-    may repeat a request, which must not pass for a line of the log."""
+    """Join the parts of a traceback, and indent all but the first line of each exception's message
+    and notes. A message may quote a client's request, whose lines must not look like lines of the
+    log."""
     text = ""
     is_in_message = False
     for part in parts:
-        if part.startswith("\n") and part.endswith("\n\n"):  # between two exceptions of a chain
+        # This is the sentence between two exceptions of a chain.
+        if part.startswith("\n") and part.endswith("\n\n"):
             is_in_message = False
         elif is_in_message or not part.startswith((" ", "Traceback (")):
             part = ("    " if is_in_message else "") + re.sub(r"\n(?=.)", "\n    ", part)

@@ -1,11 +1,14 @@
 """Connect a worker to ``logging``, without a change to the user's configuration.
 
-The import of this module wraps ``StreamHandler.emit``, through which ``logging`` prints, whenever
-and however it is configured. A handler of ours on the root logger would make ``basicConfig`` do
-nothing, and ``dictConfig`` would remove it. Only handlers on stdout or stderr are affected:
+Importing this module wraps ``StreamHandler.emit``. All that ``logging`` prints passes through that
+method, whenever and however it is configured. A log handler of our own on the root logger would not
+do: it would make ``basicConfig`` do nothing, and ``dictConfig`` would remove it.
+
+Only log handlers that write to stdout or stderr behave differently:
 
 - They skip the worker's errors, which the worker has printed itself.
-- In a JSON log they write their text as a record, with its level, request and fields.
+- If the log is in JSON, they write their text as a record for the worker's parent process, with its
+  level, its request and its fields.
 """
 
 import logging
@@ -28,16 +31,20 @@ _emit_as_text = logging.StreamHandler.emit
 def pass_to_logging(
     text: str, level: str, error: BaseException | None, request: str | None
 ) -> None:
-    """Log an error that the worker has printed. The record has the attribute ``request_id``."""
+    """Pass an error that the worker has already printed to the logger ``balancer.worker``. The log
+    record gets the request's id as its attribute ``request_id``."""
     logger = logging.getLogger(LOGGER)
     logger.disabled = False  # by default ``dictConfig`` disables each logger that it does not name
     number = logging.getLevelNamesMapping()[level.upper()]
     exc_info = None if error is None else (type(error), error, error.__traceback__)
     if logger.isEnabledFor(number):
         record = logger.makeRecord(LOGGER, number, __file__, 0, text, (), exc_info)
-        # Not as ``extra``, which raises if the user's record factory sets these attributes, too.
+        # Set the attributes directly. Passing them as ``extra`` would raise if the user's record
+        # factory sets the same attributes.
         vars(record).update(request_id=request, _is_printed=True)
-        if error is not None:  # a formatter would print a client's text in it unescaped
+        # Supply the traceback with its control characters escaped. It may quote a client's text,
+        # which a formatter would print as it is.
+        if error is not None:
             record.exc_text = printable_block(format_traceback(error))
         logger.handle(record)
 
@@ -48,7 +55,8 @@ def _emit(self: "logging.StreamHandler[Any]", record: logging.LogRecord) -> None
         if is_standard or _writes_to(self.stream, 1) or _writes_to(self.stream, 2):
             return
     elif records_to_parent.is_on and _writes_to(self.stream, records_to_parent.STDERR):
-        # After a failure, the plain way prints the text or explains the mistake.
+        # If writing the record fails, go on to the original ``emit``. That either prints the text
+        # or reports the mistake in the call of the logger.
         with suppress(Exception):
             records_to_parent.write(_output_record(record, self.format(record)))
             return
@@ -58,16 +66,18 @@ def _emit(self: "logging.StreamHandler[Any]", record: logging.LogRecord) -> None
 def _writes_to(stream: Any, descriptor: int) -> bool:
     try:
         return os.path.sameopenfile(stream.fileno(), descriptor)
-    except (AttributeError, OSError, TypeError, ValueError):  # closed, or in memory
+    except (AttributeError, OSError, TypeError, ValueError):
+        # The stream is closed, or has no descriptor.
         return False
 
 
 def _output_record(record: logging.LogRecord, text: str) -> OutputRecord:
     number = next((one for one in _LEVELS if record.levelno >= one), logging.DEBUG)
     request = None
-    with suppress(RuntimeError):  # outside a request
+    with suppress(RuntimeError):  # raised if no request is running
         request = records_to_parent.current_id()
-    # The message is only in the text, because the user's formatter may remove secrets from it.
+    # Leave the raw message out of the fields. The user's formatter may remove secrets from it, so
+    # only the formatted text may be shown.
     extra = {
         name: value
         for name, value in vars(record).items()

@@ -1,4 +1,5 @@
-"""Write a worker's log as records, from which its parent makes a log in JSON."""
+"""Write a worker's log to stderr as encoded records, from which its parent process makes a JSON
+log."""
 
 import io
 import os
@@ -12,9 +13,11 @@ from balancer.worker.logs.exception_text import format_traceback
 STDERR = 2
 is_on = False
 current_id: Callable[[], str] = str
-"""Returns the id of the running request. Raises RuntimeError outside a request."""
+"""A function that returns the id of the running request, and raises RuntimeError if none is
+running."""
 _lock = threading.RLock()
-"""A full pipe would mix the long records of two threads."""
+"""Held while a record is written. If the pipe is full, a long record takes several writes, and the
+records of two threads could otherwise get mixed."""
 
 
 def switch_on(find_id: Callable[[], str]) -> None:

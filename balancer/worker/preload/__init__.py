@@ -1,1 +1,2 @@
-"""With ``--preload``: the template that loads a handler once, and the workers that it forks."""
+"""``--preload``: a *template* process loads the handler once, and the workers are forked from
+it."""

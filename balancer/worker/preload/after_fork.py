@@ -1,5 +1,9 @@
-"""Give a forked worker its own connections, file offsets, shared memory, random numbers and threads
-of OpenMP, BLAS and PyTorch."""
+"""Separate a forked worker from its *template*, the process that has preloaded the handler.
+
+After the fork, the two share connections, file offsets, shared memory and the state of random
+generators. This module gives the worker its own, and sets the number of threads for OpenMP, BLAS
+and PyTorch.
+"""
 
 import ctypes
 import fcntl
@@ -16,13 +20,15 @@ from typing import Any
 from balancer.text.run_and_install_commands import how_to_install
 
 COPIED_MEMORY = r"/dev/(?:shm/sem\.|zero )"
-"""Matches the kernel's path for an anonymous ``mmap`` or a ``multiprocessing`` lock."""
+"""A pattern for the paths in /proc/self/maps of the shared memory that each worker gets a copy of:
+an anonymous ``mmap``, or a lock of ``multiprocessing``."""
 _MAP_FIXED = 0x10
 
 
 def make_private(descriptors: Iterable[int], connections: Iterable[int]) -> None:
-    """Replace what this new worker shares with its template: the files among ``descriptors``, the
-    idle ``connections`` of pools, shared memory and the state of random generators."""
+    """Give this new worker its own version of what it shares with its template: the files among
+    ``descriptors``, the idle ``connections`` of HTTP connection pools, shared memory, and the state
+    of random generators."""
     for descriptor in descriptors:
         if os.path.isfile(path := f"/proc/self/fd/{descriptor}") or os.path.isdir(path):
             _open_again(descriptor)
@@ -34,17 +40,19 @@ def make_private(descriptors: Iterable[int], connections: Iterable[int]) -> None
 
 
 def _disconnect(descriptor: int) -> None:
-    """Make a connection look as if its peer had closed it, so that its pool opens another."""
+    """Make a connection look as if its peer had closed it, so that its connection pool opens a new
+    one."""
     own, other_end = socket.socketpair()
     with own, other_end:
         os.dup2(own.fileno(), descriptor, inheritable=False)
 
 
 def _open_again(descriptor: int) -> None:
-    """Give an open file an offset of its own. Else one worker's read would move that of all."""
+    """Reopen a file under the same descriptor, so that this worker has its own offset in it.
+    Otherwise a read in one worker would move the offset for all of them."""
     flags = fcntl.fcntl(descriptor, fcntl.F_GETFL)
     if flags & os.O_PATH:
-        return  # it has no offset
+        return  # a descriptor that was opened with O_PATH has no offset
     own = os.open(f"/proc/self/fd/{descriptor}", flags & (os.O_ACCMODE | os.O_APPEND))
     os.lseek(own, os.lseek(descriptor, 0, os.SEEK_CUR), os.SEEK_SET)
     os.dup2(own, descriptor, inheritable=False)
@@ -52,8 +60,9 @@ def _open_again(descriptor: int) -> None:
 
 
 def _shared_memory() -> list[tuple[int, int]]:
-    """Return the address and size of each anonymous ``mmap`` and lock of ``multiprocessing``, such
-    as that of tqdm. A worker that is killed with a shared lock would block all others."""
+    """Return the address and size of each shared mapping that a worker must copy: anonymous
+    ``mmap`` objects, and locks of ``multiprocessing``, such as the lock of tqdm. If a lock stayed
+    shared, a worker that is killed while it holds the lock would block all others."""
     maps = Path("/proc/self/maps").read_text("latin-1")
     spans = re.findall(rf"^(\w+)-(\w+) rw-s .* {COPIED_MEMORY}", maps, re.MULTILINE)
     return [(int(start, 16), int(end, 16) - int(start, 16)) for start, end in spans]
@@ -78,12 +87,16 @@ def _seed_generators() -> None:
 
 
 class NativeThreads:
-    """The loaded libraries that have thread pools. The template runs them with one thread, because
-    a pool that has run does not survive a fork."""
+    """The loaded native libraries that have thread pools, such as OpenMP and BLAS.
+
+    The template runs them with one thread, because a thread pool that has been used does not
+    survive a fork. Each worker raises the number afterwards.
+    """
 
     def __init__(self) -> None:
         self.problem = ""
-        """Why their threads cannot be set, with the fix; empty if they can."""
+        """Why the number of threads of these libraries cannot be set, and how to fix that. It is
+        empty if the number can be set."""
         self._libraries: list[Any] = []
         if find_spec("threadpoolctl") is not None:
             from threadpoolctl import ThreadpoolController
@@ -94,8 +107,8 @@ class NativeThreads:
             self.problem = f"the threads of its libraries need threadpoolctl; run {install}"
 
     def follow_environment(self) -> None:
-        """Use as many threads as variables such as OMP_NUM_THREADS say. A library for which the
-        handler has chosen more than one keeps them."""
+        """Set each library to as many threads as variables such as OMP_NUM_THREADS say. If the
+        handler has already set a library to more than one thread, leave that library as it is."""
         torch, numexpr = sys.modules.get("torch"), sys.modules.get("numexpr")
         if torch is not None and torch.get_num_threads() == 1:
             torch.set_num_threads(_threads_for("mkl"))

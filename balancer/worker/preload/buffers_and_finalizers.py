@@ -1,4 +1,8 @@
-"""Prepare a template so that its workers do not repeat, when they end, what must happen once."""
+"""Prepare a *template*, the process that preloads the handler, for forking workers.
+
+Each worker inherits the template's unwritten buffers and its finalizers. Without these steps, every
+worker would write the same buffers and run the same finalizers when it ends.
+"""
 
 import ctypes
 from contextlib import suppress
@@ -8,11 +12,13 @@ from balancer.worker.preload.fork_safe import instances_of
 
 
 def flush_buffers() -> None:
-    """Write what logging handlers, files and C streams have buffered. Else each worker would."""
+    """Write out what logging handlers, files and C streams have buffered. Otherwise every worker
+    would write its own copy of that data."""
     for handler in instances_of("logging", "Handler"):
         with suppress(Exception):
             handler.flush()
-    # Each worker writes a gzip stream of its own, so each needs the header that is in the buffer.
+    # Do not flush a file that gzip writes to. Each worker writes a gzip stream of its own into it,
+    # and so needs its own copy of the gzip header that waits in the buffer.
     compressed = set(map(_descriptor_of, instances_of("gzip", "GzipFile")))
     for file in instances_of("io", "TextIOWrapper", "BufferedWriter", "BufferedRandom"):
         if _descriptor_of(file) not in {None, *compressed}:
@@ -22,7 +28,8 @@ def flush_buffers() -> None:
 
 
 def disarm_finalizers() -> None:
-    """Keep workers from finalizing the template's objects, such as a directory of PyTorch."""
+    """Keep the template's ``weakref.finalize`` callbacks from running when a worker exits. One may
+    remove something that other workers still use, such as a temporary directory of PyTorch."""
     for finalizer in instances_of("weakref", "finalize"):
         finalizer.atexit = False
 

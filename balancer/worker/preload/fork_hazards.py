@@ -1,14 +1,14 @@
 """Find what a handler's import has left behind that a fork would break or share. Linux only.
 
-A fork copies only the thread that calls it, drops timers, and shares all open files. Whatever of
-these kinds is not listed in ``fork_safe`` counts as a hazard.
-
+With ``--preload``, a *template* process imports the handler, and the workers are forked from it. A
+fork copies only the thread that calls it, drops timers, and shares all open files. Anything of
+these kinds is a *hazard*, unless ``fork_safe`` lists it, and a template with a hazard is not used.
 A thread or a process that ends within about a second after the import does not count.
 
-Plain data is no hazard, so all workers get the same copy of it. That includes a pid from native
-code or ``/proc``, the name of a temporary file that was removed, and a copy of ``os.environ``,
-which lacks ``WORKER_NUMBER``. Each worker also repeats what the template has put into a compressed
-file.
+Plain data is no hazard, so all workers get the same copy of it, even where fresh workers would
+differ. Examples are a pid that came from native code or ``/proc``, the name of a temporary file
+that was removed, and a copy of ``os.environ``, which lacks ``WORKER_NUMBER``. Each worker also
+writes again what the template has put into a compressed file.
 """
 
 import fcntl
@@ -36,7 +36,8 @@ _MOVE_TO_SETUP = "move that into setup()"
 
 
 class Leftovers:
-    """What this process has gained since this object was created."""
+    """The descriptors, threads, child processes and finalizers that this process has gained since
+    this object was created. Create it before the handler's import."""
 
     def __init__(self) -> None:
         self._pid, self._old_descriptors = os.getpid(), _open_descriptors()
@@ -50,12 +51,15 @@ class Leftovers:
     def threads(self) -> list[threading.Thread]:
         """Return the new threads that ``threading`` has started."""
         new = [one for one in threading.enumerate() if one not in self._old_threads]
-        # By name, because eventlet has copies of these classes. The kernel lists a dummy's thread.
-        # If a Python renames them, such a thread counts as a hazard, and the warning names it.
+        # Leave out the objects that stand for threads which ``threading`` has not started. A
+        # _DummyThread stands for a native thread, which ``running`` finds in the kernel's list
+        # instead. The classes are compared by name, because eventlet has copies of them. If a later
+        # Python renames them, such a thread counts as a hazard, and the warning names it.
         return [one for one in new if type(one).__name__ not in ("_MainThread", "_DummyThread")]
 
     def running(self) -> Iterator[str]:
-        """Yield each hazard that is a GPU, a thread or a process, with the fix."""
+        """Yield a text for each hazard that is a GPU in use, a thread or a child process. Each text
+        ends with the fix."""
         cuda, paths = sys.modules.get("torch.cuda"), self.descriptors().values()
         has_gpu = any(path.startswith(("/dev/nvidia", "/dev/kfd")) for path in paths)
         if has_gpu or (cuda is not None and cuda.is_initialized()):
@@ -74,7 +78,8 @@ class Leftovers:
             yield f"it has started a process (pid {pid}); {_MOVE_TO_SETUP}"
 
     def hazards(self, record: ImportRecord) -> Iterator[str]:
-        """Yield each other hazard, with the fix. Call this only once nothing is ``running``."""
+        """Yield a text for each hazard that ``running`` does not cover, with the fix. Call this
+        only once ``running`` yields nothing."""
         for cause in chain(
             self._descriptor_causes(),
             _shared_memory_causes(),
@@ -93,7 +98,9 @@ class Leftovers:
                 yield from _causes_in(descriptor, target)
 
     def _exit_causes(self, record: ImportRecord) -> Iterator[str]:
-        """An exit function may remove what all workers share, or save what only one has."""
+        """Yield a cause for each exit function and finalizer that is not known to be safe. Every
+        worker would run it, and it might remove what all workers share, or save what only one of
+        them has."""
         for _, caller in record.exit_functions:
             if not is_among(caller.module, fork_safe.EXIT_FUNCTIONS):
                 yield f"it has registered an exit function ({caller})"
@@ -107,7 +114,8 @@ class Leftovers:
 def _open_descriptors() -> dict[int, str]:
     found = {}
     for name in os.listdir("/proc/self/fd"):
-        with suppress(OSError):  # the descriptor of this listing
+        # The listing includes the descriptor that was used for the listing, which is closed by now.
+        with suppress(OSError):
             found[int(name)] = os.readlink(f"/proc/self/fd/{name}")
     return found
 
@@ -121,11 +129,14 @@ def _thread_name(thread_id: int) -> str:
     try:
         return Path(f"/proc/self/task/{thread_id}/comm").read_text("latin-1").strip()
     except OSError:
-        return "ended"  # it still counts, because it may have started another one
+        # The thread has just ended. It still counts as a hazard, because it may have started
+        # another one.
+        return "ended"
 
 
 def _causes_in(descriptor: int, target: str) -> Iterator[str]:
-    """Yield a cause unless this is a file that is only read or appended to, without a lock."""
+    """Yield the reason why this descriptor is a hazard, if it is one. Only a directory, or a file
+    that is read or appended to, is safe, and only if it is not locked."""
     mode, flags = os.fstat(descriptor).st_mode, fcntl.fcntl(descriptor, fcntl.F_GETFL)
     is_written = flags & os.O_ACCMODE != os.O_RDONLY
     if stat.S_ISSOCK(mode):
@@ -141,7 +152,8 @@ def _causes_in(descriptor: int, target: str) -> Iterator[str]:
 
 
 def _address_of(descriptor: int) -> str:
-    """Return the peer or else the own address of a Python socket; empty if there is none."""
+    """Return a text with the address of the Python socket that has this descriptor: its peer's, or
+    else its own. Return "" if there is none."""
     for found in instances_of("socket", "SocketType"):
         for word, ask in (("to", found.getpeername), ("on", found.getsockname)):
             with suppress(OSError):
@@ -167,7 +179,9 @@ def _timer_causes() -> Iterator[str]:
 
 
 def _identity_causes(record: ImportRecord) -> Iterator[str]:
-    """These values differ between fresh workers, so a handler may rely on them to keep apart."""
+    """Yield a cause for each value that the import has used and that differs between workers that
+    start afresh: WORKER_NUMBER, the pid, and temporary paths. A handler may rely on such a value to
+    keep its workers apart, but forked workers would all have the template's."""
     if record.has_read_number:
         yield "it reads WORKER_NUMBER, which differs between workers"
     for caller in record.pid_readers:

@@ -1,6 +1,10 @@
-"""The short list of what an import may leave behind, because it is known to survive a fork.
+"""The short list of what a handler's import may leave behind, because it is known to survive a
+fork.
 
-Add an entry only after reading the library's code. A name stands for a module and all below it.
+With ``--preload``, workers are forked from a process that has imported the handler. Any other
+thread, socket, exit function and the like is a *hazard* that rules this out (``fork_hazards.py``).
+
+Add an entry only after reading the library's code. The name of a module includes its submodules.
 """
 
 import gc
@@ -15,34 +19,38 @@ from typing import Any
 from balancer.process.assumptions import private
 
 NATIVE_THREADS = {"jemalloc_bg_thd"}
-"""It only returns free memory to the system."""
+"""The names of native threads that a worker can do without. jemalloc's background thread only
+returns free memory to the system."""
 
 DEVICES = {"/dev/null", "/dev/zero", "/dev/random", "/dev/urandom"}
 
 PID_READERS = {
-    *("joblib", "logging", "psutil._pslinux"),  # for one record, or for a name that is used at once
-    *("filelock", "multiprocessing.util", "sentry_sdk", "tempfile", "threading"),  # to see a fork
+    # These use the pid for a single log record, or for a name that they do not keep.
+    *("joblib", "logging", "psutil._pslinux"),
+    # These keep the pid only to notice a fork.
+    *("filelock", "multiprocessing.util", "sentry_sdk", "tempfile", "threading"),
 }
-"""A lock of ``filelock`` that is kept does not survive a fork, but it also has a finalizer."""
+"""The modules that may read the pid during the import. A lock of ``filelock`` that the import keeps
+does not survive a fork, but it is still found, because it also has a finalizer."""
 
 EXIT_FUNCTIONS = {
     *("logging", "multiprocessing.util", "weakref"),
     *("certifi", "fastapi", "filelock", "huggingface_hub.utils", "matplotlib", "onnx"),
     *("PIL", "pyarrow", "sentry_sdk", "torch", "tqdm"),
 }
-"""Modules whose exit functions flush or free only what one process owns. Some also remove their
-temporary files, but those are a hazard of their own."""
+"""The modules that may register exit functions, because theirs flush or free only what one process
+owns. Some of them also remove their temporary files, but such files are reported separately."""
 
 FINALIZERS = {
     *("asyncio", "gzip", "multiprocessing.resource_tracker", "subprocess", "tempfile", "zipfile"),
     *("django", "joblib", "lightgbm.basic", "numpy", "torch", "tqdm", "urllib3", "xgboost"),
 }
-"""Modules whose finalizers a worker can do without. They free memory, or close what is a hazard of
-its own while it is open."""
+"""The modules whose finalizers need not run in a worker. These finalizers either free memory, or
+close something that is reported separately while it is open."""
 
 TEMPORARY_FILES = {"torch.distributed.nn.jit"}
-"""Some versions of PyTorch create a directory at import, for generated code that is the same in
-all processes."""
+"""The modules that may keep a temporary file or directory. Some versions of PyTorch create a
+directory at import, for generated code that is the same in all processes."""
 
 
 def is_among(module: str, names: Collection[str]) -> bool:
@@ -56,10 +64,12 @@ def is_harmless_thread(thread: threading.Thread) -> bool:
 
 def pooled_connections() -> set[int]:
     """Return the descriptors of the idle HTTP connections of urllib3 (requests) and httpcore
-    (httpx). Their pools replace a connection that they find closed."""
+    (httpx). They are no hazard: each worker disconnects its copy, and the libraries then open a new
+    connection."""
     found = set()
     for pool in instances_of("urllib3.connectionpool", "HTTPConnectionPool"):
-        with suppress(Exception):  # closed, or a version with other attributes
+        # The pool is closed, or this version of urllib3 has other attributes.
+        with suppress(Exception):
             found |= {one.sock.fileno() for one in pool.pool.queue if one and one.sock}
     for module in ("httpcore", "httpcore2"):
         for connection in instances_of(module, "HTTP11Connection"):
@@ -89,5 +99,6 @@ def instances_of(module: str, *names: str) -> list[Any]:
     if module not in sys.modules:
         return []
     kinds = tuple(getattr(sys.modules[module], name, ()) for name in names)
-    # Not isinstance(), which makes lazy proxies load their objects.
+    # Compare types instead of calling isinstance(), which would make lazy proxies load their
+    # objects.
     return [one for one in gc.get_objects() if issubclass(type(one), kinds)]

@@ -1,4 +1,8 @@
-"""Record what a handler's import does that cannot be seen in the process afterwards."""
+"""Record what a handler's import does that cannot be seen in the process afterwards.
+
+With ``--preload``, a *template* process imports the handler, and the workers are forked from it.
+The record helps to decide whether that is safe (``fork_hazards.py``).
+"""
 
 import atexit
 import os
@@ -32,16 +36,18 @@ class ImportRecord:
     """What a handler did while it was loaded."""
 
     has_read_number: bool = False
-    """True if it has read the variable WORKER_NUMBER."""
+    """True if the handler has read the environment variable WORKER_NUMBER while it was loaded."""
     assigned_variables: set[str] = field(default_factory=set)
     default_variables: dict[str, str] = field(default_factory=dict)
     pid_readers: dict[Caller, None] = field(default_factory=dict)
     exit_functions: list[tuple[Any, Caller]] = field(default_factory=list)
     temporary_paths: dict[str, Caller] = field(default_factory=dict)
     temporary_names: list[Caller] = field(default_factory=list)
-    """The callers of ``mktemp``, which chooses a name and creates nothing."""
+    """The callers of ``tempfile.mktemp``. That function only chooses a name, so there is no file
+    that could be found later."""
     tracked: set[tuple[str, str]] = field(default_factory=set)
-    """The name and kind of all that the resource tracker of ``multiprocessing`` has to remove."""
+    """The name and the kind of each resource, such as a semaphore, that was registered with the
+    resource tracker of ``multiprocessing`` and not unregistered."""
 
 
 @contextmanager
@@ -77,7 +83,8 @@ def watch_import() -> Iterator[ImportRecord]:
         stack.enter_context(_watch_environment(record))
         for module, name, on_call in (
             (os, "getpid", on_pid),
-            (threading, "get_native_id", on_pid),  # in the main thread, this is the pid
+            # In the main thread, the native id is the pid.
+            (threading, "get_native_id", on_pid),
             (atexit, "register", on_register),
             (atexit, "unregister", on_unregister),
             (tempfile, "mktemp", on_name),
@@ -93,7 +100,11 @@ def watch_import() -> Iterator[ImportRecord]:
 
 class _WatchedFunction:
     """Takes the place of a module's function, and reports the caller, the result and the positional
-    arguments of each call. ``from os import getpid`` keeps this object, so it works for good."""
+    arguments of each call.
+
+    Code that says ``from os import getpid`` during the import keeps this object for ever. So it
+    still works after ``restore``, and only stops reporting.
+    """
 
     def __init__(self, module: Any, name: str, on_call: Callable[..., None]) -> None:
         self._module, self.__name__, self.__wrapped__ = module, name, private(module, name)
@@ -111,12 +122,17 @@ class _WatchedFunction:
 
     def restore(self) -> None:
         self._on_call = None
-        if getattr(self._module, self.__name__) is self:  # else the handler has patched it, too
+        # If the handler has patched the function, too, leave the handler's patch in place.
+        if getattr(self._module, self.__name__) is self:
             setattr(self._module, self.__name__, self.__wrapped__)
 
     def _caller(self) -> Caller:
-        """Return the innermost caller. For an extension module, that is the code that imports it.
-        The functions of ``tempfile`` call each other, so for them it is the first one outside."""
+        """Return the innermost Python code that has called the function. If an extension module
+        calls it while it is imported, that is the code that imports the module.
+
+        The functions of ``tempfile`` call each other, so for them it is the first caller outside
+        ``tempfile``.
+        """
         skipped = {__name__, "importlib._bootstrap", "importlib._bootstrap_external"}
         skipped |= {"tempfile"} if self._module is tempfile else set()
         for frame, line in walk_stack(sys._getframe()):
@@ -129,9 +145,11 @@ class _WatchedFunction:
 def _watch_environment(record: ImportRecord) -> Iterator[None]:
     usual = type(os.environ)
 
-    class Watched(usual):  # type: ignore[valid-type, misc]  # the class has no public name
+    class Watched(usual):  # type: ignore[valid-type,  # the class has no public name
         def __getitem__(self, name: str) -> str:
-            # The template lacks this variable, so a copy of all variables does not read it.
+            # The template's environment has no WORKER_NUMBER, and this method only pretends that it
+            # is "1". So code that copies the whole environment does not ask for it, and does not
+            # count.
             record.has_read_number |= name == "WORKER_NUMBER"
             return "1" if name == "WORKER_NUMBER" else str(super().__getitem__(name))
 

@@ -2,8 +2,11 @@
 
 With the start methods spawn and forkserver, each lock is a file in /dev/shm, so that a child can
 open it by name. A helper process, the resource tracker, removes the files that are left at the end.
-The template removes the files and ends the tracker, which leaves the locks as they are with the
-start method fork. A worker gives its copy of a lock a name only when it passes it to a child.
+Forked workers must share neither the locks nor the tracker.
+
+So the *template*, the process that has imported the handler, removes the files and ends the
+tracker. The locks are then nameless, as they are with the start method fork. Each worker gets its
+own copy of a lock, and gives that copy a name only when it passes the lock to a child.
 """
 
 import os
@@ -12,7 +15,10 @@ from collections.abc import Collection
 from contextlib import suppress
 from functools import cache
 from multiprocessing import resource_tracker, util
-from os import getpid  # a call of os.getpid would count as one by the handler
+
+# Keep the original function. During the handler's import, os.getpid is watched, and a call from
+# this module would be recorded as if the handler had read its pid.
+from os import getpid
 from typing import Any
 
 from balancer.process.assumptions import private
@@ -24,8 +30,12 @@ _FOLDER = "/dev/shm"
 
 
 def end_resource_tracker(tracked: Collection[tuple[str, str]]) -> None:
-    """End the tracker if it is the only child, and only locks are among the ``tracked`` names and
-    kinds. Another child may still open a lock, and workers would share any other kind."""
+    """Remove the files of the locks, and end the resource tracker, if that is safe.
+
+    It is safe if the tracker is the only child process, because another child may still open a lock
+    by its name. ``tracked``, the names and kinds of the tracked resources, must also hold only
+    locks, because workers would share a resource of any other kind.
+    """
     tracker = private(resource_tracker, "_resource_tracker")
     pid = private(tracker, "_pid")
     if [*descendants(getpid())] != [pid]:
@@ -33,9 +43,10 @@ def end_resource_tracker(tracked: Collection[tuple[str, str]]) -> None:
     if all(kind == "semaphore" for _, kind in [*tracked]):
         remove_lock_names()
     if not tracked:
-        # It would end by itself, but only after each process has closed its pipe.
+        # Kill the tracker. It would end by itself only after every process has closed its pipe.
         os.kill(pid, signal.SIGKILL)
-        with suppress(ChildProcessError):  # the handler may ignore SIGCHLD
+        # The handler may have set SIGCHLD to be ignored, and there is then no child to wait for.
+        with suppress(ChildProcessError):
             private(tracker, "_stop")()
 
 
@@ -61,15 +72,19 @@ def name_on_demand(lock: Any, address: int) -> None:
     copy_in_place(address, size_bytes, descriptor)
     old_name, old_state = lock._semlock.name, lock.__getstate__
     new_name = cache(lambda: _give_name(descriptor))
-    # If a Python pickles the lock in another way, the child fails, because the old name is gone.
+    # Put the new name into the lock's pickled state. If a later Python pickles locks in another
+    # way, the child fails to open the lock, because the old name no longer exists. It cannot get a
+    # wrong one.
     lock.__getstate__ = lambda: tuple(new_name() if one == old_name else one for one in old_state())
 
 
 def _give_name(descriptor: int) -> str:
-    """Make a file without a name a named semaphore (sem_overview(7)) until this process ends."""
+    """Give the nameless file a name in /dev/shm, which makes it a named semaphore
+    (sem_overview(7)), and return that name. The name is removed when this process ends."""
     name = f"/mp-{os.urandom(8).hex()}"
     path = f"{_FOLDER}/sem.{name[1:]}"
-    # Only with a src_dir_fd does each Python follow the symbolic link.
+    # The path in /proc is a symbolic link, which must be followed. Some versions of Python follow
+    # it only if src_dir_fd is given.
     os.link(f"/proc/self/fd/{descriptor}", path, src_dir_fd=descriptor)
     resource_tracker.register(name, "semaphore")
 
@@ -77,5 +92,7 @@ def _give_name(descriptor: int) -> str:
         os.unlink(path)
         resource_tracker.unregister(name, "semaphore")
 
-    util.Finalize(None, remove, exitpriority=-1)  # below 0, it waits for the children's end
+    # With a priority below 0, multiprocessing runs this only after it has waited for the child
+    # processes, which may still need the name.
+    util.Finalize(None, remove, exitpriority=-1)
     return name

@@ -1,8 +1,11 @@
-"""Load a handler once, then fork a worker for each request of the launcher. Linux only.
+"""The *template* process: load a handler once, then fork a worker whenever the launcher asks.
+
+This is ``--preload``, and works only on Linux. If the import has left a *hazard*, something that a
+fork would break or share, the template reports that and exits, and the workers start afresh.
 
 Each worker is forked by an intermediate process that ends at once. The launcher, a subreaper
-(prctl(2)), then becomes its parent. So it learns of a worker's death as of any other child's, and
-the workers outlive their template.
+(prctl(2)), then becomes the worker's parent. So it learns of a worker's death as of any other
+child's, and the workers outlive their template.
 """
 
 import fcntl
@@ -13,7 +16,10 @@ import time
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from os import fork, waitpid  # those of gevent would start its event loop, and may hang
+
+# Keep the original functions. The handler may have gevent patch them, and gevent's versions would
+# start its event loop, and may hang.
+from os import fork, waitpid
 from typing import Any, NamedTuple
 
 from balancer.control.channel import Message, decode_message, encode_message
@@ -32,20 +38,23 @@ from balancer.worker.preload.fork_safe import pooled_connections
 from balancer.worker.preload.import_watch import watch_import
 
 HAZARD_CHECKS, HAZARD_CHECK_INTERVAL_S = 20, 0.05
-"""A thread or a process of the import may be about to end, so the template waits for that."""
+"""How many times, and at what interval, the template checks whether the threads and processes that
+the import has started have ended. Only those that remain count as hazards."""
 
 
 class Descriptors(NamedTuple):
-    """The file descriptors that come with a request for a worker."""
+    """The file descriptors that the launcher sends along when it asks for a new worker."""
 
     reports: int
     output: int
     output_reader: int
-    """Kept open, so that a print cannot fail with a broken pipe if the launcher is killed."""
+    """The reading end of the ``output`` pipe. The worker keeps it open, so that a print cannot fail
+    with a broken pipe if the launcher is killed."""
     pid: int
-    """A pipe for the worker's pid."""
+    """A pipe to which the new worker writes its pid, for the launcher."""
     stack: int = -1
-    """A pipe for its stack. The launcher of an older release sends none."""
+    """A pipe to which the worker writes its stack when it crashes or is ended. It is -1 if the
+    launcher is of an older release, which sends none."""
 
 
 class Template:
@@ -59,29 +68,36 @@ class Template:
             self.load_s = time.monotonic() - began_at
             running = self._wait_for_threads_and_processes()
         self._working_directory = WorkingDirectory()
-        gc.unfreeze()  # else no search finds the objects that the handler has frozen
+        # The handler may have called gc.freeze(). The searches for hazards use gc.get_objects(),
+        # which does not list frozen objects.
+        gc.unfreeze()
         gc.collect()
         self._threads = NativeThreads()
         hazards = self._leftovers.hazards(self._record)
         self.hazard = running or next(hazards, "") or self._threads.problem
-        """Why no worker can be forked, with the fix; empty if they can."""
+        """Why no worker can be forked from this template, and how to fix that. It is empty if
+        workers can be forked."""
         self._connections = pooled_connections()
         self._locks = named_locks.named_locks()
 
     def _wait_for_threads_and_processes(self) -> str:
-        """Return the hazard of a thread or a process that does not end soon; else an empty text."""
+        """Wait for the threads and processes that the import has started to end. Return the text of
+        the first hazard that remains, or "" if none does."""
         for _ in range(HAZARD_CHECKS):
-            _in_child(lambda: None)  # OpenBLAS, for example, stops its threads at a fork
+            # Fork once, because some libraries, such as OpenBLAS, stop their threads at a fork.
+            _in_child(lambda: None)
             named_locks.end_resource_tracker(self._record.tracked)
             if not (running := next(self._leftovers.running(), "")):
                 break
             time.sleep(HAZARD_CHECK_INTERVAL_S)
-            gc.collect()  # a pool that is garbage ends its threads
+            # A thread pool that nothing refers to ends its threads when it is collected.
+            gc.collect()
         return running
 
     @property
     def left_out(self) -> str:
-        """A sentence that names the harmless things that its workers lack; empty if nothing."""
+        """A sentence for the log that names the harmless threads and idle connections which the
+        template has and its workers will lack. It is empty if there are none."""
         names = sorted(thread.name for thread in self._leftovers.threads())
         parts = (
             [f"{plural(len(names), 'thread')} ({', '.join(dict.fromkeys(names))})"] if names else []
@@ -96,7 +112,9 @@ class Template:
         flush_buffers()
         disarm_finalizers()
         remember_files()
-        gc.freeze()  # else each worker's collector would write to all pages, and so copy them
+        # Freeze all objects. Otherwise the garbage collector of each worker would write to all
+        # pages that it shares with the template, and so copy them.
+        gc.freeze()
         for message, descriptors in _messages(launcher):
             if message["op"] == "pulse":
                 launcher.sendall(encode_message(message))
@@ -109,14 +127,17 @@ class Template:
             else:
                 for descriptor in descriptors:
                     os.close(descriptor)
-        os._exit(0)  # exit functions of the handler are for the workers
+        # Skip the exit functions that the handler has registered. They are meant to run in the
+        # workers.
+        os._exit(0)
 
     def _become_worker(self, message: Message, descriptors: Descriptors) -> None:
         os.setsid()
         try:
             os.write(descriptors.pid, b"%d" % os.getpid())
         except OSError:
-            os._exit(0)  # the launcher no longer wants this worker
+            # The launcher has closed the pipe, so it no longer wants this worker.
+            os._exit(0)
         for standard in (1, 2):
             os.dup2(descriptors.output, standard)
         os.close(descriptors.output)
@@ -135,7 +156,9 @@ class Template:
         if descriptors.stack >= 0:
             os.environ[STACK_VARIABLE] = str(descriptors.stack)
         shared = self._leftovers.descriptors().keys() - {*descriptors}
-        make_private(shared, shared & self._connections)  # a library may close its own at a fork
+        # Disconnect only the connections that are still open. A library may have closed its own at
+        # the fork.
+        make_private(shared, shared & self._connections)
         for lock, address in self._locks:
             named_locks.name_on_demand(lock, address)
         self._threads.follow_environment()
@@ -146,19 +169,27 @@ def serve_as_template(build: Callable[[], Any], launcher_fd: int) -> tuple[Any, 
     worker's command-line arguments, and the descriptor for its reports."""
     launcher = socket.socket(fileno=launcher_fd)
     launcher.set_inheritable(False)
-    # If the launcher ends or sends "stop" during the import, the kernel kills what that started.
-    launcher.recv(1, socket.MSG_PEEK)  # the first ping must not count
+    # The import may take long. If the launcher ends or sends "stop" meanwhile, the kernel is to
+    # kill this process group, with all that the import has started. Any data on the socket triggers
+    # that kill.
+    # So first wait until the launcher's first message has arrived, which must not trigger it.
+    launcher.recv(1, socket.MSG_PEEK)
     flags = fcntl.fcntl(launcher_fd, fcntl.F_GETFL)
     kill_group_on_hangup(launcher_fd)
     try:
         template = Template(build)
         hazard = template.hazard
-    except BaseException as error:  # the workers that start instead report it in full
+    except BaseException as error:
+        # Report only one line. The launcher then starts workers afresh, and they report the error
+        # in full.
         hazard = f"it raised {describe(error)}"
     fcntl.fcntl(launcher_fd, fcntl.F_SETFL, flags)
     if hazard:
-        with suppress(Exception):  # the launcher must get the answer in any case
-            named_locks.remove_lock_names()  # the tracker is killed with this process
+        # Whatever fails here, the launcher must get the answer below.
+        with suppress(Exception):
+            # The resource tracker is killed together with this process, and cannot remove the files
+            # of the locks.
+            named_locks.remove_lock_names()
         launcher.sendall(encode_message({"op": "unusable", "why": hazard}))
         os._exit(0)
     launcher.sendall(encode_message({"op": "loaded", "left_out": template.left_out}))
@@ -167,7 +198,7 @@ def serve_as_template(build: Callable[[], Any], launcher_fd: int) -> tuple[Any, 
 
 def _messages(launcher: socket.socket) -> Iterator[tuple[Message, Sequence[int]]]:
     """Yield the launcher's messages, each with the descriptors that were sent with it."""
-    launcher.setblocking(True)  # the handler may have set a default timeout
+    launcher.setblocking(True)  # the handler may have set a default timeout for sockets
     rest, descriptors = b"", list[int]()
     while True:
         data, received, _, _ = socket.recv_fds(launcher, 1 << 16, len(Descriptors._fields))
@@ -181,7 +212,8 @@ def _messages(launcher: socket.socket) -> Iterator[tuple[Message, Sequence[int]]
 
 
 def _fork_orphan() -> bool:
-    """Fork a process whose parent is the launcher. Return True in it, and False in this one."""
+    """Fork a worker through an intermediate process, so that the launcher becomes its parent.
+    Return True in the new worker, and False in the template."""
     is_worker = False
 
     def fork_and_wait_for_adoption() -> bool:
@@ -192,17 +224,24 @@ def _fork_orphan() -> bool:
             time.sleep(0.0005)
         return is_worker
 
-    with suppress(OSError):  # the launcher sees that no pid comes
+    # If the fork fails, the launcher notices that no pid arrives on its pipe.
+    with suppress(OSError):
         _in_child(fork_and_wait_for_adoption)
     return is_worker
 
 
 def _in_child(work: Callable[[], bool | None]) -> None:
-    """Call ``work`` in a forked process, and wait for its end. If ``work`` returns True, the
-    process in which it did so goes on."""
-    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # about threads
+    """Call ``work`` in a forked child, and wait for that child to end.
+
+    The child exits after ``work``. But a process in which ``work`` returns True, such as one that
+    ``work`` has forked, returns from this function instead.
+    """
+    # Python warns about a fork in a process that has threads.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         if pid := fork():
-            with suppress(ChildProcessError):  # the handler may ignore SIGCHLD
+            # The handler may have set SIGCHLD to be ignored, and there is then no child to wait
+            # for.
+            with suppress(ChildProcessError):
                 waitpid(pid, 0)
             return
         with suppress(BaseException):
