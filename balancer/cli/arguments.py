@@ -52,7 +52,8 @@ def parse_cluster(argv: Sequence[str], command: str = "") -> ClusterArguments:
     for word in handlers:
         _refuse_stray_word(word)
     texts = {
-        name: str(one).lower() if isinstance(one, bool) else one for name, one in flags.items()
+        name: str(value).lower() if isinstance(value, bool) else value
+        for name, value in flags.items()
     }
     return ClusterArguments(texts, handlers, print_config)
 
@@ -181,7 +182,7 @@ class _CommandParser(argparse.ArgumentParser):
 # --- refusals -----------------------------------------------------------------------------------
 
 
-_OF_WEB_SERVERS = {
+_ADVICE_FOR_WEB_SERVER_FLAGS = {
     "-b": "write --http HOST:PORT or --http unix:PATH",
     "--uds": "write --http unix:PATH",
     **dict.fromkeys(("-m", "--umask"), "--ipc-access says who may use the socket of --http"),
@@ -226,9 +227,10 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
             hint = "; write --bind tcp://HOST:PORT for ZeroMQ clients, or --http HOST:PORT"
         elif name.startswith(("health", "ready", "metrics")):
             hint = "; --dashboard HOST:PORT serves /healthz, /readyz and /metrics"
-        elif flag in _OF_WEB_SERVERS:
+        elif flag in _ADVICE_FOR_WEB_SERVER_FLAGS:
             page = manual_page("guides/web-apps.md")
-            hint = f"; {_OF_WEB_SERVERS[flag]}; {page} has gunicorn's and uvicorn's flags"
+            advice = _ADVICE_FOR_WEB_SERVER_FLAGS[flag]
+            hint = f"; {advice}; {page} has gunicorn's and uvicorn's flags"
         raise ConfigError(f"unknown option {quoted(flag)}{hint} (see {TO_TYPE} --help)")
 
 
@@ -243,11 +245,11 @@ def _refuse_stray_word(word: str) -> None:
         hint = f"; did you mean {intended!r}?" if intended else ""
         raise ConfigError(
             f"{quoted(word)} is neither a command nor a handler (module:attribute)"
-            f"{_equivalent(word) or hint or ', for example workers.demo:server1'}"
+            f"{_hint_for_word(word) or hint or ', for example workers.demo:server1'}"
         )
 
 
-def _equivalent(word: str) -> str:
+def _hint_for_word(word: str) -> str:
     """Return a hint for a word that is neither a command nor a handler, but whose intent is clear,
     such as a TOML file or ``serve``. Return "" for any other word."""
     if word.endswith(".toml"):

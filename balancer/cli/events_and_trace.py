@@ -55,7 +55,7 @@ def format_trace(trace: Mapping[str, Any]) -> Iterator[str]:
     arrived_at = time_of_day(trace["arrived_at"])
     request = printable_line(trace["request"])
     http = f" ({printable_line(trace['http'])})" if trace.get("http") else ""
-    yield f"{arrived_at} request {request}  {_end(trace)}{http}"
+    yield f"{arrived_at} request {request}  {_result_text(trace)}{http}"
     if trace["queued_ms"] is not None:
         yield f"    {0:8.1f} ms  queued for {trace['queued_ms']:g} ms"
     pools = [_describe(pool) for pool in trace.get("pools", ())]
@@ -64,12 +64,12 @@ def format_trace(trace: Mapping[str, Any]) -> Iterator[str]:
         yield f"                 {route}, served by {', '.join(pools)}"
     if trace.get("sticky"):
         yield f"                 {_STICKY[trace['sticky']]}"
-    for one in trace["tries"]:
-        worker = printable_line(one["worker"])
-        ended = _ENDED.get(one["ended"], one["ended"])
+    for attempt in trace["tries"]:
+        worker = printable_line(attempt["worker"])
+        ended = _ENDED.get(attempt["ended"], attempt["ended"])
         yield (
-            f"    {one['after_ms']:8.1f} ms  attempt {one['attempt']}: {worker} {ended} "
-            f"after {one['took_ms']:g} ms"
+            f"    {attempt['after_ms']:8.1f} ms  attempt {attempt['attempt']}: {worker} {ended} "
+            f"after {attempt['took_ms']:g} ms"
         )
 
 
@@ -98,7 +98,7 @@ _ENDED = {
 }
 
 
-def _end(trace: Mapping[str, Any]) -> str:
+def _result_text(trace: Mapping[str, Any]) -> str:
     took = f"{trace['took_ms']:g} ms"
     match trace["state"]:
         case "open":

@@ -265,7 +265,7 @@ def _build(
         max_upload_bytes=APP_UPLOAD_BYTES_MAX if has_large_uploads else None,
         pools=build_pools(drafts, workers, settings, partial(_overrides, settings)),
         limits=_limits(settings),
-        **_chosen(settings, Config),
+        **_given_fields(settings, Config),
     )
     count = settings.get("workers")
     if count and count.least < count.most and not any(pool.handler for pool in config.pools):
@@ -283,7 +283,9 @@ def _build(
 # --- derived values and checks ------------------------------------------------------------------
 
 
-def _chosen(settings: Mapping[str, Any], owner: type[Config] | type[Limits]) -> dict[str, Any]:
+def _given_fields(
+    settings: Mapping[str, Any], owner: type[Config] | type[Limits]
+) -> dict[str, Any]:
     """Return the given options that belong to ``Config`` or to ``Limits``, by field name."""
     known = {field.name for field in fields(owner)}
     return {o.field: settings[o.name] for o in OPTIONS if o.name in settings and o.field in known}
@@ -303,7 +305,7 @@ def _with_app_defaults(settings: Mapping[str, Any]) -> Mapping[str, Any]:
 
 def _limits(settings: Mapping[str, Any]) -> Limits:
     """Return the balancer's limits for these settings. Some defaults depend on other options."""
-    chosen = _chosen(settings, Limits)
+    chosen = _given_fields(settings, Limits)
     default = Limits()
     are_unset = settings.keys().isdisjoint(_SLOW_WORKER_OPTIONS)
     chosen["keeps_slow_workers"] = are_unset and settings.get("app") is not None
@@ -396,7 +398,8 @@ def _check_key(config: Config) -> None:
         if config.key is not None:
             read_secrets(config.key)
             return
-        for address in (config.bind, *(one for pool in config.pools for one in pool.endpoints)):
+        endpoints = [endpoint for pool in config.pools for endpoint in pool.endpoints]
+        for address in (config.bind, *endpoints):
             check_is_local(address)
     except ValueError as error:
         raise ConfigError(str(error)) from None

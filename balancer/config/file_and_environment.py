@@ -107,7 +107,7 @@ def _read_lines(path: str) -> list[str]:
             data = file.read(FILE_BYTES_MAX + 1)
         if len(data) > FILE_BYTES_MAX:
             limit = format_size_bytes(FILE_BYTES_MAX)
-            raise ValueError(f"it is above {limit}; give the path of the configuration file")
+            raise ValueError(f"the file is above {limit}; give the path of the configuration file")
         lines = list(read_lines([data]))
         for number, line in enumerate(lines, 1):
             check_line(line, number)

@@ -200,7 +200,9 @@ class PoolConfig:
             overflow=self.overflow,
             on_empty_next_pool=None if self.on_empty is None else self.on_empty == "next_pool",
             own_limits=tuple(
-                one for one in self.overrides if one[0] in Limits.__dataclass_fields__
+                (name, value)
+                for name, value in self.overrides
+                if name in Limits.__dataclass_fields__
             ),
         )
 
@@ -241,7 +243,8 @@ def _read_key(key: str, value: object, source: str) -> Any:
 
 def read_endpoints(texts: object, source: str) -> tuple[str, ...]:
     """Parse a list of endpoints. A range of ports becomes one address for each port."""
-    return tuple(address for one in read_all(ENDPOINT, texts, source) for address in one)
+    endpoints = read_all(ENDPOINT, texts, source)
+    return tuple(address for addresses in endpoints for address in addresses)
 
 
 def read_env(table: object, source: str) -> Variables:
@@ -340,7 +343,7 @@ def _join(tables: Sequence[Mapping[str, Any]]) -> Mapping[str, Any]:
                     f"the pools called {name!r} share a queue, but differ in {key}; "
                     "write it once, or give each a name of its own"
                 )
-    joined["worker"] = tuple(one for table in tables for one in _variables_of_workers(table))
+    joined["worker"] = tuple(env for table in tables for env in _variables_of_workers(table))
     if any("workers" in table for table in tables):
         joined["workers"] = WorkerCount(len(joined["worker"]), len(joined["worker"]))
     return joined
@@ -355,7 +358,7 @@ def _variables_of_workers(table: Mapping[str, Any]) -> list[Variables]:
             "range; write one [[pool]] with the range, and a [[pool.worker]] for each environment"
         )
     workers = islice(cycle(own), count.most)
-    return [tuple(dict(table.get("env", ()) + one).items()) for one in workers]
+    return [tuple(dict(table.get("env", ()) + variables).items()) for variables in workers]
 
 
 def check_weights(pools: Sequence[PoolConfig]) -> None:

@@ -60,7 +60,7 @@ class RuntimeDirectory:
         impossible."""
         self.path = path_of(name, runtime_dir)
         self._runtime_dir = runtime_dir
-        self._usual: RuntimeDirectory | None = None
+        self._link_directory: RuntimeDirectory | None = None
         """With a ``runtime_dir``: a second directory in the default place, which holds a symbolic
         link to the control socket."""
         self._files = {_OWNER: f"{os.getpid()}\n"}
@@ -78,7 +78,7 @@ class RuntimeDirectory:
                 # A command that is typed without --runtime-dir looks in the default place. So lock
                 # a directory there, too, and put a link to the control socket into it.
                 with contextlib.suppress(OSError):
-                    self._usual = RuntimeDirectory(name)
+                    self._link_directory = RuntimeDirectory(name)
                 self._restore_link()
         except (NameTaken, OSError):
             self.close()
@@ -106,7 +106,7 @@ class RuntimeDirectory:
         lock = self._take_lock(self.path.name)
         try:
             self.inherited_notes = [one.read_text() for one in self.path.glob(f"*{_NOTE_SUFFIX}")]
-            self._sweep()
+            self._remove_all_files()
         except OSError:
             os.close(lock)
             raise
@@ -125,10 +125,10 @@ class RuntimeDirectory:
                 raise _cannot_write(self.path, error) from error
 
     def _restore_link(self) -> None:
-        if self._usual is not None:
+        if self._link_directory is not None:
             with contextlib.suppress(NameTaken, OSError):  # the link may exist already
-                self._usual.restore()
-                (self._usual.path / CONTROL).symlink_to(self.path / CONTROL)
+                self._link_directory.restore()
+                (self._link_directory.path / CONTROL).symlink_to(self.path / CONTROL)
 
     def _take_lock(self, name: str) -> int:
         """Create and lock the directory, and return the descriptor that holds the lock. Raise
@@ -211,13 +211,13 @@ class RuntimeDirectory:
     def close(self) -> None:
         if _is_at(self._lock, self.path):
             with contextlib.suppress(FileNotFoundError):  # something else is removing the directory
-                self._sweep()
+                self._remove_all_files()
                 self.path.rmdir()
         os.close(self._lock)
-        if self._usual is not None:
-            self._usual.close()
+        if self._link_directory is not None:
+            self._link_directory.close()
 
-    def _sweep(self) -> None:
+    def _remove_all_files(self) -> None:
         for entry in self.path.iterdir():
             entry.unlink(missing_ok=True)
 

@@ -91,6 +91,6 @@ def _decode(chunks: Iterator[bytes], encoding: str) -> Iterator[str]:
         yield decoder.decode(b"", final=True)
     except UnicodeError as error:
         raise ValueError(
-            f"it begins as {encoding.upper()}, but is cut off or continues in another encoding; "
-            "save it as UTF-8"
+            f"the text begins as {encoding.upper()}, but is cut off or continues in another "
+            "encoding; save it as UTF-8"
         ) from error

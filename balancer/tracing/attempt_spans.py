@@ -86,7 +86,7 @@ class AttemptSpans:
             span = self._open[task.id, task.attempt]
             span.set_attribute("error.type", kind)
             fields = {"type": kind, "message": message, "stacktrace": stack}
-            span.add_event("exception", {f"exception.{key}": one for key, one in fields.items()})
+            span.add_event("exception", {f"exception.{key}": text for key, text in fields.items()})
 
 
 class AttemptSpan:

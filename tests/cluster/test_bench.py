@@ -32,7 +32,7 @@ def cluster() -> Iterator[Cluster]:
 @pytest.fixture(autouse=True)
 def _patience(monkeypatch):
     """A bench that is late still sends every request, and waits for the launcher's answers."""
-    monkeypatch.setattr(schedule, "OVERTIME_S", NEVER_S)
+    monkeypatch.setattr(schedule, "CATCH_UP_S", NEVER_S)
     monkeypatch.setattr(worker_killer, "ANSWER_TIMEOUT_S", PATIENCE_S)
 
 

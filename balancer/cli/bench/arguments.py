@@ -40,9 +40,9 @@ def parse_bench(argv: Sequence[str]) -> BenchArguments:
     """Parse the arguments of ``bench``. Raise ConfigError if they are wrong, and NothingToRun if
     they only asked for help."""
     flags = parse_command(argv, "bench", _add_options)
-    for one, other in (("rate", "concurrency"), ("request", "payload")):
-        if one in flags and other in flags:
-            raise ConfigError(f"--{one} and --{other} exclude each other: leave one of them out")
+    for flag, other in (("rate", "concurrency"), ("request", "payload")):
+        if flag in flags and other in flags:
+            raise ConfigError(f"--{flag} and --{other} exclude each other: leave one of them out")
     request = _value(flags, "request", _from_json, encode_payload(REQUEST_DEFAULT))
     plan = BenchPlan(
         payload=_value(flags, "payload", _from_file_or_size, request),
@@ -150,7 +150,8 @@ def _read(path: str) -> bytes:
     with open(path, "rb") as file:
         content = file.read(-1 if os.path.isfile(path) else PIPE_BYTES_MAX)
         if file.read(1):
-            raise ValueError(f"it is above {format_size_bytes(PIPE_BYTES_MAX)}; use a regular file")
+            limit = format_size_bytes(PIPE_BYTES_MAX)
+            raise ValueError(f"the input is above {limit}; use a regular file")
     return content
 
 

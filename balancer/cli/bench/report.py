@@ -71,7 +71,7 @@ def _counts(result: Result) -> list[str]:
         lines.append(_titled("unanswered", f"{number(result['unanswered'])}: {reasons}"))
     lines.append(_titled("failovers", _failovers(result)))
     if result["schedule"]:
-        lines.append(_titled("schedule", _kept(result["schedule"])))
+        lines.append(_titled("schedule", _schedule_text(result["schedule"])))
     for kind, text in result["first_errors"].items():
         lines.append(_titled("first error", printable_line(f"{kind}: {text}")))
     hints = {_HINTS.get(kind.partition(" ")[2], "") for kind in result["first_errors"]}
@@ -102,7 +102,7 @@ def _failovers(result: Result) -> str:
     return text
 
 
-def _kept(schedule: Mapping[str, Any]) -> str:
+def _schedule_text(schedule: Mapping[str, Any]) -> str:
     behind = duration(schedule["behind_max_ms"])
     if schedule["kept"]:
         return f"kept; the sender was at most {behind} behind"
@@ -159,21 +159,21 @@ def _histogram(result: Result) -> list[str]:
     ]
 
 
-def _histogram_rows(classes: Sequence[Mapping[str, Any]]) -> list[tuple[str, int]]:
-    body_max = _BODY_SHARE * sum(one["count"] for one in classes)
+def _histogram_rows(buckets: Sequence[Mapping[str, Any]]) -> list[tuple[str, int]]:
+    body_max = _BODY_SHARE * sum(bucket["count"] for bucket in buckets)
     body, rest, seen = list[Mapping[str, Any]](), 0, 0
-    for one in classes:
-        if seen < body_max and one["up_to_ms"] is not None:
-            body.append(one)
+    for bucket in buckets:
+        if seen < body_max and bucket["up_to_ms"] is not None:
+            body.append(bucket)
         else:
-            rest += one["count"]
-        seen += one["count"]
+            rest += bucket["count"]
+        seen += bucket["count"]
     step = -(-len(body) // HISTOGRAM_ROWS_MAX)
     # The buckets are grouped from the slow end. If they do not divide evenly, the incomplete group
     # is then the first row, and the last row ends where the row of the outliers begins.
     groups = [body[max(0, end - step) : end] for end in range(len(body), 0, -step or -1)][::-1]
     rows = [
-        (f"≤ {_limit(group[-1]['up_to_ms'])}", sum(one["count"] for one in group))
+        (f"≤ {_limit(group[-1]['up_to_ms'])}", sum(bucket["count"] for bucket in group))
         for group in groups
     ]
     if rest:

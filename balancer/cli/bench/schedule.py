@@ -34,7 +34,7 @@ LATE_S = 0.01
 LATE_SHARE_MAX = 0.01
 """The largest share of requests that may be sent late (by more than LATE_S) for the report to say
 that the schedule was kept."""
-OVERTIME_S = 0.25
+CATCH_UP_S = 0.25
 """How long after the planned end of a run a sender that has fallen behind may still send the
 requests that were due."""
 
@@ -68,7 +68,7 @@ class OpenLoop:
         """The number of requests that were sent more than LATE_S after they were due."""
         self.behind_max_s = 0.0
         self._rate_per_s = rate_per_s
-        self._ends_at_s = duration_s + OVERTIME_S
+        self._ends_at_s = duration_s + CATCH_UP_S
 
     def due(self, now_s: float, open_now: int) -> Sequence[float]:
         """Return the due times of the requests to send now, and count them as sent."""

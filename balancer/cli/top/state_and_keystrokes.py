@@ -70,7 +70,7 @@ class Model:
         """When the connection to the cluster was lost, to show how long ago the cluster ended. None
         while connected, and if no cluster has been seen yet."""
         self._requested_at: float | None = None
-        self._running: Command | None = None
+        self._unanswered: Command | None = None
         """The command that has been sent to the cluster and not answered yet."""
         self._notice: Notice | None = None
 
@@ -94,7 +94,7 @@ class Model:
     def notice(self, now: float) -> Notice | None:
         """Return the temporary message to show at the bottom of the screen now, if any."""
         fresh = self._notice is not None and now - self._notice.at < NOTICE_S
-        return self._notice if fresh or self._running else None
+        return self._notice if fresh or self._unanswered else None
 
     # --- connection and messages ------------------------------------------------------------------
 
@@ -113,8 +113,8 @@ class Model:
         """Handle a lost connection, or a failed attempt to connect."""
         if self.status is not None:
             self.ended_at = now
-        if self._running is not None:
-            command, self._running = self._running, None
+        if self._unanswered is not None:
+            command, self._unanswered = self._unanswered, None
             self._show_notice(
                 now, f"the cluster ended before it answered: {command.op} {command.worker}", "error"
             )
@@ -132,10 +132,10 @@ class Model:
             case {"op": "event"}:
                 self.events.append(message)
             case {"error": error}:
-                self._running = None
+                self._unanswered = None
                 self._show_notice(now, str(error), "error")
             case {"did": did}:
-                self._running = None
+                self._unanswered = None
                 self._show_notice(now, str(did), "done")
 
     def _on_status(self, now: float, status: Message) -> None:
@@ -151,7 +151,7 @@ class Model:
 
     def on_key(self, now: float, key: str) -> Command | None:
         """Handle a key press. Return the command to send to the cluster, if any."""
-        self._notice = self._notice if self._running else None
+        self._notice = self._notice if self._unanswered else None
         if self.unconfirmed is not None:
             return self._confirm(now, key)
         if self.is_help_shown:
@@ -182,7 +182,7 @@ class Model:
 
     def _send(self, now: float, command: Command | None) -> Command | None:
         if command is not None:
-            self._running = command
+            self._unanswered = command
             self._show_notice(now, f"{command.op} {command.worker} …")
         return command
 

@@ -153,7 +153,7 @@ def columns(workers: Sequence[Worker], width: int) -> list[Column]:
     The column WHY, if it is shown, comes last and gets the remaining width.
     """
     longest = max((Text(escaped(worker["name"])).cell_len for worker in workers), default=0)
-    name = Column("WORKER", max(6, longest), lambda one: Text(escaped(one["name"])))
+    name = Column("WORKER", max(6, longest), lambda worker: Text(escaped(worker["name"])))
     fitting = [name]
     room = width - MARGIN - RIGHT_MARGIN
     running = _running_column(workers)
