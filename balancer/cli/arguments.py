@@ -251,9 +251,12 @@ def _refuse_stray_word(word: str) -> None:
 
 def _hint_for_word(word: str) -> str:
     """Return a hint for a word that is neither a command nor a handler, but whose intent is clear,
-    such as a TOML file or ``serve``. Return "" for any other word."""
+    such as a Python file, a TOML file or ``serve``. Return "" for any other word."""
     if word.endswith(".toml"):
         return f"; write --config {excerpt(word, PATH_CHARACTERS_MAX)}"
+    module = os.path.normpath(word.removesuffix(".py")).replace("/", ".")
+    if word.endswith(".py") and all(part.isidentifier() for part in module.split(".")):
+        return f"; write {excerpt(module)}:FUNCTION, with the name of a function in that file"
     module, _, attribute = word.rpartition(".")
     is_dotted_name = module and all(part.isidentifier() for part in word.split("."))
     if is_dotted_name and attribute != "py" and not os.path.exists(word):

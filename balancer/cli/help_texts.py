@@ -25,6 +25,32 @@ COMMANDS = {
 """The operands of each command, and what it does."""
 
 
+COMMON_OPTIONS = {
+    "workers": {
+        "-w N|MIN..MAX": "how many worker processes each pool has",
+        "--concurrency N": "how many requests each worker runs at once",
+        "--preload": "load the handler once, and fork the workers",
+        "--reload": "replace the workers when a Python file is saved",
+    },
+    "clients": {
+        "--bind ADDRESS": "where ZeroMQ clients connect",
+        "--http HOST:PORT": "answer HTTP requests, too",
+        "--app MODULE:APP": "serve an ASGI or WSGI application",
+    },
+    "limits": {
+        "--deadline DURATION": "the total time of a request",
+        "--try-timeout DURATION": "the time of one attempt; setting it turns overtime off",
+        "--memory-limit SIZE": "kill a worker that uses more memory",
+    },
+    "cluster": {
+        "--config FILE": "read options and pools from a TOML file",
+        "--dashboard HOST:PORT": "serve the dashboard and Prometheus metrics",
+    },
+}
+"""The options that most users need, by topic, each with a summary. ``--help`` shows them before the
+long list of all options, which comes from ``config/options.py``."""
+
+
 def with_operands(command: str) -> str:
     return f"{command} {COMMANDS[command][0]}".rstrip()
 
@@ -35,6 +61,11 @@ def describe(command: str) -> str:
     return f"{text[0].upper()}{text[1:]}."
 
 
+_COMMON_OPTION_LINES = "\n".join(
+    f"  {topic if number == 0 else '':<9}{option:<24}{summary}"
+    for topic, options in COMMON_OPTIONS.items()
+    for number, (option, summary) in enumerate(options.items())
+)
 _COMMAND_LINES = "\n".join(f"  {with_operands(c):<31}{text}" for c, (_, text) in COMMANDS.items())
 
 USAGE = f"""{PROGRAM} [HANDLER ...] [options]
@@ -58,6 +89,9 @@ examples:
 
 HANDLER is module:attribute, a function or a class. Several handlers make several pools,
 which are asked in that order. Without one, the demo runs.
+
+common options (all options, with their defaults, follow the commands):
+{_COMMON_OPTION_LINES}
 
 commands (COMMAND --help shows the options of each):
 {_COMMAND_LINES}"""

@@ -57,7 +57,7 @@ def _run(argv: list[str]) -> int:
     _refuse_outdated_modules()
     _refuse_impossible_web_servers(config)
     if config.on is not None:
-        _refuse_without({"distributed": "distributed"}, "Dask", "--on")
+        _refuse_without({"distributed": "distributed"}, "Dask", "--on", extra="dask")
     from balancer.launcher.launcher import run
 
     return run(config, read_config)
@@ -119,17 +119,22 @@ def _refuse_impossible_web_servers(config: Config) -> None:
     # message lists everything that is missing.
     if config.dashboard:
         metrics = {"prometheus-client": "prometheus_client"}
-        _refuse_without({**web, **metrics}, "the dashboard", "--dashboard")
+        _refuse_without({**web, **metrics}, "the dashboard", "--dashboard", extra="web")
     if config.http:
-        _refuse_without(web, "HTTP", "--app" if config.app else "--http")
+        _refuse_without(web, "HTTP", "--app" if config.app else "--http", extra="web")
 
 
-def _refuse_without(packages: dict[str, str], subject: str, flag: str) -> None:
+def _refuse_without(packages: dict[str, str], subject: str, flag: str, *, extra: str) -> None:
+    """Raise ConfigError if any of the packages that ``flag`` needs is missing.
+
+    The message names the ``extra`` that has them. Its command installs the packages by their own
+    names, because this program may run from a checkout that is not installed.
+    """
     missing = _missing(packages)
     if missing:
         raise ConfigError(
-            f"{subject} needs more packages; start without {flag}, or install them: "
-            f"{ways_to_install(' '.join(missing))}"
+            f"{subject} needs the extra failover-cluster[{extra}]; start without {flag}, or "
+            f"install the missing packages: {ways_to_install(' '.join(missing))}"
         )
 
 

@@ -340,9 +340,13 @@ def _check_times(limits: Limits, pool: PoolConfig) -> None:
     try_timeout = format_duration_s(limits.try_timeout_s)
     deadline, longest = map(format_duration_s, (limits.deadline_s, limits.deadline_max_s))
     if limits.try_timeout_s >= limits.deadline_s:
+        # If the deadline must grow beyond deadline_max, say so at once. The user would otherwise
+        # raise only --deadline, and be refused a second time.
+        needs_both = limits.try_timeout_s >= limits.deadline_max_s
+        to_raise = f"--deadline and --deadline-max ({longest})," if needs_both else "--deadline"
         raise ConfigError(
             f"try_timeout ({try_timeout}) must be shorter than deadline ({deadline}): "
-            f"raise --deadline or lower {pool.where_to_set('try_timeout')}"
+            f"raise {to_raise} or lower {pool.where_to_set('try_timeout')}"
         )
     if limits.deadline_s > limits.deadline_max_s:
         raise ConfigError(

@@ -310,7 +310,8 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "try_timeout",
             DURATION,
-            "how long one worker may take before the request moves to the next",
+            "how long one worker may take before the request moves to the next; setting it, even "
+            "to its default, turns overtime off unless overtime is set, too",
             "10s, or a third of a deadline of 10s or less",
         ),
         Option(
@@ -351,7 +352,8 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "hang_kill_after",
             DURATION,
-            "how long past its timeout a worker may hold a request before it is killed",
+            "how long after its timeout a slow worker is replaced; it is killed at the same time, "
+            "or with overtime once no client waits for it",
             "a fifth of try_timeout",
         ),
         Option(

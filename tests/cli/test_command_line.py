@@ -19,7 +19,7 @@ import pytest
 from balancer.cli import cluster_commands
 from balancer.cli.arguments import VERSION
 from balancer.cli.cluster_commands import not_running, show_status, stop
-from balancer.cli.help_texts import COMMANDS
+from balancer.cli.help_texts import COMMANDS, COMMON_OPTIONS
 from balancer.cli.main import main
 from balancer.config.cluster import Config
 from balancer.config.options import OPTIONS
@@ -74,10 +74,36 @@ def test_help_names_every_option_with_its_default_and_every_command() -> None:
         assert re.search(rf"^  {command} .*  [a-z]+ ", shown, re.M), command
 
 
-def test_help_has_examples_first_then_commands_then_groups_of_options() -> None:
+def test_help_has_examples_then_common_options_then_commands_then_all_options() -> None:
     _, shown, _ = run("--help")
     headings = re.findall(r"^(\w+).*:$", shown, re.M)
-    assert headings[:7] == ["examples", "commands", "cluster", "workers", "network", "web", "logs"]
+    assert headings[:3] == ["examples", "common", "commands"]
+    assert headings[3:8] == ["cluster", "workers", "network", "web", "logs"]
+
+
+def test_help_shows_a_dozen_common_options_by_topic() -> None:
+    _, shown, _ = run("--help")
+    common = shown.partition("\ncommon options")[2].partition("\n\n")[0]
+    assert re.findall(r"^  (\w+)", common, re.M) == list(COMMON_OPTIONS)
+    metavars = {option.short_flag or option.flag: option.kind.metavar for option in OPTIONS}
+    found = re.findall(r"  (-[\w-]+) ?(\S*)  ", common)
+    assert len(found) == 12
+    for flag, metavar in found:
+        assert metavars[flag].startswith(metavar), flag
+        assert bool(metavar) == bool(metavars[flag]), flag
+
+
+@pytest.mark.parametrize(
+    ("flag", "text"),
+    [
+        ("--try-timeout", "setting it, even to its default, turns overtime off"),
+        ("--hang-kill-after", "a slow worker is replaced"),
+        ("--hang-kill-after", "with overtime once no client waits for it"),
+    ],
+)
+def test_the_help_of_a_time_limit_says_how_it_relates_to_overtime(flag: str, text: str) -> None:
+    _, shown, _ = run("--help", COLUMNS="1000")
+    assert re.search(rf"^  {flag} DURATION\s+.*{text}", shown, re.M)
 
 
 def test_help_fits_into_80_columns_but_for_the_fixed_texts() -> None:
@@ -152,7 +178,13 @@ def test_a_bad_configuration_is_one_line_and_exit_code_2() -> None:
             ["jobs"],
             "'jobs' is neither a command nor a handler (module:attribute), for example work",
         ),
-        (["jobs.py"], "for example"),
+        (["jobs.py"], "; write jobs:FUNCTION, with the name of a function in that file"),
+        (["./shop/jobs.py"], "; write shop.jobs:FUNCTION"),
+        (["my-jobs.py"], "(module:attribute), for example"),
+        (["/srv/jobs.py"], "(module:attribute), for example"),
+        (["--try-timeout", "12m"], "raise --deadline and --deadline-max (300s), or lower --try-"),
+        (["--try-timeout", "5m"], "raise --deadline and --deadline-max (300s), or lower --try-"),
+        (["--try-timeout", "12m", "--deadline-max", "1h"], "raise --deadline or lower --try-"),
         (["health"], "status --check"),
         (["shop.jobs.resize"], "did you mean 'shop.jobs:resize'?"),
         (["atop"], "(module:attribute), for example"),
@@ -182,6 +214,28 @@ def test_bad_arguments_are_refused_in_one_line(
     capsys: pytest.CaptureFixture[str], arguments: list[str], reason: str
 ) -> None:
     assert reason in refusal(capsys, *arguments)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "module", "extra"),
+    [
+        (["--http", "127.0.0.1:8000"], "uvicorn", "web"),
+        (["--app", "main:app"], "httptools", "web"),
+        (["--dashboard", "127.0.0.1:8080"], "starlette", "web"),
+        (["--on", "dask://127.0.0.1:8786"], "distributed", "dask"),
+    ],
+)
+def test_a_missing_extra_is_named(
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    arguments: list[str],
+    module: str,
+    extra: str,
+) -> None:
+    monkeypatch.setitem(sys.modules, module, None)
+    reason = refusal(capsys, *arguments)
+    assert f"needs the extra failover-cluster[{extra}]; start without {arguments[0]}," in reason
+    assert f" {module} " in reason
 
 
 def test_a_python_without_our_packages_is_told_what_to_do(tmp_path: Path) -> None:

@@ -25,7 +25,8 @@ def top(argv: Sequence[str], environ: Mapping[str, str]) -> int:
     except ModuleNotFoundError as error:
         if error.name != "rich":
             raise
-        raise ConfigError(f"top needs the package rich: {ways_to_install('rich')}") from None
+        fix = ways_to_install("rich")
+        raise ConfigError(f"top needs the extra failover-cluster[ui]: {fix}") from None
     return run(name, interval_s)
 
 
