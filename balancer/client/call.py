@@ -170,7 +170,7 @@ class PackedRequest:
         except Unsendable as error:
             text = f"payload cannot be packed as msgpack: {error}"
             raise error.kind(text) from error.__cause__
-        outer = running_request.find_id[0]()
+        outer = running_request.find_id()
         return cls(packed, timeout_s, once, try_timeout, priority, route, key, id, outer)
 
     def timeout_with(self, deadline_s: float) -> float:

@@ -6,5 +6,12 @@ that come from its own handlers.
 
 from collections.abc import Callable
 
-find_id: list[Callable[[], str | None]] = [lambda: None]
-"""A list with one item: the function that returns the id, or None. A worker sets it."""
+
+def _no_request() -> None:
+    return None
+
+
+find_id: Callable[[], str | None] = _no_request
+"""The function that returns the id of the running request, or None if there is no such request. A
+worker replaces this default when it starts.
+"""

@@ -127,7 +127,7 @@ def main() -> int:
         log_error("the worker cannot start", error, is_printed_elsewhere=True)
         launcher.report_boot_error(error)
         return EXIT_BOOT_ERROR
-    running_request.find_id[0] = current_id
+    running_request.find_id = current_id
     if options.otel:
         from balancer.tracing.attempt_spans import AttemptSpans
 
