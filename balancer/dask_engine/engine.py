@@ -184,11 +184,11 @@ class Engine:
             case "kill":
                 for pool, number in self._slots_named(command["worker"]):
                     if found := pool.current.get(number):
-                        _change(found, command)
+                        _replace_or_end(found, command)
             case "hung" | "unneeded" | "replace" | "recycle":
                 for worker in self._workers.values():
                     if worker.address == command["address"]:
-                        _change(worker, command)
+                        _replace_or_end(worker, command)
 
     def _slots_named(self, name: str) -> list[tuple[PoolPlacement, int]]:
         """Return a list with the pool and the number of the slot ``name``; empty if it is
@@ -239,7 +239,7 @@ class Engine:
             self._pools[worker.pool].on_exit(worker, "lost with its Dask worker")
 
 
-def _change(worker: PlacedWorker, command: KillWorker | RestartRequest) -> None:
+def _replace_or_end(worker: PlacedWorker, command: KillWorker | RestartRequest) -> None:
     """Replace, abort or kill one worker, as a user or the balancer has asked."""
     worker.is_blameless = True
     match command["op"]:

@@ -96,7 +96,7 @@ class Host:
         name = f"{agent.__name__}:PROTOCOL"
         found = await client.run(pkgutil.resolve_name, name, workers=[self.address])
         if found[self.address] != agent.PROTOCOL:
-            raise ImportError("it has another version")
+            raise ImportError("its failover-cluster has another version")
 
     async def _write(self, comm: Any) -> None:
         with contextlib.suppress(OSError):  # ``serve`` notices a closed connection, too
@@ -147,7 +147,7 @@ class SchedulerWatch:
         """
         while True:
             try:
-                await self._follow()
+                await self._poll_scheduler()
             except Exception as error:
                 # Dask raises many different types when the peer is gone or is not a scheduler.
                 text = f"no Dask scheduler answers at {self._address} ({_describe(error)})"
@@ -164,7 +164,7 @@ class SchedulerWatch:
         for host in self.hosts:
             host.send("end")
 
-    async def _follow(self) -> None:
+    async def _poll_scheduler(self) -> None:
         client: Any = Client(self._address, timeout=TIMEOUT_S, asynchronous=True)
         try:
             await asyncio.wait_for(client, 2 * TIMEOUT_S)

@@ -283,7 +283,7 @@ class PoolPlacement:
                 return worker
         if self.spare:
             return None  # the workers that start on demand even out the load
-        load = self._load()
+        load = self._workers_by_host()
         target = self._best_host(load)
         if target is None or target in self._failed_at or not self.current:
             return None
@@ -291,7 +291,7 @@ class PoolPlacement:
         is_better = (load[target] + 1) / target.threads < load[worker.host] / worker.host.threads
         return worker if is_better else None
 
-    def _load(self, without: int = 0) -> Counter[Host]:
+    def _workers_by_host(self, without: int = 0) -> Counter[Host]:
         slots = self.current | self._starting
         return Counter(worker.host for number, worker in slots.items() if number != without)
 
@@ -313,7 +313,7 @@ class PoolPlacement:
         return min(usable, key=rank, default=None)
 
     def _start(self, number: int) -> None:
-        host = self._best_host(self._load(without=number))
+        host = self._best_host(self._workers_by_host(without=number))
         if host is None:
             self._end_start_on_demand(number)
         else:

@@ -12,8 +12,8 @@ from balancer.web.address import address_of, describe_address
 
 QUIET_START_S = 2.0
 """How long the log is held back at the start, unless the cluster becomes ready or a pool fails
-earlier. A start with a wrong configuration fails within this time, so the user sees only
-that error and no other log lines.
+earlier. A start with a wrong configuration fails within this time, so the user sees only that error
+and no other log lines.
 """
 
 

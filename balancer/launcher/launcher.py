@@ -182,7 +182,7 @@ class Launcher:
                 process.start()
         while self._balancer.process or self._supervisor.is_alive or not self.shutdown.has_begun:
             self._loop.turn()
-            self._supervisor.follow_loading_pools()
+            self._supervisor.report_loading_pools()
             if self.shutdown.has_begun and self._balancer.process is None:
                 self.shutdown.stop_workers()
         for service in (*self._auxiliary, *self._supervisor.templates):
@@ -251,10 +251,10 @@ class Launcher:
                     self._supervisor.on_balancer_message(message)
             case "start" | "stop":
                 starter = self._supervisor if self._context.config.on is None else self._dask
-                follow = (
-                    starter.on_start_asked if message["op"] == "start" else starter.on_stop_asked
-                )
-                follow(message["slot"])
+                if message["op"] == "start":
+                    starter.on_start_asked(message["slot"])
+                else:
+                    starter.on_stop_asked(message["slot"])
             case "status" | "trace":
                 self._control_server.queries.on_answer(message["id"], message)
             case "in_use":

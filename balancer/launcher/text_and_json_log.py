@@ -163,7 +163,7 @@ class Console:
         self._is_journal = systemd.is_journal(self._descriptor)
         self._buffer = LogBuffer()
         self._wake = threading.Condition()
-        self._is_held = True
+        self._is_held_back = True
         self._is_closing = False
         self._thread = start_launcher_thread(self._run, "console")
 
@@ -202,7 +202,7 @@ class Console:
     def release(self) -> None:
         """Start to show the log: write the lines buffered so far, and later ones immediately."""
         with self._wake:
-            self._is_held = False
+            self._is_held_back = False
             self._wake.notify()
 
     def close(self, timeout_s: float) -> None:
@@ -225,7 +225,7 @@ class Console:
         while True:
             with self._wake:
                 self._wake.wait_for(self._has_work)
-                if self._is_held or self._buffer.is_empty:
+                if self._is_held_back or self._buffer.is_empty:
                     return
                 buffer, self._buffer = self._buffer, LogBuffer()
             text = buffer.text()
@@ -238,7 +238,7 @@ class Console:
                 return  # the reader of the log is gone, so stop writing
 
     def _has_work(self) -> bool:
-        return self._is_closing or (not self._buffer.is_empty and not self._is_held)
+        return self._is_closing or (not self._buffer.is_empty and not self._is_held_back)
 
 
 def _stderr() -> int:

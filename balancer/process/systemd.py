@@ -37,8 +37,8 @@ def take_sockets() -> list[socket.socket]:
     _, count, _ = (os.environ.pop(f"LISTEN_{name}", "") for name in ("PID", "FDS", "FDNAMES"))
     numbers = range(int(count) if count.isdecimal() else 0)
     sockets = [socket.socket(fileno=_FIRST_PASSED_DESCRIPTOR + number) for number in numbers]
-    for one in sockets:
-        one.set_inheritable(False)
+    for passed in sockets:
+        passed.set_inheritable(False)
     return sockets
 
 

@@ -15,9 +15,9 @@ class Recorded:
         self.link = BalancerLink(is_open=is_linked)
         self.told: list[Any] = []
 
-    def dial(self, incarnation: int, *, beside: bool) -> None:
+    def dial(self, incarnation: int, *, keeps_old_link: bool) -> None:
         self.link.is_open = True
-        self.told.append((incarnation, "beside" if beside else "alone"))
+        self.told.append((incarnation, "beside" if keeps_old_link else "alone"))
 
     def limit_start(self) -> None:
         self.told.append("expected")

@@ -245,13 +245,15 @@ class ControlServer:
         if len(self._connections) >= CONNECTIONS_MAX:
             idle = next((one for one in self._connections if not one.is_following), None)
             (idle or next(iter(self._connections))).close()
-        self._connections[ControlConnection(connection, self._loop, self._ask, self._forget)] = None
+        self._connections[
+            ControlConnection(connection, self._loop, self._on_command, self._forget)
+        ] = None
 
     def _forget(self, connection: ControlConnection) -> None:
         self._connections.pop(connection, None)
         self._context.console.feed.unsubscribe(connection.send_event)
 
-    def _ask(self, connection: ControlConnection, command: Message) -> None:
+    def _on_command(self, connection: ControlConnection, command: Message) -> None:
         # Move the connection to the end, so that the least recently active one stays first.
         self._connections[connection] = self._connections.pop(connection, None)
         if command["op"] == "events":
@@ -272,7 +274,7 @@ class ControlServer:
             case {"op": "restart_older", "worker": str() | None, "since": float() | None}:
                 reply({"op": "restart_older", **self._restart_older(command)})
             case {"op": "reload", "begins": bool(begins)}:
-                reply({"op": "reload", **self._follow_reload(begins=begins)})
+                reply({"op": "reload", **self._poll_reload(begins=begins)})
             case {"op": op}:
                 reply({"op": op[:NAME_CHARACTERS_MAX], **self._run_operation(op, command)})
 
@@ -292,7 +294,7 @@ class ControlServer:
         note = self._supervisor.rolling_restart.endpoints.note
         return {"left_out": note} if note else {}
 
-    def _follow_reload(self, *, begins: bool) -> dict[str, Any]:
+    def _poll_reload(self, *, begins: bool) -> dict[str, Any]:
         if self._shutdown.has_begun:
             return {"error": "the cluster is stopping"}
         if begins:

@@ -69,8 +69,13 @@ def assemble(
         ]
         + _endpoint_statuses(config, supervisor, workers),
         "templates": [
-            {"pool": one.pool, "pid": one.pid, "is_loaded": one.is_loaded, "why": one.why_unusable}
-            for one in supervisor.templates
+            {
+                "pool": template.pool,
+                "pid": template.pid,
+                "is_loaded": template.is_loaded,
+                "why": template.why_unusable,
+            }
+            for template in supervisor.templates
         ],
         "pools": _pool_statuses(config, supervisor, counted),
         "queue": {

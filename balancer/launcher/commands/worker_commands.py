@@ -124,7 +124,7 @@ class Operations:
         return CommandResult(text + self._endpoints.note, bool(number))
 
     def _restart_endpoint(self, worker: str) -> None:
-        self._refuse_at_the_end()
+        self._refuse_in_shutdown()
         if not self._endpoints.request([worker]):
             raise CommandRefused(f"{worker} is an endpoint: stop it where it was started")
 
@@ -139,7 +139,7 @@ class Operations:
             if error := self._dask.poll_restart(worker, since):
                 raise CommandRefused(error)
             return error is not None
-        self._refuse_at_the_end()
+        self._refuse_in_shutdown()
         endpoints = [slot for slot in self._endpoints.slots if worker in (None, slot)]
         named = (
             []
@@ -175,7 +175,7 @@ class Operations:
         return not outdated and all(process.code_from > since for process in processes)
 
     def _check_on_engine(self, worker: str | None) -> None:
-        self._refuse_at_the_end()
+        self._refuse_in_shutdown()
         known = [slot for pool in self._context.config.pools for slot in pool.slots]
         if worker is not None and worker not in known:
             raise CommandRefused(
@@ -205,7 +205,7 @@ class Operations:
 
     def scale(self, pool_name: str, count: WorkerCount) -> CommandResult:
         """Set the number of workers of a pool, or its range."""
-        self._refuse_at_the_end()
+        self._refuse_in_shutdown()
         self._refuse_in_reload()
         config = self._context.config
         pool = self._pool(pool_name)
@@ -236,7 +236,7 @@ class Operations:
 
     def set_endpoints(self, pool_name: str, texts: list[object]) -> CommandResult:
         """Replace a pool's list of worker addresses. Workers that stay are not touched."""
-        self._refuse_at_the_end()
+        self._refuse_in_shutdown()
         lists = self._context.endpoints
         if pool_name not in lists.entries:
             known = ", ".join(lists.entries)
@@ -272,7 +272,7 @@ class Operations:
         return entries
 
     def _slot(self, name: str) -> WorkerSlot:
-        self._refuse_at_the_end()
+        self._refuse_in_shutdown()
         slot = self._supervisor.find(name)
         if slot is not None and slot.state is SlotState.RETIRED:
             raise CommandRefused(f"{name} is leaving its pool, and gone when it has finished")
@@ -302,7 +302,7 @@ class Operations:
         handlers = {name: handler for name, _, handler in self._context.config.worker_slots()}
         return handlers.get(slot.name, slot.handler)
 
-    def _refuse_at_the_end(self) -> None:
+    def _refuse_in_shutdown(self) -> None:
         if self._shutdown.has_begun:
             raise CommandRefused("the cluster is stopping")
 

@@ -116,8 +116,8 @@ class HandlersCheck:
     def kill(self) -> None:
         """Cancel the test imports of the handlers and kill their processes."""
         self._is_killed = True
-        for one in self._imports:
-            one.kill()
+        for handler_import in self._imports:
+            handler_import.kill()
 
     def _on_ended(self) -> None:
         self._pending -= 1

@@ -62,7 +62,7 @@ def reports(project: Path, folders: Sequence[Path]) -> Iterator[Message | None]:
     is_first = True
     while True:
         with contextlib.ExitStack() as stack, contextlib.suppress(FileNotFoundError):
-            opened = {path: _hold(path, stack) for path in _present(folders)}
+            opened = {path: _keep_open(path, stack) for path in _present(folders)}
             for turn, paths in enumerate(_saved_paths([*opened])):
                 if turn == 0 and opened:
                     yield {"op": "watching", "folders": [*map(str, opened)]}
@@ -86,7 +86,7 @@ def _present(folders: Sequence[Path]) -> list[Path]:
     return [folder for folder in folders if os.access(folder, os.R_OK)]
 
 
-def _hold(folder: Path, stack: contextlib.ExitStack) -> os.stat_result:
+def _keep_open(folder: Path, stack: contextlib.ExitStack) -> os.stat_result:
     """Open a folder until ``stack`` is closed, and return its ``stat`` result. While it is open, a
     folder that replaces it cannot get the same inode number, so the two can be told apart.
     """

@@ -43,7 +43,7 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         """
         self._spares = DaskSpares(context, supervisor)
         if self.is_wanted:
-            self._spares.follow_config()
+            self._spares.apply_config()
             key = Path(str(context.worker_key))
             create_key_file(str(key))
             # Register the key with the runtime directory, so that the file is written again if the
@@ -52,20 +52,20 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
 
     def scale(self) -> None:
         """Tell the Dask process the new numbers of workers in the latest configuration."""
-        self._follow_config()
+        self._apply_config()
         self._send_config("scale")
 
     def reload(self, config: Config, waiter: float | None = None) -> None:
         """Send the project's code to the Dask machines again, and replace the workers one by
         one."""
         self._context.config = config
-        self._follow_config()
+        self._apply_config()
         if waiter is not None:
             self._restart_errors[waiter] = None
         self._send_config("reload", waiter)
 
-    def _follow_config(self) -> None:
-        self._spares.follow_config()
+    def _apply_config(self) -> None:
+        self._spares.apply_config()
         self._place(self._context.endpoints.placed)
         self._supervisor.reconfigure_balancer()
         self._spares.tell_balancer()

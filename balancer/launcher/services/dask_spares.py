@@ -30,7 +30,7 @@ class DaskSpares:
         self._pools: dict[str, PoolConfig] = {}
         """The pool of every configured slot, by the slot's name."""
 
-    def follow_config(self) -> None:
+    def apply_config(self) -> None:
         """Apply the numbers of workers in the latest configuration. In a pool with a range, each
         new slot begins as a spare one, except for the first slots, whose workers start with the
         cluster.
@@ -49,7 +49,7 @@ class DaskSpares:
         """Tell the balancer which slots are spare. Call this after sending it a configuration."""
         for slot in self._pools:
             if slot in self.names:
-                self._tell(slot)
+                self._tell_slot_state(slot)
 
     def start(self, slot: str) -> bool:
         """If the slot is free, make it stop being spare and return True. Otherwise return False. In
@@ -60,7 +60,7 @@ class DaskSpares:
             self._free.remove(slot)
             self.names.remove(slot)
             self.starting.add(slot)
-        self._tell(slot)
+        self._tell_slot_state(slot)
         return is_free
 
     def stop(self, slot: str) -> bool:
@@ -69,7 +69,7 @@ class DaskSpares:
             return False
         self.names.add(slot)
         self.starting.discard(slot)
-        self._tell(slot)
+        self._tell_slot_state(slot)
         return True
 
     def is_above_lower_bound(self, slot: str) -> bool:
@@ -82,7 +82,7 @@ class DaskSpares:
         for slot in slots:
             if slot in self.names and slot not in self._free:
                 self._free.add(slot)
-                self._tell(slot)
+                self._tell_slot_state(slot)
 
     def record(self, slot: str, step: int) -> None:
         """Count a start on demand (+1) or a stop for idleness (-1) for the log."""
@@ -90,7 +90,7 @@ class DaskSpares:
         if pool.workers_min is not None:
             self._supervisor.scaling_log.record(pool.name, step, self._number_now(pool))
 
-    def _tell(self, slot: str) -> None:
+    def _tell_slot_state(self, slot: str) -> None:
         pool = self._pools.get(slot)
         if pool is None:
             return

@@ -90,7 +90,7 @@ def look_up(name: str) -> Message:
     return {"addresses": [f"tcp://{one}" for one in sorted(hosts)]}
 
 
-def follow(
+def keep_looking_up(
     name: str, found: Iterable[str], must_stop: threading.Event, report: Callable[[Message], None]
 ) -> None:
     """Look the name up every second until ``must_stop`` is set, and report each result that differs
@@ -127,7 +127,7 @@ def serve(launcher: socket.socket) -> None:
         for name in names.keys() - stops.keys():
             stops[name] = threading.Event()
             arguments = (name, names[name], stops[name], report)
-            threading.Thread(target=follow, args=arguments, daemon=True).start()
+            threading.Thread(target=keep_looking_up, args=arguments, daemon=True).start()
 
 
 if __name__ == "__main__":

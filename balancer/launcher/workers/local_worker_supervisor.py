@@ -239,7 +239,7 @@ class WorkerSupervisor:
                 "port or a lock, set --stop-first"
             )
 
-    def follow_loading_pools(self) -> None:
+    def report_loading_pools(self) -> None:
         """Tell the balancer which pools still wait for their first worker, if that has changed."""
         if self.loading_pools != self._told_loading:
             self.reconfigure_balancer()
@@ -392,7 +392,9 @@ class WorkerSupervisor:
             return
         self._failing.add(slot.name)
         started = [
-            one for one in self if one.pool == slot.pool and one.state is not SlotState.SPARE
+            other
+            for other in self
+            if other.pool == slot.pool and other.state is not SlotState.SPARE
         ]
         if all(other.name in self._failing for other in started):
             self._context.console.release()

@@ -103,7 +103,7 @@ class RollingRestart:
         self._unproven = {pool.name for pool in config.pools}
         self._pending_handlers = {slot: handler for slot, _, handler in config.worker_slots()}
         for name, pool, handler in sorted(
-            config.worker_slots(), key=lambda one: self._turn(one[0])
+            config.worker_slots(), key=lambda one: self._replacement_order(one[0])
         ):
             if name not in self._slots:
                 self._add(name, pool, handler, SlotState.VACANT)
@@ -132,14 +132,14 @@ class RollingRestart:
         were not about to be replaced already."""
         added = [name for name in names if name not in self._requested | self._by_request]
         self._templates.renew(self._slots[name].pool for name in added)
-        for name in sorted(added, key=self._turn):
+        for name in sorted(added, key=self._replacement_order):
             self._requested.add(name)
             self._unproven.add(self._slots[name].pool)
             self._queue.add(self._slots[name].pool, name)
         self._begin_next()
         return len(added)
 
-    def _turn(self, name: str) -> int:
+    def _replacement_order(self, name: str) -> int:
         """Return the sort key for the order of replacement. Workers that are down in a pool with
         ``stop_first`` come first. New slots, and the empty slots of a pool with a range, come last.
         """

@@ -216,4 +216,4 @@ class SlotProcesses:
         """Tell the balancer to connect to a worker process. For a replacement, the connection to
         the current process stays open, too."""
         self.incarnation += 1
-        process.dial(self.incarnation, beside=process is self.successor)
+        process.dial(self.incarnation, keeps_old_link=process is self.successor)

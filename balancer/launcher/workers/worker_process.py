@@ -95,7 +95,7 @@ class Ending:
     """True if the process was told to finish its request and exit."""
     recycle_reason: str = ""
     """The reason why the process should be replaced, or "" if there is none."""
-    is_spoilt: bool = False
+    exits_for_replacement: bool = False
     """True if the process exits so that a new one can take its place, for example because its
     handler has asked for that. It is then restarted even with --no-restart.
     """
@@ -213,14 +213,15 @@ class WorkerProcess:
 
     # --- its reports and its link -----------------------------------------------------------------
 
-    def dial(self, incarnation: int, *, beside: bool) -> None:
+    def dial(self, incarnation: int, *, keeps_old_link: bool) -> None:
         """Tell the balancer to connect to this worker process, with ``incarnation`` as the number
-        of the new link. With ``beside``, the link to the process that this one replaces stays open.
+        of the new link. With ``keeps_old_link``, the link to the process that this one replaces
+        stays open.
         """
         if not self._context.directory.has(self.endpoint):
             # The worker's socket file was removed, so the balancer cannot connect. The launcher
             # cannot bind that socket for the worker, so replace the process.
-            self.end.is_spoilt = True
+            self.end.exits_for_replacement = True
             self.end.recycle_reason = "its socket was removed"
             self.link.is_open = False
             self.stop()
@@ -235,7 +236,7 @@ class WorkerProcess:
                 "incarnation": incarnation,
                 "endpoint": self.endpoint,
                 "stream_path": self._stream_path,
-                "beside": beside,
+                "beside": keeps_old_link,
                 "has_lanes": self.boot.has_lanes,
             }
         )
@@ -249,7 +250,7 @@ class WorkerProcess:
         """Handle the balancer's report that this worker process is ready for requests."""
         # If the process is about to exit for its replacement, the timer limits that exit and must
         # keep running.
-        if not self.end.is_spoilt:
+        if not self.end.exits_for_replacement:
             self._timer.cancel()
         self.link.was_ever_in_rotation = True
         self.link.in_rotation_at = time.monotonic()
@@ -259,7 +260,7 @@ class WorkerProcess:
         if report is None or report["event"] == "order":
             self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
         elif report["event"] == "worn" and "ends" in report:
-            self.end.is_spoilt = True
+            self.end.exits_for_replacement = True
             self.end.recycle_reason = report["why"]
             self._timer.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
         elif report["event"] == "worn":
@@ -368,7 +369,11 @@ class WorkerProcess:
         self.link.is_open = False
         if not self.is_alive:
             self._settle()
-        elif not self.end.kill_reason and not self.end.is_stopping and not self.end.is_spoilt:
+        elif (
+            not self.end.kill_reason
+            and not self.end.is_stopping
+            and not self.end.exits_for_replacement
+        ):
             self.link.losses = 1 if lasted_s >= LINK_LONG_ENOUGH_S else self.link.losses + 1
             self._timer.set(LOST_LINK_GRACE_S, self._on_still_alive)
 
@@ -418,7 +423,7 @@ class WorkerProcess:
             for line in self.end.stack:
                 self._on_output(line)
         self._reports.finish()  # the last report may say why the worker could not start
-        if self.end.is_spoilt:
+        if self.end.exits_for_replacement:
             self.end.kill_reason = self.end.recycle_reason
             self.end.restart_cause = RestartCause.RECYCLED
         self._context.directory.discard(self.endpoint)

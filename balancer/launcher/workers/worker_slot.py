@@ -385,7 +385,7 @@ class WorkerSlot:
         if self._supervisor.is_stopping:
             return
         self.death_record.record_death(process)
-        next_step = self._decide_after_death(is_asked_for=process.end.is_spoilt)
+        next_step = self._decide_after_death(is_asked_for=process.end.exits_for_replacement)
         self._restart.log_death(process, next_step)
 
     def _restart_after_start_error(self, trouble: str) -> None:

@@ -149,14 +149,14 @@ class Tunnel:
         if self._router.socket.closed:
             return
         messages = self._messages.receive_all(_FRAMES_MAX)
-        if not messages or (not self._routing_id and not self._adopt(messages[0][0])):
+        if not messages or (not self._routing_id and not self._pass_on_identity(messages[0][0])):
             return
         self._incomplete_bytes = 0
         self._open_requests += len(messages)
         self._balancer.send(b"".join([encode_message(frames[1:]) for frames in messages]))
         self._limit_flow()
 
-    def _adopt(self, routing_id: bytes) -> bool:
+    def _pass_on_identity(self, routing_id: bytes) -> bool:
         """Pass the client's ZeroMQ identity on to the balancer. Return False if the tunnel is
         closed.
 

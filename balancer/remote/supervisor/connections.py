@@ -80,7 +80,7 @@ class PeerConnections:
         self._paths = paths
         self._log = log
         self._changed = threading.Condition()
-        self._count = 0
+        self._connection_count = 0
         self._handshakes = HandshakeLimit[socket.socket](HANDSHAKES_MAX)
         self._throttle = LogThrottle()
         self._listener = listener
@@ -91,8 +91,8 @@ class PeerConnections:
             listener,
             loop.selector,
             loop.after,
-            room=lambda: CONNECTIONS_MAX - self._count,
-            on_full=lambda: log(f"new connections wait, because {self._count} are open"),
+            room=lambda: CONNECTIONS_MAX - self._connection_count,
+            on_full=lambda: log(f"new connections wait, because {self._connection_count} are open"),
             on_accepted=self._on_connected,
         )
 
@@ -100,7 +100,9 @@ class PeerConnections:
         """Stop listening, and wait a short time until the last reply has left."""
         self._listener.close()
         with self._changed:
-            self._changed.wait_for(lambda: self._count == len(self._handshakes), LINGER_S)
+            self._changed.wait_for(
+                lambda: self._connection_count == len(self._handshakes), LINGER_S
+            )
 
     def _check_peers(self) -> None:
         self._loop.after(PEERS_CHECK_S, self._check_peers)
@@ -122,7 +124,7 @@ class PeerConnections:
                 shut_down(evicted)
                 self._report(self._handshakes.remove(evicted), TOO_MANY)
             self._handshakes.add(peer, host, monotonic())
-            self._count += 1
+            self._connection_count += 1
         thread = threading.Thread(target=self._serve, args=(peer, host, self._paths()), daemon=True)
         try:
             thread.start()
@@ -131,7 +133,7 @@ class PeerConnections:
             self._close(peer)
 
     def _serve(self, peer: socket.socket, host: str, paths: Sequence[str]) -> None:
-        heard = Peer(host, monotonic(), monotonic())
+        activity = Peer(host, monotonic(), monotonic())
         last_bytes = self._watch_end()
         try:
             # A peer that disconnects during the handshake (OSError) is not logged. Health checks do
@@ -140,21 +142,21 @@ class PeerConnections:
             with suppress(OSError), handshake.complete(paths) as worker:
                 with self._changed:
                     self._handshakes.remove(peer)
-                    heard.connected_at = monotonic()
-                    self._peers.add(heard)
-                relay(peer, worker, heard, last_bytes)
+                    activity.connected_at = monotonic()
+                    self._peers.add(activity)
+                relay(peer, worker, activity, last_bytes)
         except WireError as error:
             self._report(host, str(error))
         finally:
             with self._changed:
-                self._peers.discard(heard)
+                self._peers.discard(activity)
             self._close(peer)
 
     def _close(self, peer: socket.socket) -> None:
         with self._changed:
             self._handshakes.remove(peer)
             peer.close()
-            self._count -= 1
+            self._connection_count -= 1
             self._changed.notify()
 
     def _report(self, host: str, cause: str) -> None:
@@ -250,8 +252,8 @@ class PeerHandshake:
         it."""
         self._send_output()
         poll = select.poll()
-        for one in sockets:
-            poll.register(one, select.POLLIN)
+        for connection in sockets:
+            poll.register(connection, select.POLLIN)
         ready = dict(poll.poll(max(0.0, self._ends_at - monotonic()) * 1000))
         if not ready:
             raise WireError(TOO_SLOW)
@@ -278,7 +280,7 @@ def _read(connection: socket.socket) -> bytes:
 
 
 def relay(
-    peer: socket.socket, worker: socket.socket, heard: Peer, last_bytes: Callable[[], bytes]
+    peer: socket.socket, worker: socket.socket, activity: Peer, last_bytes: Callable[[], bytes]
 ) -> None:
     """Copy bytes between the peer and the worker in both directions, until either side disconnects.
     When the worker has sent its last byte, also send the peer the result of ``last_bytes()``.
@@ -287,13 +289,13 @@ def relay(
     worker.setblocking(True)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS)
-    tasks = threading.Thread(target=_copy, args=(peer, worker, heard), daemon=True)
-    tasks.start()
+    copying_to_worker = threading.Thread(target=_copy, args=(peer, worker, activity), daemon=True)
+    copying_to_worker.start()
     _copy(worker, peer, last_bytes=last_bytes)
-    tasks.join(LINGER_S)
+    copying_to_worker.join(LINGER_S)
     shut_down(peer)
     shut_down(worker)
-    tasks.join()
+    copying_to_worker.join()
 
 
 def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
@@ -305,14 +307,14 @@ def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
 def _copy(
     source: socket.socket,
     target: socket.socket,
-    heard: Peer | None = None,
+    activity: Peer | None = None,
     last_bytes: Callable[[], bytes] = bytes,
 ) -> None:
     buffer = memoryview(bytearray(READ_BYTES))
     with suppress(OSError):
         while size_bytes := source.recv_into(buffer):
-            if heard is not None:
-                heard.heard_at = monotonic()
+            if activity is not None:
+                activity.heard_at = monotonic()
             target.sendall(buffer[:size_bytes])
     with suppress(OSError):
         target.sendall(last_bytes())

@@ -28,11 +28,11 @@ def warning_about(peers: Collection[Peer]) -> str:
     """Return a warning for the log if two of the peers use the worker at the same time, or else
     "".
     """
-    for one, other in combinations(peers, 2):
-        together_since = max(one.connected_at, other.connected_at)
-        if min(one.heard_at, other.heard_at) >= together_since + TOGETHER_S:
+    for first, second in combinations(peers, 2):
+        together_since = max(first.connected_at, second.connected_at)
+        if min(first.heard_at, second.heard_at) >= together_since + TOGETHER_S:
             return (
-                f"two clusters use this worker, from {one.host} and {other.host}: each takes it "
-                "for idle, and kills it while it works for the other; give each its own workers"
+                f"two clusters use this worker, from {first.host} and {second.host}: each takes "
+                "it for idle, and kills it while it works for the other; give each its own workers"
             )
     return ""

@@ -190,7 +190,7 @@ class Supervisor:
         self._name = options.name or without_arguments(options.handler)
         self._address = address
         self._worker: KeyedWorker | None = None
-        self._test: KeyedWorker | None = None
+        self._import_test: KeyedWorker | None = None
         """The latest extra process that was started to test whether the code on disk imports."""
         self._project = WorkingDirectory()
         self._was_ready = self._is_stopping = False
@@ -315,7 +315,7 @@ class Supervisor:
                 self._was_ready = True
                 self._log(f"worker {self._name} is ready on {self._address}")
             case {"event": "order", "order": text}:
-                self._follow_order(self._worker, Order(**json.loads(text)))
+                self._carry_out_order(self._worker, Order(**json.loads(text)))
             case {"event": "worn", "stops": _}:
                 self._worker.last_bytes = STOP_NOTICE
             case {"traceback": text}:
@@ -323,7 +323,7 @@ class Supervisor:
             case {"error": text}:
                 self._worker.on_failed_start(f"error: {text}")
 
-    def _follow_order(self, worker: KeyedWorker, order: Order) -> None:
+    def _carry_out_order(self, worker: KeyedWorker, order: Order) -> None:
         before, worker.order = worker.order or Order(), order
         self._startup_timeout_s = order.test_timeout_s or self._startup_timeout_s
         if order.must_restart:
@@ -334,8 +334,8 @@ class Supervisor:
         if order.memory_limit_bytes != before.memory_limit_bytes and not worker.process.exit_cause:
             limits = filter(None, (order.memory_limit_bytes, self._options.memory_limit))
             worker.containment.limit_memory(min(limits, default=None), self._on_over_memory)
-        if order.test != before.test and self._test is not None:
-            self._test.containment.kill()
+        if order.test != before.test and self._import_test is not None:
+            self._import_test.containment.kill()
         if order.test not in ("", before.test):
             self._test_import(worker, order.test, order.test_timeout_s)
 
@@ -365,7 +365,7 @@ class Supervisor:
         command = [*python("balancer.worker", self._command[0]), options.handler, "--check"]
         command += [f"--concurrency={options.concurrency}", *["--app"] * options.app]
         try:
-            test = self._test = self._spawn(command, on_report)
+            test = self._import_test = self._spawn(command, on_report)
         except (NoProcess, OSError) as error:
             worker.request.test_result = f"{name} {error}"
         else:
@@ -407,8 +407,8 @@ class Supervisor:
             self.loop.after(CLEAR_INTERVAL_S, partial(self._on_exit, worker))
             return
         worker.close()
-        if self._test is not None:
-            self._test.containment.kill()
+        if self._import_test is not None:
+            self._import_test.containment.kill()
         self._worker, code = None, worker.process.exit_code or 0
         self._restart_or_end(code, str(worker.process.exit_cause), worker)
 
