@@ -81,7 +81,7 @@ async def _retire_agents(dask_worker: Any) -> None:
 
 async def _run_in(address: str, function: Callable[[Any], object], caller: Any) -> None:
     """Run the function in the Dask worker or nanny at this address. Do nothing if it has ended."""
-    from distributed.protocol.pickle import dumps  # what Dask's own ``Client.run`` sends
+    from distributed.protocol.pickle import dumps  # the format that ``Client.run`` uses
 
     with contextlib.suppress(OSError):
         await caller.rpc(address).run(function=dumps(function))
@@ -128,7 +128,8 @@ class Agent:
         """Ask the cluster to stop its workers on this machine, and wait until they have ended, but
         no longer than the cluster's drain timeout.
         """
-        self._reports.append({"event": "retiring", "id": 0})  # no worker has this id
+        # The report is about the whole machine, so it has the id 0, which no worker has.
+        self._reports.append({"event": "retiring", "id": 0})
         ends_at = time.monotonic() + self._drain_timeout_s
         while self._processes and time.monotonic() < ends_at:
             await asyncio.sleep(POLL_S)
@@ -198,7 +199,7 @@ class Agent:
 
     async def _report(self) -> None:
         heartbeat_at = 0.0
-        with contextlib.suppress(OSError):  # ``run`` notices a closed connection, too
+        with contextlib.suppress(OSError):  # ``run`` deals with a closed connection
             while True:
                 self._poll()
                 if self._reports or time.monotonic() >= heartbeat_at:

@@ -160,7 +160,7 @@ class Engine:
     async def _obey(self, command: DaskCommand) -> None:
         match command["op"]:
             case "start" | "stop":
-                pass  # ``run`` handles these
+                pass  # ``_run`` reads the first message (start), and ``run`` handles stop
             case "in_use":
                 in_use = set(command["addresses"])
                 for worker in self._workers.values():

@@ -99,7 +99,7 @@ class Host:
             raise ImportError("its failover-cluster has another version")
 
     async def _write(self, comm: Any) -> None:
-        with contextlib.suppress(OSError):  # ``serve`` notices a closed connection, too
+        with contextlib.suppress(OSError):  # ``serve`` deals with a closed connection
             while True:
                 command: Message = {"op": "pulse"}
                 with contextlib.suppress(TimeoutError):

@@ -282,7 +282,8 @@ class PoolPlacement:
             if worker.needs_successor or worker.version is not self._version:
                 return worker
         if self.spare:
-            return None  # the workers that start on demand even out the load
+            # Move no worker. The spare slots get theirs on the least loaded hosts when needed.
+            return None
         load = self._workers_by_host()
         target = self._best_host(load)
         if target is None or target in self._failed_at or not self.current:

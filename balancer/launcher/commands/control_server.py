@@ -29,7 +29,9 @@ from balancer.text.printable_text import printable_line
 
 CONNECTIONS_MAX = 64
 TRACES_MAX = 100
-"""Most request traces in one reply. Encoding this many takes the balancer about a millisecond."""
+"""The most traces of requests in one reply to the command ``trace``. The limit protects the
+balancer, which needs about a millisecond to encode this many.
+"""
 NAME_CHARACTERS_MAX = 64
 
 

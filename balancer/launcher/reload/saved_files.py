@@ -43,7 +43,7 @@ def source_folders(project: Path, import_path: Sequence[str]) -> list[Path]:
     """
     names = ("stdlib", "platstdlib", "purelib", "platlib")
     installed = {Path(sysconfig.get_path(name)).resolve() for name in names}
-    installed.add(Path(__file__).resolve().parents[3])  # where this package is
+    installed.add(Path(__file__).resolve().parents[3])  # the folder that holds ``balancer``
     found = {Path(folder).resolve() for folder in import_path if os.path.isdir(folder)}
     own = {folder for folder in found if not installed & {folder, *folder.parents}}
     own = {folder for folder in own if not {"site-packages", "dist-packages"} & {*folder.parts}}

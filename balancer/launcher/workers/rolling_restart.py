@@ -298,7 +298,7 @@ class RollingRestart:
 
     def _begin_recycling(self, slot: WorkerSlot) -> bool:
         if not slot.processes.recycle_reason:
-            return False  # another process has taken over already
+            return False  # the process that was to be recycled has been replaced already
         pool = [one for one in self._slots.values() if one.pool == slot.pool]
         if slot.stops_first and any(one.is_down or one.state in _LEFT_EMPTY for one in pool):
             self._context.loop.after(RECYCLE_AGAIN_S, lambda: self.on_recycle_requested(slot))

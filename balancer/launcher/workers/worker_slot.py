@@ -123,7 +123,7 @@ class WorkerSlot:
         self.name = identity.name
         self.pool = identity.pool
         self.handler = handler
-        """Handler of the current process, and of those that are started when it dies."""
+        """The handler that the current process runs, and that a restart after its death loads."""
         self.processes = SlotProcesses(identity, context, self)
         self.death_record = DeathRecord()
         self.log = WorkerLog(self.name, context.console)
@@ -360,7 +360,7 @@ class WorkerSlot:
         again, or stop it if it is leaving.
         """
         if process in self.processes.leaving:
-            process.stop()  # it cannot receive requests any more
+            process.stop()  # without a link, it has no request left to finish
         else:
             self.processes.connect(process)
 

@@ -104,7 +104,8 @@ class Gateway:
         self._pulse.connect()
         try:
             tunnel = Tunnel(self._context, handshake.client, router, self._after, self._on_closed)
-        except OSError:  # the balancer is down; the client has sent no request yet
+        except OSError:
+            # The balancer is down. No request is lost, because the client has sent none yet.
             handshake.refuse("")
             return
         self.tunnels[tunnel] = self._handshakes.remove(handshake)
