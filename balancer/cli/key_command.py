@@ -12,7 +12,7 @@ from balancer.net.keys.key_file import KEY_COMMAND, format_line
 def print_key(argv: list[str]) -> int:
     """Print a new secret key for a key file. If stdout is redirected to a file, first make that
     file readable only by its owner."""
-    # Imported only here, because it loads zmq, which other commands do not need.
+    # Imported only here, because it loads zmq, which would slow the start of every command.
     from balancer.net.keys.curve import new_secret
 
     parse_command(argv, "key")

@@ -63,7 +63,8 @@ CONCURRENCY_OF_ENDPOINTS = (
 
 _KEYS_OF_A_HANDLER = ("workers", "env", "worker", "preload", "stop_first")
 _OWN_KEYS = ("workers", "env", "worker")
-"""The keys in which ``[[pool]]`` tables of the same name may differ."""
+"""``[[pool]]`` tables with the same name are merged into one pool. These are the only keys in which
+such tables may differ."""
 
 Variables = tuple[tuple[str, str], ...]
 """The names and values of environment variables."""

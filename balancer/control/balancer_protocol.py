@@ -150,7 +150,8 @@ class Dial(AboutWorker):
 
 
 class OverMemory(AboutWorker):
-    """The worker process is about to be killed, because it has passed its memory limit."""
+    """Tells the balancer that the launcher is about to kill the worker process, because the process
+    has passed its memory limit."""
 
     op: Literal["over_memory"]
 
@@ -276,7 +277,8 @@ class EndpointsRestarted(TypedDict):
 
 
 class Disconnected(AboutWorker):
-    """The balancer has disconnected from the worker, which has no request and may stop."""
+    """Reports that the balancer has disconnected from the worker. The worker has no request, so the
+    launcher may stop it."""
 
     op: Literal["released"]
 
@@ -286,7 +288,7 @@ class Lost(AboutWorker):
 
     op: Literal["lost"]
     cause: str
-    """A text for the log."""
+    """Why the connection was lost, as a text for the log."""
     request: str | None
     is_over_memory: NotRequired[bool]
 
@@ -311,8 +313,8 @@ class KillRequest(_RestartRequest):
     may_unwind: NotRequired[bool]
     """True if the worker's handler may run its ``finally`` blocks before the process is killed."""
     is_deadlocked: NotRequired[bool]
-    """True if the handler has called its own pool and waited for the answer, which is the likely
-    cause of the hang."""
+    """True if the handler has waited for a call to its own pool while no worker of the pool was
+    free to answer it."""
 
 
 class ReplaceRequest(_RestartRequest):

@@ -12,8 +12,8 @@ def fix_for_hang(task_timeout_s: float | None, is_deadlocked: bool, option: str)
     """Return the advice for the log after a request was stopped because it took too long.
 
     ``task_timeout_s`` is the ``try_timeout`` of the function's ``@task``, if that was the limit.
-    ``is_deadlocked`` means that the handler waited for a call to its own pool. ``option`` tells the
-    user where to set the pool's ``try_timeout``, for example ``--try-timeout``.
+    ``is_deadlocked`` means that the handler was stuck in a call to its own pool. ``option`` tells
+    the user where to set the pool's ``try_timeout``, for example ``--try-timeout``.
     """
     if is_deadlocked:
         return DEADLOCKED
