@@ -24,12 +24,11 @@ route."""
 BEGIN = "begin"
 _HEAD, _ENTRY, _LONE = Struct("<cB"), Struct("<Idd"), Struct("<cBIdd")
 _HEAD_BYTES, _ENTRY_BYTES, FIXED_BYTES = _HEAD.size, _ENTRY.size, _LONE.size
-_pack_entry, _pack_lone, _unpack_lone = _ENTRY.pack, _LONE.pack, _LONE.unpack_from
 _MESSAGE = Struct("<QQQcBIdd")
-_pack_message, unpack_head, SHORTEST_BYTES = _MESSAGE.pack, _MESSAGE.unpack_from, _MESSAGE.size
-"""``_MESSAGE`` is the layout of the start of a single request on the Unix stream: the head that
+"""The layout of the start of a single request on the Unix stream: the head that
 ``unix_stream_frames`` writes for two frames, and then the binary header up to the id. The id and
 the payload follow it."""
+unpack_head, SHORTEST_BYTES = _MESSAGE.unpack_from, _MESSAGE.size
 HEADER_AT = SHORTEST_BYTES - FIXED_BYTES
 _ID_SEPARATOR = "\0"
 
@@ -65,7 +64,7 @@ class Task(NamedTuple):
 
 def pack_task(id: str, attempt: int, remaining_s: float, expires_at: float, flags: int) -> bytes:
     """Encode the binary header of one request from the balancer to a local worker."""
-    return _pack_lone(FIXED, flags, attempt, remaining_s, expires_at) + id.encode()
+    return _LONE.pack(FIXED, flags, attempt, remaining_s, expires_at) + id.encode()
 
 
 def unpack_task(frames: Sequence[Blob]) -> Task | None:
@@ -76,24 +75,19 @@ def unpack_task(frames: Sequence[Blob]) -> Task | None:
         return None
     if len(header) < FIXED_BYTES:
         raise WireError(f"a fixed header of {len(header)} bytes")
-    _, flags, attempt, remaining_s, expires_at = _unpack_lone(header)
+    _, flags, attempt, remaining_s, expires_at = _LONE.unpack_from(header)
     id, _, route = str(header[FIXED_BYTES:], errors="replace").partition(_ID_SEPARATOR)
-    fields = (
+    return Task(
         frames[1],
         id,
         attempt,
         remaining_s,
         expires_at,
-        False,
-        flags & WANTS_TIME != 0,
-        route if flags & HAS_ROUTE else None,
-        BEGIN if flags & BEGINS_STREAM else None,
-        0,
-        flags & KEEPS_EMPTY != 0,
-        False,
-        None,
+        wants_time=flags & WANTS_TIME != 0,
+        route=route if flags & HAS_ROUTE else None,
+        stream=BEGIN if flags & BEGINS_STREAM else None,
+        keeps_empty=flags & KEEPS_EMPTY != 0,
     )
-    return tuple.__new__(Task, fields)  # half the time of Task(…), which runs Python code
 
 
 def task_of(message: bytes) -> Task:
@@ -136,7 +130,7 @@ def pack_message(
     name = id.encode()
     return b"".join(
         (
-            _pack_message(
+            _MESSAGE.pack(
                 2,
                 FIXED_BYTES + len(name),
                 len(payload),
@@ -154,7 +148,7 @@ def pack_message(
 
 def pack_tasks(ids: Iterable[str], numbers: Iterable[tuple[Any, ...]], flags: int = 0) -> bytes:
     """Encode the binary header of a batch of requests, with each one's id, attempt and times."""
-    packed = starmap(_pack_entry, numbers)
+    packed = starmap(_ENTRY.pack, numbers)
     return b"".join((_HEAD.pack(FIXED, flags), *packed, _ID_SEPARATOR.join(ids).encode()))
 
 
@@ -166,6 +160,8 @@ def unpack_tasks(header: bytes, payloads: Sequence[Blob]) -> list[Task]:
         raise WireError(f"a fixed header that is not of {len(payloads)} tasks")
     entries: Iterable[tuple[int, float, float]] = _ENTRY.iter_unpack(header[_HEAD_BYTES:names_at])
     keeps = header[1] & KEEPS_EMPTY != 0
+    # ``tuple.__new__`` skips the Python code in ``Task(...)``. That saves half a microsecond for
+    # each request, which counts in a batch, where a request costs little else.
     return [
         tuple.__new__(
             Task,

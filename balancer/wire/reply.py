@@ -46,8 +46,8 @@ class _UsualReply:
     """A faster way to create a ``Reply`` that has only the usual four fields.
 
     A frozen dataclass sets each field slowly, through ``object.__setattr__``. This class has the
-    same slots, sets them directly, and then turns itself into a ``Reply``. That takes a quarter of
-    the time.
+    same slots, sets them directly, and then turns itself into a ``Reply``. That saves about 2 µs
+    for each reply.
     """
 
     __slots__ = Reply.__slots__

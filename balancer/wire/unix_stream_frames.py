@@ -23,10 +23,9 @@ def _head(count: int) -> Struct:
 
 _OF_ONE, _OF_TWO = _head(1), _head(2)
 _ONE_AT, _TWO_AT = _OF_ONE.size, _OF_TWO.size
-pack_one, _unpack_one = _OF_ONE.pack, _OF_ONE.unpack_from
+pack_one = _OF_ONE.pack
 """``pack_one(1, length)`` packs the head of a message with a single frame, which almost all replies
 are."""
-_pack_two, _unpack_two = _OF_TWO.pack, _OF_TWO.unpack_from
 
 
 def encode_head(frames: Sequence[bytes]) -> bytes:
@@ -40,7 +39,7 @@ def encode(frames: Sequence[bytes]) -> bytes:
     # A fast path for a header and a payload, as almost all requests have. It takes half the time.
     if len(frames) == 2:
         first, second = frames
-        return b"".join((_pack_two(2, len(first), len(second)), first, second))
+        return b"".join((_OF_TWO.pack(2, len(first), len(second)), first, second))
     return b"".join((encode_head(frames), *frames))
 
 
@@ -48,7 +47,7 @@ def frame_of(message: bytes) -> bytes | None:
     """Return the content of a complete message that has exactly one frame, otherwise None."""
     if len(message) < _ONE_AT:
         return None
-    count, frame_bytes = _unpack_one(message)
+    count, frame_bytes = _OF_ONE.unpack_from(message)
     return message[_ONE_AT:] if count == 1 and _ONE_AT + frame_bytes == len(message) else None
 
 
@@ -75,7 +74,7 @@ class Assembler:
             if size_bytes >= _TWO_AT:
                 # A fast path: most reads return exactly one whole message of one or two frames.
                 # Decoding that here takes a third of the time.
-                count, first_bytes, second_bytes = _unpack_two(chunk)
+                count, first_bytes, second_bytes = _OF_TWO.unpack_from(chunk)
                 end = _TWO_AT + first_bytes
                 if count == 2 and end + second_bytes == size_bytes:
                     return [chunk[_TWO_AT:end], chunk[end:]]

@@ -23,7 +23,6 @@ from balancer.wire.size_limits import EXCEPTION_BYTES_MAX, batch_header_bytes_ma
 from balancer.wire.typed_payload import split, view_of
 from balancer.wire.worker_messages import BACKGROUND_WORK_CHARACTERS_MAX, RETRY_STATUS
 
-_ANSWER = Outcome.ANSWER
 _EMPTY = WorkerReply(Outcome.EMPTY)
 _EXPIRED = WorkerReply(Outcome.EXPIRED)
 _GARBLED = WorkerReply(Outcome.GARBLED)
@@ -95,7 +94,7 @@ def decode_worker_reply(
         reply = decode_worker_reply(frames, len(value), is_trusted)
         return reply if _fits(reply, value, max_body_bytes) else _GARBLED
     if is_trusted and len(frames) == 1 and value and type(value) is bytes:
-        return WorkerReply(_ANSWER, 200, value)
+        return WorkerReply(Outcome.ANSWER, 200, value)
     try:
         if len(frames) == 1:
             return _read_value(value, is_trusted)
@@ -172,7 +171,9 @@ def _read_batch(
     if type(entries) is int and entries == count:  # isinstance would accept True as an int
         if is_trusted and all(values):
             return [
-                WorkerReply(_ANSWER, 200, value if isinstance(value, bytes) else value.buffer)
+                WorkerReply(
+                    Outcome.ANSWER, 200, value if isinstance(value, bytes) else value.buffer
+                )
                 for value in values
             ]
         return [_read_value(value, is_trusted) for value in values]
@@ -189,10 +190,10 @@ def _read_value(blob: Blob, is_trusted: bool) -> WorkerReply:
         return _EMPTY
     value = blob if isinstance(blob, bytes) else blob.buffer
     if is_trusted or _is_msgpack(value):
-        return WorkerReply(_ANSWER, 200, value)
+        return WorkerReply(Outcome.ANSWER, 200, value)
     types, plain = split(blob)
     if types is not None and _is_msgpack(view_of(plain)):
-        return WorkerReply(_ANSWER, 200, value)
+        return WorkerReply(Outcome.ANSWER, 200, value)
     raise WireError("not msgpack")
 
 
@@ -201,7 +202,7 @@ def _read_chunk(fields: Mapping[str, Any], blob: Blob, is_trusted: bool) -> Work
     if fields["stream"] not in ("piece", "end") or not blob:
         raise WireError("neither a chunk of a stream nor its end")
     value = _read_value(blob, is_trusted).value
-    return WorkerReply(_ANSWER, _STREAM_STATUS[fields["stream"]], value)
+    return WorkerReply(Outcome.ANSWER, _STREAM_STATUS[fields["stream"]], value)
 
 
 _STREAM_STATUS = {"piece": CHUNK_STATUS, "end": END_STATUS}
@@ -217,7 +218,7 @@ def _read_error(fields: Any, value: Blob) -> WorkerReply:
     if status == RETRY_STATUS and delay_ms >= 0:
         return RetryLater(Outcome.RETRY, RETRY_STATUS, error=error, delay_s=delay_ms / 1000)
     if status == 400:
-        return WorkerReply(_ANSWER, status, error=error)
+        return WorkerReply(Outcome.ANSWER, status, error=error)
     if status == 500:
         return _read_exception(error, value)
     raise WireError(f"status {status}")
@@ -232,8 +233,10 @@ def _read_exception(error: str, value: Blob) -> WorkerReply:
         error_type = read_field(fields, "error_type", str, "")
         traceback = read_field(fields, "traceback", str, "")
     except WireError:
-        return WorkerReply(_ANSWER, 500, error=error)
-    return HandlerRaised(_ANSWER, 500, error=error, error_type=error_type, traceback=traceback)
+        return WorkerReply(Outcome.ANSWER, 500, error=error)
+    return HandlerRaised(
+        Outcome.ANSWER, 500, error=error, error_type=error_type, traceback=traceback
+    )
 
 
 def _is_msgpack(value: bytes | memoryview) -> bool:
