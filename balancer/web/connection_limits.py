@@ -232,7 +232,7 @@ class LimitedProtocol(HttpProtocol):
             first = self._unanswered[0]
             if first.is_started and first.is_revoked is not None and first.is_revoked():
                 return self.abort_response()
-            is_quiet = not (first.held_head or self._is_half_closed)
+            is_quiet = not (first.unsent_head or self._is_half_closed)
             if is_quiet and first.is_received and self.delivered_bytes == self._written_bytes:
                 # The client has read everything and is waiting for the handler, so no limit
                 # applies. Returning early keeps the check cheap for thousands of silent streams.

@@ -88,5 +88,5 @@ class FileSender:
 
 def _read(file: int, start: int, size_bytes: int) -> bytes:
     if not (data := os.pread(file, size_bytes, start)):
-        raise OSError("it has become shorter")
+        raise OSError("the file has become shorter")
     return data

@@ -123,7 +123,7 @@ class HttpExchange:
         """True if the connection must end with a TCP reset unless the response is completed. For
         example, if a body has neither a length nor chunks, a normal close would look like its
         end."""
-        self.held_head = b""
+        self.unsent_head = b""
         """The encoded status line and headers, while they are held back to be sent in one write
         with the start of the body."""
         self._has_body = True
@@ -228,7 +228,7 @@ class HttpExchange:
                     continue
             lines.append(line)
         lines += (self.added_lines, date_line, self._choose_framing(status, length))
-        self.held_head = b"".join(lines)
+        self.unsent_head = b"".join(lines)
         self.is_started = True
         if self._missing_bytes is None:
             if self._has_body and not self.is_chunked:
@@ -264,8 +264,8 @@ class HttpExchange:
         elif self.is_chunked:
             end = b"" if has_more else b"0\r\n\r\n"
             body = b"".join((b"%x\r\n" % len(body), body, b"\r\n", end)) if body else end
-        connection.write(self.held_head + body if self.held_head else body)
-        self.held_head = b""
+        connection.write(self.unsent_head + body if self.unsent_head else body)
+        self.unsent_head = b""
         if has_more:
             # Let the event loop run: asyncio reports a failed write only in a later turn.
             await asyncio.sleep(0)
@@ -297,16 +297,16 @@ class HttpExchange:
         """True if the client's response is completely written: it has no body, or its body has
         reached the Content-Length. The handler may still be running."""
         is_written = not self._has_body or self._missing_bytes == 0
-        return self.is_started and not self.held_head and is_written
+        return self.is_started and not self.unsent_head and is_written
 
     def reset_unless_completed(self) -> None:
         self.needs_reset = True
         self.connection.set_reset_on_close(True)
 
     def flush_head(self) -> None:
-        if self.held_head:
-            self.connection.write(self.held_head)
-            self.held_head = b""
+        if self.unsent_head:
+            self.connection.write(self.unsent_head)
+            self.unsent_head = b""
 
     def _choose_framing(self, status: int, length: int | None) -> bytes:
         """Decide whether the body is sent in chunks, and whether the connection stays open after

@@ -76,7 +76,7 @@ def test_if_sendfile_is_refused_the_file_is_read_and_written(path, monkeypatch, 
 def test_a_file_that_becomes_shorter_is_an_error(path, monkeypatch, left_bytes, is_refused):
     if is_refused:
         refuse_sendfile(monkeypatch, "EINVAL", 0)
-    with pytest.raises(OSError, match="it has become shorter"):
+    with pytest.raises(OSError, match="the file has become shorter"):
         download(path, lambda _: os.truncate(path, left_bytes))
 
 

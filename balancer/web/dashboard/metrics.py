@@ -80,11 +80,11 @@ def requests(status: Status) -> Iterator[Reading]:
             count = min(rest, by_reason.get(reason, 0))
             yield (str(code), reason), count
             rest -= count
-        of_app = rest if code >= 500 and is_app else 0
-        if of_app or code in APP_STATUSES:
-            yield (str(code), "app_error"), of_app
-        if rest - of_app or code == 200:
-            yield (str(code), NONE), rest - of_app
+        app_errors = rest if code >= 500 and is_app else 0
+        if app_errors or code in APP_STATUSES:
+            yield (str(code), "app_error"), app_errors
+        if rest - app_errors or code == 200:
+            yield (str(code), NONE), rest - app_errors
 
 
 def errors_by_class(status: Status) -> Iterator[Reading]:

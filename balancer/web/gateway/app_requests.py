@@ -195,13 +195,17 @@ class AppRequests:
             # end while sending, so that the worker does not have to wait for a slow client.
             sending = self._unsent.send(files.part_of(content), exchange, is_last=has_ended)
             content = None
-            await (sending if first.status == ONE else _read_beside(stream, sending))
+            await (sending if first.status == ONE else _send_while_reading(stream, sending))
             return await exchange.write(b"")  # ends the response, unless it has ended already
         status = CHUNK
         while status == CHUNK and content is not None:
-            if isinstance(content, list) and content[0] == FILE_OF_APP and files.of_app is not None:
+            if (
+                isinstance(content, list)
+                and content[0] == FILE_OF_APP
+                and files.app_descriptor is not None
+            ):
                 try:
-                    await exchange.write_file(files.of_app, *content[1:])
+                    await exchange.write_file(files.app_descriptor, *content[1:])
                 except OSError as error:
                     self._log.warn("a download was ended", f"its file cannot be sent ({error})")
                     raise ResponseAborted from None
@@ -237,7 +241,7 @@ def _may_be_silent(first_chunk: Any) -> bool:
     return type(first_chunk) is list and first_chunk[4:] == [False]
 
 
-async def _read_beside(stream: GatewayStream, sending: Coroutine[Any, Any, None]) -> None:
+async def _send_while_reading(stream: GatewayStream, sending: Coroutine[Any, Any, None]) -> None:
     """Run ``sending``, and meanwhile read the rest of the stream. Return when both are done."""
     task = asyncio.create_task(sending)
     try:

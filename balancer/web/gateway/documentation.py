@@ -69,9 +69,9 @@ def as_text(url: str, operations: Iterable[Operation], needs_token: bool) -> str
 def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: bool) -> str:
     """Return the overview as an HTML page. All text that comes from users' code is escaped."""
     sections = "".join(
-        f"<section><h2>{escape(one.path)}</h2><p class=text>{escape(_text(one))}</p>"
-        f"<pre>{escape(_command(url, one, needs_token))}</pre></section>"
-        for one in operations
+        f"<section><h2>{escape(operation.path)}</h2><p class=text>{escape(_text(operation))}</p>"
+        f"<pre>{escape(_command(url, operation, needs_token))}</pre></section>"
+        for operation in operations
     )
     headers = {**_TOKEN_HEADER, **HEADERS} if needs_token else HEADERS
     rows = "".join(

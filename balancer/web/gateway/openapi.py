@@ -94,8 +94,8 @@ def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dic
         "openapi": "3.1.0",
         "info": {"title": name, "version": "1"},
         "paths": {
-            one.path.replace("*", f"{{{ANY_TEXT}}}"): {"post": _operation(one, errors)}
-            for one in described
+            operation.path.replace("*", f"{{{ANY_TEXT}}}"): {"post": _operation(operation, errors)}
+            for operation in described
         },
         "components": {"schemas": {"Error": _ERROR_SCHEMA}},
     }
@@ -106,10 +106,10 @@ def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dic
 
 
 _CHUNKS = {
-    one.media_type: {
+    format.media_type: {
         "schema": {"type": "string", "description": "Each chunk as JSON, as soon as it is there."}
     }
-    for one in CHUNK_FORMATS
+    for format in CHUNK_FORMATS
 }
 
 _FILE = {"type": "string", "format": "binary", "contentMediaType": BINARY}
@@ -174,8 +174,8 @@ def _form(whole: Schema) -> dict[str, Any]:
     # commas.
     lists = {
         name: {"style": "form", "explode": True}
-        for name, one in fields.items()
-        if is_list(one) and name not in file_fields(whole)
+        for name, field in fields.items()
+        if is_list(field) and name not in file_fields(whole)
     }
     schema = {"type": "object", "properties": fields, "required": whole.get("required", [])}
     return {"schema": schema} | ({"encoding": lists} if lists else {})

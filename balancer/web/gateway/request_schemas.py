@@ -13,7 +13,7 @@ def choices_of(schema: Schema) -> list[Schema]:
     """Return the alternatives that a schema allows, leaving out null. A schema that is not a union
     is its own only alternative."""
     if "anyOf" in schema:
-        return [one for member in schema["anyOf"] for one in choices_of(_as_schema(member))]
+        return [choice for inner in schema["anyOf"] for choice in choices_of(_as_schema(inner))]
     return [] if schema.get("type") == "null" else [schema]
 
 

@@ -10,7 +10,7 @@ export class Feed {
   constructor() {
     this.list = byId("feed");
     this.more = byId("feed-more");
-    this.held = [];
+    this.pending = [];
     this.isHovered = false;
     this.list.addEventListener("pointerenter", (event) => {
       this.isHovered = event.pointerType === "mouse";
@@ -31,14 +31,14 @@ export class Feed {
   }
 
   begin(events) {
-    this.held = [];
+    this.pending = [];
     this.list.replaceChildren();
     events.forEach((event) => this.show(event));
     this.updateCount();
   }
 
   add(event) {
-    if (this.isPaused()) this.held.push(event);
+    if (this.isPaused()) this.pending.push(event);
     else this.show(event);
     this.updateCount();
   }
@@ -49,8 +49,8 @@ export class Feed {
 
   release() {
     if (this.isPaused()) return;
-    this.held.forEach((event) => this.show(event));
-    this.held = [];
+    this.pending.forEach((event) => this.show(event));
+    this.pending = [];
     this.updateCount();
   }
 
@@ -60,9 +60,9 @@ export class Feed {
   }
 
   updateCount() {
-    if (this.held.length > LINES_MAX) this.held.splice(0, this.held.length - LINES_MAX);
-    this.more.hidden = this.held.length === 0;
-    setText(this.more, `${this.held.length} new`);
+    if (this.pending.length > LINES_MAX) this.pending.splice(0, this.pending.length - LINES_MAX);
+    this.more.hidden = this.pending.length === 0;
+    setText(this.more, `${this.pending.length} new`);
     byId("feed-empty").hidden = this.list.children.length > 0;
   }
 }

@@ -30,7 +30,7 @@ class RequestFiles:
     """The files that belong to one request. Until ``close``, a worker that runs the request can ask
     for them with ``token``."""
 
-    __slots__ = ("_open_requests", "of_app", "responses", "token", "upload")
+    __slots__ = ("_open_requests", "app_descriptor", "responses", "token", "upload")
 
     def __init__(self, open_requests: dict[bytes, "RequestFiles"]) -> None:
         self.token = os.urandom(TOKEN_BYTES)
@@ -38,7 +38,7 @@ class RequestFiles:
         self.responses: list[BodyFile] = []
         """The files that workers have asked for to write their responses to. A worker refers to its
         file by the index in this list."""
-        self.of_app: int | None = None
+        self.app_descriptor: int | None = None
         """The descriptor of a file that the application has returned as its response, if a worker
         has handed one over."""
         self._open_requests = open_requests
@@ -58,8 +58,8 @@ class RequestFiles:
             self.upload.close()
         for file in self.responses:
             file.close()
-        if self.of_app is not None:
-            os.close(self.of_app)
+        if self.app_descriptor is not None:
+            os.close(self.app_descriptor)
 
 
 class SharedFiles:
@@ -113,10 +113,10 @@ class SharedFiles:
             is_whole = len(question) == FILE_QUESTION.size and not flags & socket.MSG_CTRUNC
             token, response_bytes = FILE_QUESTION.unpack(question) if is_whole else (b"", 0)
             request = self._open_requests.get(token)
-            if given and (request is None or request.of_app is not None):
+            if given and (request is None or request.app_descriptor is not None):
                 os.close(given[0])
             elif given and request is not None:
-                request.of_app = given[0]
+                request.app_descriptor = given[0]
                 worker.send(FILE_ANSWER.pack(FILE_OF_APP))
             if given or request is None:
                 return
