@@ -12,7 +12,7 @@ class CoreState:
 
     Each part of the core holds this object and reads from it when it needs a value. None keeps a
     copy, so a reload assigns ``limits`` here and nowhere else. Only a running attempt keeps the
-    limits with which it began (``Terms.limits``). A pool's ``limits`` and ``HedgeRules`` are
+    limits with which it began (``AttemptLimits``). A pool's ``limits`` and ``HedgeRules`` are
     derived from these, and a reload derives them again.
     """
 

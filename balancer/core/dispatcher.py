@@ -4,7 +4,7 @@ Nothing else changes the core's state. The dispatcher passes each event to one p
 the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
 Events that concern several parts, such as a reload or a drain, are handled at the end of this file.
 
-After each event, ``_follow`` looks at the requests that wait. No other code does that:
+After each event, ``_serve_waiting_requests`` looks at the requests that wait:
 
 1. If a worker has come or gone, they are scheduled again.
 2. Suspects go whose turn has come (``suspects.py``).
@@ -21,7 +21,7 @@ from balancer.core.default_limits import Limits
 from balancer.core.events import Action, Event, Reason
 from balancer.core.health.failing_workers import FailingWorkers
 from balancer.core.outcomes.cancellation import Cancellation
-from balancer.core.outcomes.failover_and_retry import Failover
+from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.lane_faults import LaneFaults
 from balancer.core.outcomes.replies import Replies
 from balancer.core.outcomes.streams import Streams
@@ -42,7 +42,7 @@ from balancer.core.scheduling.own_process import OwnProcess
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.suspects import Suspects
 from balancer.core.scheduling.wait_timers import WaitTimers
-from balancer.core.timers import Alarm
+from balancer.core.timers import Timer
 
 Handler = Callable[[Any, float], None]
 
@@ -84,7 +84,7 @@ class Dispatcher:
         self._hedging = Hedging(core, requests, attempts)
         self._overflow = Overflow(core, requests.queue, attempts)
         self._scaling = Scaling(core, requests.queue, workers, own_process)
-        self._drain_alarm: Alarm | None = None
+        self._drain_timer: Timer | None = None
         self._handlers: dict[type[Event], Handler] = {
             # From clients.
             ev.RequestArrived: arrivals.on_request,
@@ -108,12 +108,12 @@ class Dispatcher:
             ev.OnceIdsRestored: self._on_once_ids_restored,
             ev.DrainStarted: self._on_drain_started,
             # From timers.
-            ev.TryTimedOut: timeouts.on_try_timed_out,
+            ev.AttemptTimedOut: timeouts.on_attempt_timed_out,
             ev.HangConfirmed: timeouts.on_hang_confirmed,
             ev.DeadlinePassed: waits.on_deadline_passed,
             ev.QueueTimedOut: waits.on_queue_timed_out,
             ev.GraceEnded: waits.on_grace_ended,
-            ev.SuspectsDue: lambda event, now: None,  # ``_follow`` serves them
+            ev.SuspectsDue: lambda event, now: None,  # ``_serve_waiting_requests`` serves them
             ev.StickyWaitEnded: waits.on_sticky_wait_ended,
             ev.BatchWaitEnded: self._on_batch_wait_ended,
             ev.RetryDue: failover.on_retry_due,
@@ -143,7 +143,7 @@ class Dispatcher:
     def step(self, event: Event, now: float) -> list[Action]:
         """Handle an event, such as a worker's reply, and return what the balancer must do."""
         self._handlers[type(event)](event, now)
-        self._follow(now)
+        self._serve_waiting_requests(now)
         actions = self._core.actions
         self._core.actions = []
         return actions
@@ -157,8 +157,8 @@ class Dispatcher:
         timers = self._core.timers
         while (event := timers.pop_due(now)) is not None:
             self._handlers[type(event)](event, now)
-            if not timers.is_due_next(ev.TryTimedOut, now):
-                self._follow(now)
+            if not timers.is_due_next(ev.AttemptTimedOut, now):
+                self._serve_waiting_requests(now)
         actions = self._core.actions
         self._core.actions = []
         return actions
@@ -167,7 +167,7 @@ class Dispatcher:
         """Return when the next timer is due and ``expire`` must be called, or None."""
         return self._core.timers.next()
 
-    def _follow(self, now: float) -> None:
+    def _serve_waiting_requests(self, now: float) -> None:
         """Look at the waiting requests. Begin again if that has changed which workers there are."""
         pools = self._core.pools
         while True:
@@ -197,10 +197,10 @@ class Dispatcher:
     def limits(self) -> Limits:
         return self._core.limits
 
-    def ends_streams(self, worker: ev.WorkerId, now: float) -> bool:
+    def ends_streams(self, worker_id: ev.WorkerId, now: float) -> bool:
         """Return True if the streams of a worker with lanes end at their next chunk."""
-        member = self._core.pools.find(worker)
-        return bool(member and member.lanes and now >= member.lanes.streams_end_at)
+        worker = self._core.pools.find(worker_id)
+        return bool(worker and worker.lanes and now >= worker.lanes.streams_end_at)
 
     def pools_for(self, route: str | None) -> tuple[Pool, ...]:
         """Return the pools that serve this route, those that match it most closely first."""
@@ -255,8 +255,8 @@ class Dispatcher:
         self._streams.on_client_gone(event, now)
 
     def _on_batch_wait_ended(self, event: ev.BatchWaitEnded, now: float) -> None:
-        for member in reversed(list(self._core.pools.named(event.pool).idle.values())):
-            self._scheduler.serve(member, now)
+        for worker in reversed(list(self._core.pools.named(event.pool).idle.values())):
+            self._scheduler.serve(worker, now)
 
     # --- slots and configuration ------------------------------------------------------------------
 
@@ -302,8 +302,8 @@ class Dispatcher:
     def _on_drain_started(self, event: ev.DrainStarted, now: float) -> None:
         self._requests.is_draining = True
         self._requests.must_read_clients = True
-        self._core.timers.cancel(self._drain_alarm)
-        self._drain_alarm = self._core.timers.set(now + event.timeout_s, ev.DrainTimedOut())
+        self._core.timers.cancel(self._drain_timer)
+        self._drain_timer = self._core.timers.set(now + event.timeout_s, ev.DrainTimedOut())
 
     def _on_drain_timed_out(self, event: ev.DrainTimedOut, now: float) -> None:
         for request in self._requests.all():

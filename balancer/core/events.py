@@ -61,7 +61,7 @@ class Sticky(StrEnum):
     """Another one."""
 
 
-class Why(StrEnum):
+class AttemptFailure(StrEnum):
     """Why an attempt failed. Clients get these words in ``tried``."""
 
     UNDELIVERED = "undelivered"
@@ -135,11 +135,11 @@ class RetryLater(WorkerReply):
 
 
 @record
-class FailedTry:
+class FailedAttempt:
     """An attempt that did not bring the answer."""
 
     worker: str
-    why: Why
+    why: AttemptFailure
     took_s: float
 
 
@@ -452,7 +452,7 @@ class StickyWaitEnded:
 
 
 @record
-class TryTimedOut:
+class AttemptTimedOut:
     """Timer: an instant of the attempt that a worker now runs may have come."""
 
     worker: WorkerId
@@ -527,13 +527,13 @@ class DrainTimedOut:
     pass
 
 
-Timer = (
+TimerEvent = (
     DeadlinePassed
     | QueueTimedOut
     | GraceEnded
     | RetryDue
     | StickyWaitEnded
-    | TryTimedOut
+    | AttemptTimedOut
     | HangConfirmed
     | CancelIgnored
     | SuspectsDue
@@ -573,7 +573,7 @@ Event = (
     | ChunkArrived
     | BatchReplied
     | DrainStarted
-    | Timer
+    | TimerEvent
 )
 
 
@@ -606,7 +606,7 @@ class ForwardBatch:
     """Send these requests, two or more, to their worker in one message and in this order."""
 
     worker: WorkerId
-    tries: tuple[Forward, ...]
+    forwards: tuple[Forward, ...]
 
 
 @record
@@ -646,7 +646,7 @@ class Answer:
     worker: WorkerId
     reply: WorkerReply
     attempts: int
-    tried: tuple[FailedTry, ...]
+    tried: tuple[FailedAttempt, ...]
     arrived_at: float = field(default=0.0, compare=False)
     """For observers: when the request arrived."""
     started_at: float = field(default=0.0, compare=False)
@@ -664,7 +664,7 @@ class Refuse:
     request: RequestId
     reason: Reason
     attempts: int = 0
-    tried: tuple[FailedTry, ...] = ()
+    tried: tuple[FailedAttempt, ...] = ()
     may_have_run: bool = False
     retry_after_s: float | None = None
     detail: str = ""
@@ -729,7 +729,7 @@ class Replace:
 
 
 @record
-class Spoilt:
+class WorkerFailing:
     """Action: replace a worker whose handler keeps failing where others succeed, or keeps hanging
     in its lanes, if our launcher started it."""
 
@@ -794,18 +794,18 @@ class Readmitted:
 
 
 @record
-class TryFailed:
+class AttemptFailed:
     """A notice for logs and metrics: an attempt ended without an answer."""
 
     worker: WorkerId
     request: RequestId
     attempt: int
-    why: Why
+    why: AttemptFailure
     took_s: float
     arrived_at: float = field(default=0.0, compare=False)
     is_overdue: bool = False
     """True if the attempt has timed out, but the worker continues and may still answer."""
-    is_beside: bool = False
+    has_other_attempt: bool = False
     """True if the request was hedged and the other worker still has it."""
 
 
@@ -830,13 +830,13 @@ Action = (
     | Kill
     | Cancel
     | Replace
-    | Spoilt
+    | WorkerFailing
     | Released
     | StartWorker
     | AskIdle
     | StopWorker
     | Ejected
     | Readmitted
-    | TryFailed
+    | AttemptFailed
     | ReplyDropped
 )

@@ -24,15 +24,15 @@ from collections.abc import Iterator
 from balancer.core.core_state import CoreState
 from balancer.core.events import (
     AskIdle,
+    AttemptFailure,
     IdleAnswered,
     IdleDue,
     IdleUnanswered,
     StartWorker,
     StopWorker,
-    Why,
 )
 from balancer.core.outcomes.workers import Workers
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.spare_slots import Spare, by_number
 from balancer.core.pools.worker_states import IN_ROTATION, Signal, State
 from balancer.core.requests.queue import Queue
@@ -61,7 +61,7 @@ class Scaling:
         for pool in self._core.pools.order:
             if pool.spares:
                 self._grow(pool)
-            if pool.idle_alarm is None and _has_surplus(pool):
+            if pool.idle_timer is None and _has_surplus(pool):
                 self._set_idle_timer(pool, now)
 
     # --- more workers -----------------------------------------------------------------------------
@@ -78,7 +78,7 @@ class Scaling:
             self._start(pool, free.pop(0))
         if bounds is None or not free:
             return
-        coming = [one for one in pool.members.values() if one.is_ours and one.state in _COMING]
+        coming = [one for one in pool.workers.values() if one.is_ours and one.state in _COMING]
         places = len(coming) * bounds.concurrency
         for request in self._waiting_for(pool):
             if places:
@@ -127,69 +127,69 @@ class Scaling:
         """Set the pool's timer for when the first of its workers can have been idle long enough."""
         since = min([one.idle_since for one in _idle_workers(pool)], default=now)
         due_at = max(now, min(since, now) + self._core.limits.scale_down_after_s)
-        pool.idle_alarm = self._core.timers.set(due_at, IdleDue(pool.name))
+        pool.idle_timer = self._core.timers.set(due_at, IdleDue(pool.name))
 
     def reconfigure(self) -> None:
         """Have the timers set again, because ``scale_down_after`` may have changed."""
         for pool in self._core.pools.order:
-            self._core.timers.cancel(pool.idle_alarm)
-            pool.idle_alarm = None
+            self._core.timers.cancel(pool.idle_timer)
+            pool.idle_timer = None
 
     def on_idle_due(self, event: IdleDue, now: float) -> None:
         """Ask the workers that have been idle long enough, the highest number first."""
         pool = self._core.pools.named(event.pool)
-        pool.idle_alarm = None
-        for member in sorted(_idle_workers(pool), key=_number_of, reverse=True):
-            if member.idle_since + self._core.limits.scale_down_after_s > now:
+        pool.idle_timer = None
+        for worker in sorted(_idle_workers(pool), key=_number_of, reverse=True):
+            if worker.idle_since + self._core.limits.scale_down_after_s > now:
                 continue
-            if self._is_awaited(member):
-                self._keep(member, now)
+            if self._is_awaited(worker):
+                self._keep(worker, now)
             elif _has_surplus(pool) and pool in self._core.pools.order:
-                self._core.pools.move(member, Signal.ASKED)
-                self._await_answer(member, now)
-                self._core.actions.append(AskIdle(member.worker))
+                self._core.pools.move(worker, Signal.ASKED)
+                self._await_answer(worker, now)
+                self._core.actions.append(AskIdle(worker.id))
 
     def on_idle_answered(self, event: IdleAnswered, now: float) -> None:
         """Stop the worker, unless it has background work or has become necessary meanwhile."""
-        member = self._core.pools.find(event.worker)
-        if member is None or member.state is not State.ASKED:
+        worker = self._core.pools.find(event.worker)
+        if worker is None or worker.state is not State.ASKED:
             return
-        self._core.timers.cancel(member.alarm)
-        member.alarm = None
-        pool = member.pool
+        self._core.timers.cancel(worker.timer)
+        worker.timer = None
+        pool = worker.pool
         bounds = pool.settings.range
-        is_needed = bounds is None or pool.own_serving < bounds.least or self._is_awaited(member)
+        is_needed = bounds is None or pool.own_serving < bounds.least or self._is_awaited(worker)
         if is_needed or event.background_work:
-            self._keep(member, now)
-            self._core.pools.move(member, Signal.READY)
+            self._keep(worker, now)
+            self._core.pools.move(worker, Signal.READY)
         else:
-            self._core.actions.append(StopWorker(member.worker))
-            self._workers.on_slot_spare(member.slot, pool, Spare.STOPPING, now)
+            self._core.actions.append(StopWorker(worker.id))
+            self._workers.on_slot_spare(worker.slot, pool, Spare.STOPPING, now)
 
     def on_idle_unanswered(self, event: IdleUnanswered, now: float) -> None:
         """Kill a worker that does not answer, but only if a request waits for it, and no other
         worker starts. Background work may block its event loop for long."""
-        member = self._core.pools.find(event.worker)
-        if member is None or member.state is not State.ASKED:
+        worker = self._core.pools.find(event.worker)
+        if worker is None or worker.state is not State.ASKED:
             return
-        if self._is_awaited(member) and Spare.STARTING not in member.pool.spares.values():
-            self._workers.kill(member, Why.DIED, now)
+        if self._is_awaited(worker) and Spare.STARTING not in worker.pool.spares.values():
+            self._workers.kill(worker, AttemptFailure.DIED, now)
         else:
-            self._await_answer(member, now)
+            self._await_answer(worker, now)
 
-    def _await_answer(self, member: Member, now: float) -> None:
-        due_at = now + member.pool.limits.first_ping_timeout_s
-        member.alarm = self._core.timers.set(due_at, IdleUnanswered(member.worker))
+    def _await_answer(self, worker: Worker, now: float) -> None:
+        due_at = now + worker.pool.limits.first_ping_timeout_s
+        worker.timer = self._core.timers.set(due_at, IdleUnanswered(worker.id))
 
-    def _keep(self, member: Member, now: float) -> None:
-        member.idle_since = now + max(0.0, ASK_AGAIN_MIN_S - self._core.limits.scale_down_after_s)
+    def _keep(self, worker: Worker, now: float) -> None:
+        worker.idle_since = now + max(0.0, ASK_AGAIN_MIN_S - self._core.limits.scale_down_after_s)
 
-    def _is_awaited(self, member: Member) -> bool:
+    def _is_awaited(self, worker: Worker) -> bool:
         """Return True if a waiting request may go to this worker."""
-        return self._queue.first_for(member) is not None or any(
-            member.slot not in request.placement.excluded
+        return self._queue.first_for(worker) is not None or any(
+            worker.slot not in request.placement.excluded
             for full in self._core.pools.order
-            for request in self._overflowing(full, member.pool)
+            for request in self._overflowing(full, worker.pool)
         )
 
 
@@ -201,7 +201,7 @@ def _needs_new_worker(request: Request, pool: Pool) -> bool:
     waits_for_key = placement.affinity is not None and placement.affinity.awaited_slot is not None
     if not waits_for_key:
         return True
-    usable = [one for one in pool.members.values() if one.slot not in placement.excluded]
+    usable = [one for one in pool.workers.values() if one.slot not in placement.excluded]
     return not any(one.state in IN_ROTATION for one in usable)
 
 
@@ -214,11 +214,11 @@ def _has_surplus(pool: Pool) -> bool:
     return bounds is not None and pool.own_serving > bounds.least
 
 
-def _idle_workers(pool: Pool) -> list[Member]:
+def _idle_workers(pool: Pool) -> list[Worker]:
     """Return the pool's own workers that have no request. One with lanes is in ``idle`` while it
     has room."""
-    return [member for member in pool.idle.values() if member.is_ours and not member.load]
+    return [worker for worker in pool.idle.values() if worker.is_ours and not worker.load]
 
 
-def _number_of(member: Member) -> tuple[int, str]:
-    return by_number(member.slot)
+def _number_of(worker: Worker) -> tuple[int, str]:
+    return by_number(worker.slot)

@@ -23,10 +23,10 @@ LONG_MEMORY_S = 3600.0
 
 
 @dataclass(slots=True)
-class Terms:
+class AttemptLimits:
     """What the settings and the request say about one attempt. A reload does not change them."""
 
-    limits: Limits
+    configured: Limits
     started_at: float
     deadline: float
     timeout_s: float
@@ -43,17 +43,21 @@ class Terms:
     @property
     def has_overtime(self) -> bool:
         """Return True if the worker may finish after the limit, while a client waits for it."""
-        return self.limits.overtime and self.own_try_timeout_s is None
+        return self.configured.overtime and self.own_try_timeout_s is None
 
     @property
-    def is_of_app(self) -> bool:
+    def keeps_slow_worker(self) -> bool:
         """Return True if the worker has as long as a whole request, even if its client leaves."""
-        return self.limits.keeps_slow_workers and self.own_try_timeout_s is None
+        return self.configured.keeps_slow_workers and self.own_try_timeout_s is None
 
     @property
-    def stays(self) -> bool:
+    def stays_with_worker(self) -> bool:
         """Return True if the request does not move on before its deadline."""
-        return self.is_exclusive or (self.is_next_chunk and self.is_of_app) or self.may_be_silent
+        return (
+            self.is_exclusive
+            or (self.is_next_chunk and self.keeps_slow_worker)
+            or self.may_be_silent
+        )
 
     def exceeds_task_limit(self, now: float) -> bool:
         return now >= self.started_at + self.task_timeout_s
@@ -67,7 +71,11 @@ class Instants:
 
 
 def instants(
-    terms: Terms, longest_s: float = 0.0, *, is_awaited: bool = True, paused_s: float = 0.0
+    attempt: AttemptLimits,
+    longest_s: float = 0.0,
+    *,
+    is_awaited: bool = True,
+    paused_s: float = 0.0,
 ) -> Instants:
     """Return the instants of an attempt, in a pool whose longest job took ``longest_s``.
 
@@ -75,14 +83,14 @@ def instants(
     after the first has answered. No worker loses the time for which the balancer was paused.
     """
     # This runs for every attempt, and a comparison takes a fifth of the time of min() or max().
-    limits = terms.limits
-    started_at = terms.started_at
-    deadline = terms.deadline
-    time_left_s = deadline - started_at if is_awaited else terms.timeout_s
+    limits = attempt.configured
+    started_at = attempt.started_at
+    deadline = attempt.deadline
+    time_left_s = deadline - started_at if is_awaited else attempt.timeout_s
     limit_s = limits.try_timeout_s
     has_overtime = limits.overtime
-    if terms.own_try_timeout_s is not None:
-        limit_s = min(terms.own_try_timeout_s, max(limit_s, deadline - started_at))
+    if attempt.own_try_timeout_s is not None:
+        limit_s = min(attempt.own_try_timeout_s, max(limit_s, deadline - started_at))
         has_overtime = False
     elif longest_s and has_overtime and longest_s < time_left_s:
         # The other half of the spare time is for the next worker, in case this one hangs.
@@ -90,43 +98,45 @@ def instants(
         limit_s = max(limit_s, min(LONG_FACTOR * longest_s, halfway_s))
 
     limit_at = started_at + limit_s
-    if (terms.is_exclusive or terms.is_next_chunk) and terms.stays:
+    if (attempt.is_exclusive or attempt.is_next_chunk) and attempt.stays_with_worker:
         limit_at = max(limit_at, deadline)
     move_on_at = limit_at if limit_at < deadline else deadline
-    if limits.keeps_slow_workers and terms.is_of_app:
-        limit_at = started_at + _app_time_s(terms)
+    if limits.keeps_slow_workers and attempt.keeps_slow_worker:
+        limit_at = started_at + _app_time_s(attempt)
     replace_at = limit_at + limits.hang_kill_after_s + paused_s
     end_at = deadline if has_overtime and is_awaited and deadline > replace_at else replace_at
 
-    task_ends_at = started_at + terms.task_timeout_s
+    task_ends_at = started_at + attempt.task_timeout_s
     if task_ends_at < end_at:
         return Instants(min(move_on_at, task_ends_at), min(replace_at, task_ends_at), task_ends_at)
     return Instants(move_on_at, replace_at, end_at)
 
 
-def given_up_at(terms: Terms, move_on_at: float, is_ours: bool, has_supervisor: bool) -> float:
+def given_up_at(
+    attempt: AttemptLimits, move_on_at: float, is_ours: bool, has_supervisor: bool
+) -> float:
     """Return the time limit that the worker is told. ``current().remaining_s()`` counts down to it,
     and the supervisor of a remote worker kills the worker after it."""
-    at = terms.deadline
-    if has_supervisor and terms.is_of_app:
-        at = terms.started_at + _app_time_s(terms)
-    elif terms.own_try_timeout_s is not None or not terms.limits.overtime:
+    at = attempt.deadline
+    if has_supervisor and attempt.keeps_slow_worker:
+        at = attempt.started_at + _app_time_s(attempt)
+    elif attempt.own_try_timeout_s is not None or not attempt.configured.overtime:
         if is_ours:
             at = move_on_at
         elif has_supervisor:
-            at = min(at, move_on_at + terms.limits.hang_kill_after_s)
-    task_ends_at = terms.started_at + terms.task_timeout_s
+            at = min(at, move_on_at + attempt.configured.hang_kill_after_s)
+    task_ends_at = attempt.started_at + attempt.task_timeout_s
     return at if at < task_ends_at else task_ends_at
 
 
-def terms_of_closing(limits: Limits, now: float) -> Terms:
+def limits_of_closing(limits: Limits, now: float) -> AttemptLimits:
     """Return the terms for a worker that is to end its stream. No request waits for that."""
     timeout_s = limits.deadline_s if limits.keeps_slow_workers else limits.try_timeout_s
-    return Terms(limits, now, now + timeout_s, timeout_s, is_next_chunk=True)
+    return AttemptLimits(limits, now, now + timeout_s, timeout_s, is_next_chunk=True)
 
 
-def _app_time_s(terms: Terms) -> float:
-    return max(terms.limits.deadline_s, terms.timeout_s)
+def _app_time_s(attempt: AttemptLimits) -> float:
+    return max(attempt.configured.deadline_s, attempt.timeout_s)
 
 
 class LongestJob:
@@ -143,10 +153,10 @@ class LongestJob:
         """Return how long that job took, or 0 if there is none."""
         return self._took_s if now <= self._forgotten_at else 0.0
 
-    def record(self, terms: Terms, now: float) -> None:
+    def record(self, attempt: AttemptLimits, now: float) -> None:
         """Record that a worker has replied. A slow POST does not delay the failover of a GET."""
-        elapsed_s = now - terms.started_at
-        if elapsed_s > terms.limits.try_timeout_s and not terms.stays:
+        elapsed_s = now - attempt.started_at
+        if elapsed_s > attempt.configured.try_timeout_s and not attempt.stays_with_worker:
             longest_s = self.took_s(now)
             if LONG_FACTOR * elapsed_s >= longest_s:
                 self._took_s = max(elapsed_s, longest_s)

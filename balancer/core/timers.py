@@ -2,7 +2,7 @@
 
 The deadlines of requests are apart, in their order. Each request has one and almost none is
 reached, so they must cost as little as possible. Almost every new one is the latest, and is just
-appended. No alarm is created and cancelled for them: an entry is skipped if its request is over.
+appended. No timer is created and cancelled for them: an entry is skipped if its request is over.
 """
 
 from bisect import insort
@@ -10,24 +10,24 @@ from collections import deque
 from collections.abc import Container
 from heapq import heapify, heappop, heappush
 
-from balancer.core.events import DeadlinePassed, RequestId, Timer
+from balancer.core.events import DeadlinePassed, RequestId, TimerEvent
 
 _TIDY_FROM = 512
 """Up to this size, the deadlines may keep entries of requests that are over."""
 
 
-class Alarm:
+class Timer:
     """One timer: when it is due, and the event that it then fires. It is cheap to cancel."""
 
     __slots__ = ("event", "when")
 
-    def __init__(self, when: float, event: Timer) -> None:
+    def __init__(self, when: float, event: TimerEvent) -> None:
         self.when = when
-        self.event: Timer | None = event
+        self.event: TimerEvent | None = event
 
     @property
     def is_set(self) -> bool:
-        """Return True if the alarm was neither cancelled nor fired."""
+        """Return True if the timer was neither cancelled nor fired."""
         return self.event is not None
 
 
@@ -38,8 +38,8 @@ class Timers:
     def __init__(self, open_requests: Container[RequestId]) -> None:
         """Create an empty heap. A deadline fires only if its request is still in
         ``open_requests``."""
-        # Tuples are compared in C, and no two have the same number, so alarms are never compared.
-        self._heap: list[tuple[float, int, Alarm]] = []
+        # Tuples are compared in C, and no two have the same number, so timers are never compared.
+        self._heap: list[tuple[float, int, Timer]] = []
         self._order = 0
         self._cancelled = 0
         self._open_requests = open_requests
@@ -47,7 +47,7 @@ class Timers:
         self._tidy_at = _TIDY_FROM
 
     def __len__(self) -> int:
-        """Return the number of alarms that are set."""
+        """Return the number of timers that are set."""
         return len(self._heap) - self._cancelled
 
     def set_deadline(self, request: RequestId, when: float) -> None:
@@ -59,20 +59,20 @@ class Timers:
         else:
             requests.append((when, request))
 
-    def set(self, when: float, event: Timer) -> Alarm:
+    def set(self, when: float, event: TimerEvent) -> Timer:
         self._order += 1
-        alarm = Alarm(when, event)
-        heappush(self._heap, (when, self._order, alarm))
-        return alarm
+        timer = Timer(when, event)
+        heappush(self._heap, (when, self._order, timer))
+        return timer
 
-    def cancel(self, alarm: Alarm | None) -> None:
-        """Cancel the alarm. Do nothing for None, or for an alarm that has fired or was
+    def cancel(self, timer: Timer | None) -> None:
+        """Cancel the timer. Do nothing for None, or for a timer that has fired or was
         cancelled."""
-        if alarm is None or alarm.event is None:
+        if timer is None or timer.event is None:
             return
-        alarm.event = None
+        timer.event = None
         self._cancelled += 1
-        # Most alarms are cancelled long before they are due, and would pile up until then.
+        # Most timers are cancelled long before they are due, and would pile up until then.
         if self._cancelled > 256 and self._cancelled * 2 > len(self._heap):
             self._heap = [entry for entry in self._heap if entry[2].event is not None]
             heapify(self._heap)
@@ -82,16 +82,16 @@ class Timers:
         """Return the instant at which the next timer is due, or None."""
         if len(self._requests) > self._tidy_at:
             self._tidy()
-        alarms = self._heap
+        timers = self._heap
         requests = self._requests
-        while alarms and alarms[0][2].event is None:
-            heappop(alarms)
+        while timers and timers[0][2].event is None:
+            heappop(timers)
             self._cancelled -= 1
         while requests and requests[0][1] not in self._open_requests:
             requests.popleft()
-        if requests and (not alarms or requests[0][0] <= alarms[0][0]):
+        if requests and (not timers or requests[0][0] <= timers[0][0]):
             return requests[0][0]
-        return alarms[0][0] if alarms else None
+        return timers[0][0] if timers else None
 
     def _tidy(self) -> None:
         """Remove the timers of ended requests, which pile up while an older one is still open."""
@@ -99,14 +99,14 @@ class Timers:
         self._requests = deque([entry for entry in self._requests if is_open(entry[1])])
         self._tidy_at = max(_TIDY_FROM, 2 * len(self._requests))
 
-    def is_due_next(self, kind: type[Timer], now: float) -> bool:
-        """Return True if an alarm of this kind is the next, and is due."""
+    def is_due_next(self, kind: type[TimerEvent], now: float) -> bool:
+        """Return True if a timer of this kind is the next, and is due."""
         when = self.next()
         if when is None or when > now or not self._heap or self._heap[0][0] != when:
             return False
         return type(self._heap[0][2].event) is kind
 
-    def pop_due(self, now: float) -> Timer | None:
+    def pop_due(self, now: float) -> TimerEvent | None:
         """Remove the earliest timer that is due and return its event, or None. Handle the event
         before the next call, because it may cancel the next timer."""
         when = self.next()
@@ -114,7 +114,7 @@ class Timers:
             return None
         if self._requests and self._requests[0][0] == when:
             return DeadlinePassed(self._requests.popleft()[1])
-        alarm = heappop(self._heap)[2]
-        event = alarm.event
-        alarm.event = None
+        timer = heappop(self._heap)[2]
+        event = timer.event
+        timer.event = None
         return event

@@ -14,7 +14,7 @@ from balancer.client.streams import ClientStreamSteps
 from balancer.config.cluster import Config
 from balancer.config.pools import with_reported_routes
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater, WorkerReply
-from balancer.core.outcomes.failover_and_retry import FIRST_DELAY_S
+from balancer.core.outcomes.failover import FIRST_DELAY_S
 from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import Routes
 from balancer.core.requests.error_texts import explain_empty_result
@@ -169,8 +169,8 @@ class LocalHandlers:
         finally:
             current_request.remove_temp_dir()
             current_request.temp_dir_owner = outer
-        if current_request.spoilt_because is not None:
-            current_request.spoilt_because = None
+        if current_request.replacement_reason is not None:
+            current_request.replacement_reason = None
             print("replace_worker() has no effect with workers=0", file=sys.stderr)
         return decode_worker_reply(frames, self._max_body_bytes, is_trusted=True)
 

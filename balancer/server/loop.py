@@ -262,10 +262,10 @@ class Server:
             figures["workers"].setdefault(slot, {})["problem"] = problem
         return figures
 
-    def _try_timeout_s(self, worker: WorkerId) -> float:
+    def _try_timeout_s(self, worker_id: WorkerId) -> float:
         """Return the ``try_timeout`` of this worker's pool."""
-        member = self._dispatcher.pools.current(worker.slot)
-        return (self._dispatcher.limits if member is None else member.pool.limits).try_timeout_s
+        worker = self._dispatcher.pools.current(worker_id.slot)
+        return (self._dispatcher.limits if worker is None else worker.pool.limits).try_timeout_s
 
     def _reconfigure(self, config: Config) -> None:
         """Apply new limits and pools. The launcher adds and removes its own workers by separate

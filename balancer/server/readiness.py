@@ -28,12 +28,12 @@ class Readiness:
         return any(pool.serving or _starts_on_demand(pool) for pool in self._pools)
 
     def _is_starting(self) -> bool:
-        new = [pool for pool in self._pools if pool.members and pool not in self._served]
+        new = [pool for pool in self._pools if pool.workers and pool not in self._served]
         return not all(map(_starts_on_demand, new))
 
 
 def _starts_on_demand(pool: Pool) -> bool:
     """Return True if a pool with a range gets a worker for a request, and has no broken one."""
-    others = [one for one in pool.members.values() if pool.spares.get(one.slot) != Spare.STARTING]
+    others = [one for one in pool.workers.values() if pool.spares.get(one.slot) != Spare.STARTING]
     is_broken = any(one.state in (State.DOWN, State.CONNECTING) for one in others)
     return bool(pool.spares) and not is_broken

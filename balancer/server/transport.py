@@ -293,16 +293,16 @@ class Transport:
         """Send several requests to one worker immediately, in one message."""
         boot = self._boot
         open_requests = self.frontend.open_requests
-        names = [f"{boot}-{one.request}" for one in action.tries]  # as in ``_forward``
-        kept = [open_requests[one.request] for one in action.tries]
+        names = [f"{boot}-{one.request}" for one in action.forwards]  # as in ``_forward``
+        kept = [open_requests[one.request] for one in action.forwards]
         _, _, headers, payloads = zip(*kept, strict=True)
         if any(map(_CALLER_ID, headers)):
-            names = [self.request_name(one.request) for one in action.tries]
+            names = [self.request_name(one.request) for one in action.forwards]
         routes = [header.route for header in headers]
         has_routes = any(routes)
         if has_routes:
             routes = [one if one and len(one) <= ROUTE_CHARACTERS_MAX else None for one in routes]
-        traces = () if self._lost is None else self._lost.traces_for(action.tries, routes)
+        traces = () if self._lost is None else self._lost.traces_for(action.forwards, routes)
         self.links.forward_batch(action, names, payloads, routes if has_routes else (), traces)
 
     def _ask_next(self, action: Continue) -> None:

@@ -14,10 +14,10 @@ from balancer.core.events import (
     Kill,
     Released,
     Replace,
-    Spoilt,
     StartWorker,
     StopWorker,
     WorkerConnected,
+    WorkerFailing,
     WorkerLost,
     WorkerReady,
 )
@@ -52,7 +52,7 @@ class WorkerChanges:
         transport.add_action_listener(Kill, self._report_hung)
         transport.add_action_listener(Released, self._report_released)
         transport.add_action_listener(Replace, self._ask_for_replacement)
-        transport.add_action_listener(Spoilt, self._report_spoilt)
+        transport.add_action_listener(WorkerFailing, self._report_failing)
         transport.add_action_listener(StartWorker, self._ask_for_start)
         transport.add_action_listener(StopWorker, self._ask_for_stop)
 
@@ -66,9 +66,9 @@ class WorkerChanges:
             self._on_worker_connected(event)
 
     def _on_worker_connected(self, event: WorkerConnected) -> None:
-        member = self._dispatcher.pools.find(event.worker)
-        if member is not None:
-            self._transport.links.set_pool(event.worker, member.pool.name)
+        worker = self._dispatcher.pools.find(event.worker)
+        if worker is not None:
+            self._transport.links.set_pool(event.worker, worker.pool.name)
             self.remote_restarts.send_order(event.worker)
         else:
             # The worker has been replaced meanwhile: when descriptors are short, connecting takes
@@ -92,20 +92,20 @@ class WorkerChanges:
 
     def _mention_batch_max(self, event: WorkerReady) -> None:
         """Log once for each pool that its ``batch()`` gets one request at a time."""
-        member = self._dispatcher.pools.find(event.worker)
-        if member is None or event.batching is not Batching.WHOLE:
+        worker = self._dispatcher.pools.find(event.worker)
+        if worker is None or event.batching is not Batching.WHOLE:
             return
-        pool = member.pool
+        pool = worker.pool
         if pool.limits.batch_max == 1 and pool.name not in self._unbatched_pools:
             self._unbatched_pools.add(pool.name)
-            option = self._monitoring.log.where_to_set("batch_max", member.slot)
+            option = self._monitoring.log.where_to_set("batch_max", worker.slot)
             self._launcher.log([log_messages.batches_of_one(pool.name, option)])
 
     def before_loss(self, event: WorkerLost) -> None:
         """Report a lost worker. This must happen before the core handles the event, because the
         core then forgets which requests the worker held."""
-        member = self._dispatcher.pools.find(event.worker)
-        held = [one.held for one in member.at_work()] if member is not None else []
+        worker = self._dispatcher.pools.find(event.worker)
+        held = [one.assignment for one in worker.at_work()] if worker is not None else []
         names = self._monitoring.names([id for one in held if one for id in one.requests])
         self._launcher.send(
             {
@@ -120,7 +120,7 @@ class WorkerChanges:
         if event.cause is LossCause.ASKED_FOR_REPLACEMENT or event.is_over_memory:
             self._endpoint_slots.await_restart(event.worker)
         self._endpoint_slots.on_gone(event.worker)
-        self._log_loss(event, was_in_use=member is not None or event.cause is LossCause.GIVEN_UP)
+        self._log_loss(event, was_in_use=worker is not None or event.cause is LossCause.GIVEN_UP)
 
     def _log_loss(self, event: WorkerLost, *, was_in_use: bool) -> None:
         """Log the loss of a worker at an endpoint. The launcher logs that of its own workers."""
@@ -157,7 +157,7 @@ class WorkerChanges:
             {"op": "replace", "slot": slot, "incarnation": incarnation, "request": names}
         )
 
-    def _report_spoilt(self, action: Spoilt) -> None:
+    def _report_failing(self, action: WorkerFailing) -> None:
         if action.is_ours and not action.is_repeat:
             slot, incarnation, _ = action.worker
             why = f"its handler {log_messages.failures_of(action)}"

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgpack
 
-from balancer.core.events import STATUS, FailedTry, Reason, Refuse, Sticky, WorkerReply
+from balancer.core.events import STATUS, FailedAttempt, Reason, Refuse, Sticky, WorkerReply
 from balancer.core.requests.error_texts import ERRORS, UNREAD_ERROR
 from balancer.wire.client_request import ClientRequestId
 from balancer.wire.typed_payload import MARK
@@ -20,7 +20,7 @@ def encode_answer(
     reply: WorkerReply,
     worker: str,
     attempts: int,
-    tried: Sequence[FailedTry],
+    tried: Sequence[FailedAttempt],
     id: ClientRequestId,
     sticky: Sticky | None = None,
     request_name: str = "",
@@ -169,7 +169,7 @@ def _sticky(sticky: Sticky | None) -> dict[str, str]:
     return {} if sticky is None else {"sticky": sticky.value}
 
 
-def _tried(tried: Sequence[FailedTry]) -> dict[str, Any]:
+def _tried(tried: Sequence[FailedAttempt]) -> dict[str, Any]:
     if not tried:
         return {}
     return {

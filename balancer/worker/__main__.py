@@ -51,7 +51,11 @@ from balancer.worker.handler import (
     load,
     set_alarm,
 )
-from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR, EXIT_SPOILT, EXIT_UNKNOWN_HANDLER
+from balancer.worker.lifetime.exit_codes import (
+    EXIT_ASKED_FOR_REPLACEMENT,
+    EXIT_BOOT_ERROR,
+    EXIT_UNKNOWN_HANDLER,
+)
 from balancer.worker.lifetime.finalizers import end_forked_worker, end_fresh_worker
 from balancer.worker.lifetime.launcher_pipe import LauncherPipe
 from balancer.worker.lifetime.stop_signal import ignore_handled_signals, set_signal_handler
@@ -325,11 +329,13 @@ def _run_app(
 def _report_end(launcher: LauncherPipe) -> int:
     """Return the worker's exit code. If the handler has asked for the worker to be replaced, report
     that to the launcher first."""
-    reason = current_request.spoilt_because
+    reason = current_request.replacement_reason
     if reason is None:
         return 0
-    launcher.report_spoilt(f"its handler asked to be replaced{reason and ': '}{reason}")
-    return EXIT_SPOILT
+    launcher.report_asking_for_replacement(
+        f"its handler asked to be replaced{reason and ': '}{reason}"
+    )
+    return EXIT_ASKED_FOR_REPLACEMENT
 
 
 def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:

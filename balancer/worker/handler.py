@@ -128,9 +128,9 @@ class CurrentRequest:
         "concurrency",
         "is_unwinding",
         "make_current",
+        "replacement_reason",
         "set_task_timer",
         "spans",
-        "spoilt_because",
         "task_ends_at",
         "temp_dir_owner",
     )
@@ -150,7 +150,7 @@ class CurrentRequest:
         self.task_ends_at: float | None = None
         """The time at which the running function reaches its ``@task(try_timeout=…)``, or None. The
         deadline that ``current()`` reports is no later than this."""
-        self.spoilt_because: str | None = None
+        self.replacement_reason: str | None = None
         """Why this process must take no further request, or None while it may. Usually this is the
         reason that the handler gave to ``replace_worker``, which may be an empty text."""
         self.spans: AttemptSpans | None = None
@@ -228,9 +228,9 @@ def replace_worker(reason: object = "") -> None:
         _in_own_lane("replace_worker()")
     elif current_request.make_current is None:
         raise RuntimeError("replace_worker() can only be called while a handler works on a request")
-    if current_request.spoilt_because is None:
+    if current_request.replacement_reason is None:
         text = describe(reason) if isinstance(reason, BaseException) else str(reason)
-        current_request.spoilt_because = printable_line(text[:ERROR_CHARS_MAX])
+        current_request.replacement_reason = printable_line(text[:ERROR_CHARS_MAX])
 
 
 class Handler:

@@ -84,7 +84,7 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
             os._exit(0)
         if current_request.temp_dir_owner is not None:
             current_request.remove_temp_dir()
-        if current_request.spoilt_because is not None:
+        if current_request.replacement_reason is not None:
             exit_if_unwinding()
             if (last := _as_last_reply(reply, message)) is not None:
                 inbox.send(last)

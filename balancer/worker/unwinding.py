@@ -49,7 +49,7 @@ def _unwind(mark: int, number: int, frame: FrameType | None) -> None:
     # Give a reason for replacement, as ``replace_worker`` does, so that the remaining requests of a
     # batch do not begin. The request loop checks this reason after each request anyway, and looks
     # at ``is_unwinding`` only if there is one.
-    current_request.spoilt_because = "its attempt was ended"
+    current_request.replacement_reason = "its attempt was ended"
     _end_programs(mark)
     async_handlers = sys.modules.get("balancer.worker.async_handlers")
     if async_handlers is None or async_handlers.unwind_request(_exit):

@@ -40,7 +40,7 @@ _IMPATIENT = Edit("tests/chaos/run.py", "HEAL_TIMEOUT_S = PATIENCE_S", "HEAL_TIM
 _GIVES_UP = Edit("tests/chaos/client.py", "GIVE_UP_AFTER_S = PATIENCE_S", "GIVE_UP_AFTER_S = 1.0")
 _JOBS = "tests/chaos/jobs.py"
 _RELOADING = "tests/chaos/reloading.py"
-_FAILOVER = "balancer/core/outcomes/failover_and_retry.py"
+_FAILOVER = "balancer/core/outcomes/failover.py"
 _FRONTEND = "balancer/server/clients/frontend.py"
 
 SABOTAGES: dict[str, Sabotage] = {
@@ -99,7 +99,7 @@ SABOTAGES: dict[str, Sabotage] = {
             Edit("tests/chaos/request_kinds.py", "0.005, dice.random() < 0.3", "0.005, True"),
             Edit(
                 "balancer/core/requests/failed_attempts.py",
-                "request.arrival.once and why not in SAFE_FOR_ONCE",
+                "request.arrival.once and failure not in SAFE_FOR_ONCE",
                 "False",
             ),
         ),
@@ -188,9 +188,9 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FAILOVER,
-                "            self._fail_over(request, why, now, is_silent)\n",
-                "            if why is not Why.DIED:\n"
-                "                self._fail_over(request, why, now, is_silent)\n",
+                "            self._fail_over(request, failure, now, is_silent)\n",
+                "            if failure is not AttemptFailure.DIED:\n"
+                "                self._fail_over(request, failure, now, is_silent)\n",
             ),
             # All workers are busy, so each kill hits a request.
             Edit("tests/chaos/request_kinds.py", "WORK_MAX_S = 0.008", "WORK_MAX_S = 0.2"),

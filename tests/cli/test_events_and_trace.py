@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from balancer.cli.events_and_trace import format_event, format_trace
-from balancer.core.events import Why
+from balancer.core.events import AttemptFailure
 
 EVIL = "\x1b[2J\nfake"
 
@@ -79,11 +79,11 @@ def test_a_request_without_attempts_is_one_line(fields: dict[str, Any], line: st
         ("answer", "answered"),
         ("error", "raised an error"),
         ("running", "still running"),
-        (Why.EMPTY, "returned nothing"),
-        (Why.TIMEOUT, "timed out"),
-        (Why.DIED, "died"),
-        (Why.GARBLED, "sent an invalid reply"),
-        (Why.UNDELIVERED, "was not reached"),
+        (AttemptFailure.EMPTY, "returned nothing"),
+        (AttemptFailure.TIMEOUT, "timed out"),
+        (AttemptFailure.DIED, "died"),
+        (AttemptFailure.GARBLED, "sent an invalid reply"),
+        (AttemptFailure.UNDELIVERED, "was not reached"),
     ],
 )
 def test_an_attempt_is_shown_with_its_start_and_its_outcome(ended: str, words: str) -> None:

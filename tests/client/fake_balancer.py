@@ -14,7 +14,7 @@ from typing import Any
 
 import zmq
 
-from balancer.core.events import FailedTry, Outcome, Reason, Refuse, RequestId, WorkerReply
+from balancer.core.events import FailedAttempt, Outcome, Reason, Refuse, RequestId, WorkerReply
 from balancer.wire import client_request, encoding, reply_encoding, worker_messages
 from balancer.wire.encoding import decode_map
 from tests.support.ports import free_port
@@ -40,7 +40,7 @@ Answer = bytes | Later | None
 """A reply's frame, at once or later, or silence."""
 
 
-def answered(body: Any, tried: Sequence[FailedTry] = ()) -> bytes:
+def answered(body: Any, tried: Sequence[FailedAttempt] = ()) -> bytes:
     reply = WorkerReply(Outcome.ANSWER, value=worker_messages.encode_value(body)[0])
     return reply_encoding.encode_answer(reply, "server1-1", 1 + len(tried), tried, None)
 

@@ -18,7 +18,7 @@ from balancer.client import Client
 from balancer.client.call import LOSSES_MAX
 from balancer.client.connection import thread_connection
 from balancer.client.connection.thread_connection import SLEEP_MAX_S, Waiter
-from balancer.core.events import FailedTry, Reason, Why
+from balancer.core.events import AttemptFailure, FailedAttempt, Reason
 from balancer.errors import (
     ClusterError,
     DeadlineExceeded,
@@ -58,7 +58,7 @@ def shuffled(asked: Asked) -> Answer:
 
 
 def test_a_call_returns_the_body_and_send_the_whole_reply() -> None:
-    tried = [FailedTry("server2-1", Why.EMPTY, 0.0004)]
+    tried = [FailedAttempt("server2-1", AttemptFailure.EMPTY, 0.0004)]
     with (
         balancing(lambda asked: answered([asked.payload], tried)) as up,
         Client(up.address) as client,

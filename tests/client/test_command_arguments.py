@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from balancer.client.command_line import main
-from balancer.core.events import FailedTry, Reason, Why
+from balancer.core.events import AttemptFailure, FailedAttempt, Reason
 from tests.client.fake_balancer import Answer, Asked, answered, balancing, echo, refused
 from tests.support.ports import free_address
 
@@ -135,7 +135,7 @@ def test_route_and_key_go_with_each_request() -> None:
 
 
 def test_verbose_prints_the_whole_reply() -> None:
-    tried = [FailedTry("server2-1", Why.DIED, 0.312)]
+    tried = [FailedAttempt("server2-1", AttemptFailure.DIED, 0.312)]
     with balancing(lambda asked: answered("hi", tried)) as up:
         plain = run("--connect", up.address, "-v", "hello")[1]
         as_json = run("--connect", up.address, "-v", "--json", "1")[1]

@@ -144,7 +144,7 @@ class FaultyTraffic:
                 case ev.Kill(worker):
                     del self._processes[worker]
                     self._start_successor(worker)
-                case ev.Replace(worker) | ev.Spoilt(worker):
+                case ev.Replace(worker) | ev.WorkerFailing(worker):
                     self._start_successor(worker)
 
     def _start_successor(self, worker: ev.WorkerId) -> None:

@@ -10,6 +10,7 @@ from balancer.core.events import (
     Action,
     Answer,
     AskIdle,
+    AttemptFailed,
     Batching,
     BatchReplied,
     Cancel,
@@ -19,7 +20,7 @@ from balancer.core.events import (
     Continue,
     Ejected,
     Event,
-    FailedTry,
+    FailedAttempt,
     Forget,
     Forward,
     ForwardBatch,
@@ -35,11 +36,10 @@ from balancer.core.events import (
     RequestArrived,
     RequestId,
     SlotAdded,
-    Spoilt,
     StartWorker,
     StopWorker,
-    TryFailed,
     WorkerConnected,
+    WorkerFailing,
     WorkerId,
     WorkerLost,
     WorkerReady,
@@ -93,11 +93,11 @@ class Story:
         for event in events:
             self.actions += self.core.step(event, now)
         self.actions += self.core.expire(now)
-        return [say(action) for action in self.actions if not isinstance(action, TryFailed)]
+        return [say(action) for action in self.actions if not isinstance(action, AttemptFailed)]
 
-    def failed_tries(self) -> list[TryFailed]:
+    def failed_tries(self) -> list[AttemptFailed]:
         """The tries that failed in the latest ``at``."""
-        return [action for action in self.actions if isinstance(action, TryFailed)]
+        return [action for action in self.actions if isinstance(action, AttemptFailed)]
 
     def refusal(self) -> Refuse:
         """The one refusal of the latest ``at``."""
@@ -140,7 +140,7 @@ def say(action: Action) -> str:
             return f"cancel {request} in {_name(worker)}"
         case Replace(worker):
             return f"replace {_name(worker)}"
-        case Spoilt(worker, errors):
+        case WorkerFailing(worker, errors):
             return f"{_name(worker)} spoilt after {errors} errors"
         case Released(worker):
             return f"{_name(worker)} released"
@@ -156,7 +156,7 @@ def say(action: Action) -> str:
             return f"{_name(worker)} readmitted"
         case ReplyDropped(worker, request):
             return f"reply of {_name(worker)} to {request} dropped"
-        case TryFailed(worker, request, _, why):
+        case AttemptFailed(worker, request, _, why):
             return f"{request} failed at {_name(worker)}: {why}"
 
 
@@ -170,7 +170,7 @@ def _name(worker: WorkerId) -> str:
     return worker.slot if worker.incarnation == 1 else f"{worker.slot}#{worker.incarnation}"
 
 
-def _after(attempts: int, tried: tuple[FailedTry, ...]) -> str:
+def _after(attempts: int, tried: tuple[FailedAttempt, ...]) -> str:
     if not tried:
         return ""
     count = f"{attempts} attempt" + "s" * (attempts != 1)

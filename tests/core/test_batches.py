@@ -50,7 +50,7 @@ def test_a_worker_that_becomes_free_gets_those_that_wait_in_one_message(batching
     follows(story, request(1), request(2), request(3))
     assert follows(story, answer("a")) == ["101 <- 200 from a", "1, 2, 3 -> a together"]
     (batch,) = (action for action in story.actions if isinstance(action, ForwardBatch))
-    assert [one.attempt for one in batch.tries] == [1, 1, 1]
+    assert [one.attempt for one in batch.forwards] == [1, 1, 1]
     assert follows(story, replies("a", A, A, A)) == [
         "1 <- 200 from a",
         "2 <- 200 from a",
@@ -93,7 +93,7 @@ def test_a_distant_worker_that_reports_quick_work_gets_batches() -> None:
         if not asked(story):
             break
     (batch,) = (action for action in story.actions if isinstance(action, ForwardBatch))
-    assert len(batch.tries) > 2
+    assert len(batch.forwards) > 2
 
 
 def test_a_reported_duration_above_the_elapsed_time_does_not_stop_batches() -> None:
@@ -141,7 +141,11 @@ def test_a_sample_without_a_reported_duration_counts_its_elapsed_time() -> None:
         arrived = [request(1000 + number + place) for place in range(4)]
         story.at(story.now, RequestsArrived(tuple(arrived)))
         while story.core.open_requests:
-            held = {m.slot: len(m.held.requests) for m in story.core.pools.members() if m.held}
+            held = {
+                m.slot: len(m.assignment.requests)
+                for m in story.core.pools.workers()
+                if m.assignment
+            }
             errors = [replies(s, *[A] * n) if n > 1 else answer(s) for s, n in held.items()]
             story.at(story.now + 0.1, *errors)
     assert story.core.pools.order[0].service.fit(0.001) == 1

@@ -7,7 +7,7 @@ from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
 from balancer.core.events import Reconfigured
 from balancer.core.pools.pool import Pool
-from balancer.core.time_limits import Terms
+from balancer.core.time_limits import AttemptLimits
 from tests.core.story import POOL, START, Story, answer, request
 
 
@@ -40,6 +40,6 @@ def test_an_attempt_that_runs_during_a_reload_keeps_the_old_limits_until_it_ends
     story = Story("a", deadline_s=10.0)
     story.at(START, request(1), request(2))
     story.at(START, Reconfigured(Limits(deadline_s=20.0), (POOL,)))
-    assert holders_of_limits(story) == [(Terms, 10.0), (CoreState, 20.0), (Pool, 20.0)]
+    assert holders_of_limits(story) == [(AttemptLimits, 10.0), (CoreState, 20.0), (Pool, 20.0)]
     story.at(START, answer("a"), answer("a"))
     assert holders_of_limits(story) == [(CoreState, 20.0), (Pool, 20.0)]

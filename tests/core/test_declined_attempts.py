@@ -39,4 +39,4 @@ def test_a_batch_has_the_number_of_each_request() -> None:
     assert story.at(1000.0, answer("a")) == ["1 <- 200 from a", "3, 4 -> a together"]
     story.at(1000.0, replies("a", Outcome.EMPTY, Outcome.EMPTY), answer("b"))
     (batch,) = (action for action in story.actions if isinstance(action, ForwardBatch))
-    assert [(one.request, one.declined) for one in batch.tries] == [(3, 1), (4, 1)]
+    assert [(one.request, one.declined) for one in batch.forwards] == [(3, 1), (4, 1)]

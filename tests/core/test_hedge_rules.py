@@ -9,7 +9,7 @@ from balancer.core.timers import Timers
 
 def count_tries(rules: HedgeRules, count: int) -> None:
     for _ in range(count):
-        rules.begin_try("pool", 1000.0, Timers(()))
+        rules.begin_attempt("pool", 1000.0, Timers(()))
 
 
 def hedges_left(rules: HedgeRules) -> int:

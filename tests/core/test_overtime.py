@@ -273,5 +273,5 @@ def test_a_worker_of_a_new_slot_is_waited_for_by_those_that_wait_already() -> No
 def test_a_worker_that_died_is_waited_for_as_long_as_the_request_lives() -> None:
     story = Story("a")
     story.at(1000.0, request(1))
-    assert story.at(1001.0, WorkerLost(story.core.pools.current("a").worker)) == []  # type: ignore[union-attr]
+    assert story.at(1001.0, WorkerLost(story.core.pools.current("a").id)) == []  # type: ignore[union-attr]
     assert story.at(1025.0, *comes_up("a#2")) == ["1 -> a#2 (attempt 2)"]

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from balancer.core.events import Event, SlotAdded, WorkerId
-from balancer.core.pools.pool import Member, Pools
+from balancer.core.pools.pool import Pools, Worker
 from balancer.core.pools.worker_states import WORKER_TRANSITIONS, Signal, State
 from tests.core.story import (
     Story,
@@ -47,21 +47,21 @@ def pools_of(*slots: str) -> Pools:
     return pools
 
 
-def up(pools: Pools, slot: str) -> Member:
-    member = pools.find_slot_for(WorkerId(slot, 1))
-    assert member is not None
-    pools.fill(member, WorkerId(slot, 1))
-    pools.move(member, Signal.CONNECTED)
-    pools.move(member, Signal.READY)
-    return member
+def up(pools: Pools, slot: str) -> Worker:
+    worker = pools.find_slot_for(WorkerId(slot, 1))
+    assert worker is not None
+    pools.fill(worker, WorkerId(slot, 1))
+    pools.move(worker, Signal.CONNECTED)
+    pools.move(worker, Signal.READY)
+    return worker
 
 
 def test_a_move_without_a_row_in_the_table_raises() -> None:
     pools = pools_of("a")
-    member = up(pools, "a")
+    worker = up(pools, "a")
     for signal in (Signal.CONNECTED, Signal.READY, Signal.REPLIED, Signal.TIMED_OUT):
         with pytest.raises(KeyError):
-            pools.move(member, signal)
+            pools.move(worker, signal)
 
 
 def test_a_pool_knows_who_became_idle_last_and_how_many_serve() -> None:
@@ -83,41 +83,41 @@ def test_a_pool_knows_who_became_idle_last_and_how_many_serve() -> None:
 def test_a_worker_is_found_by_its_incarnation_alone() -> None:
     pools = pools_of("a")
     assert pools.find(WorkerId("a", 0)) is None
-    member = up(pools, "a")
-    assert pools.find(WorkerId("a", 1)) is member
+    worker = up(pools, "a")
+    assert pools.find(WorkerId("a", 1)) is worker
     assert pools.find(WorkerId("a", 2)) is None
     assert pools.find(WorkerId("b", 1)) is None
-    pools.move(member, Signal.LOST)
+    pools.move(worker, Signal.LOST)
     assert pools.find(WorkerId("a", 1)) is None
 
 
 def test_only_a_newer_incarnation_finds_its_slot_open() -> None:
     pools = pools_of("a")
-    member = up(pools, "a")
+    worker = up(pools, "a")
     assert pools.find_slot_for(WorkerId("a", 1)) is None
-    assert pools.find_slot_for(WorkerId("a", 2)) is member
+    assert pools.find_slot_for(WorkerId("a", 2)) is worker
     assert pools.find_slot_for(WorkerId("b", 2)) is None
-    pools.add_beside(WorkerId("a", 3), member)
+    pools.add_successor(WorkerId("a", 3), worker)
     assert pools.find_slot_for(WorkerId("a", 3)) is None
-    assert pools.find_slot_for(WorkerId("a", 4)) is member
+    assert pools.find_slot_for(WorkerId("a", 4)) is worker
 
 
 def test_a_removed_slot_is_out_of_every_count() -> None:
     pools = pools_of("a", "b")
-    member = up(pools, "a")
-    assert pools.remove("a") == [member]
+    worker = up(pools, "a")
+    assert pools.remove("a") == [worker]
     assert pools.remove("a") == []
-    pools.move(member, Signal.LOST)
+    pools.move(worker, Signal.LOST)
     (pool,) = pools
-    assert (list(pool.idle), list(pool.members), pool.serving) == ([], ["b"], 0)
-    assert [member.slot for member in pools.members()] == ["b"]
+    assert (list(pool.idle), list(pool.workers), pool.serving) == ([], ["b"], 0)
+    assert [worker.slot for worker in pools.workers()] == ["b"]
 
 
 def test_adding_a_slot_twice_keeps_the_worker_in_it() -> None:
     pools = pools_of("a")
-    member = up(pools, "a")
+    worker = up(pools, "a")
     pools.add("a", "echo")
-    assert pools.find(WorkerId("a", 1)) is member
+    assert pools.find(WorkerId("a", 1)) is worker
 
 
 def test_pools_keep_their_configured_order() -> None:
@@ -333,7 +333,7 @@ def test_a_successor_that_takes_over_is_among_the_unavailable_at_once() -> None:
     assert older is not None
     pools.fill(older, WorkerId("a-1", 1))
     pools.move(older, Signal.CONNECTED)
-    successor = pools.add_beside(WorkerId("a-1", 2), older)
+    successor = pools.add_successor(WorkerId("a-1", 2), older)
     pools.move(successor, Signal.CONNECTED)
     pools.move(older, Signal.LOST)
     assert older.pool.unavailable().down == (older,)

@@ -59,7 +59,7 @@ def test_only_the_pool_with_a_batch_max_gets_batches() -> None:
     story = Story(pools={"x": "a", "y": "b"}, settings=settings, batching=Batching.WHOLE)
     assert story.at(START, request(1, route="x"), request(2, route="y")) == ["2 -> b (attempt 1)"]
     story.at(START, request(3, route="x"))
-    assert [one.request for one in story.actions[-1].tries] == [1, 3]
+    assert [one.request for one in story.actions[-1].forwards] == [1, 3]
 
 
 def test_a_reload_changes_the_limits_of_a_pool_for_new_attempts() -> None:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from balancer.core.events import Event, RequestId, Why, WorkerId
+from balancer.core.events import AttemptFailure, Event, RequestId, WorkerId
 from balancer.core.requests.failed_attempts import record_failure
 from balancer.core.requests.request_lifecycle import TRANSITIONS, Phase, Request, Step
 from tests.core.story import (
@@ -45,7 +45,7 @@ def new_request(*, once: bool = False) -> Request:
 
 def test_a_move_without_a_row_in_the_table_raises() -> None:
     with pytest.raises(KeyError):
-        new_request().move(Step.TRY_FAILED)
+        new_request().move(Step.ATTEMPT_FAILED)
     over = new_request()
     over.move(Step.REFUSED)
     with pytest.raises(KeyError):
@@ -55,15 +55,15 @@ def test_a_move_without_a_row_in_the_table_raises() -> None:
 @pytest.mark.parametrize(
     ("why", "strikes", "may_have_run", "excluded", "is_final"),
     [
-        (Why.UNDELIVERED, 0, False, set(), False),
-        (Why.EMPTY, 0, False, {"a"}, False),
-        (Why.GARBLED, 0, True, {"a"}, True),
-        (Why.TIMEOUT, 1, True, {"a"}, True),
-        (Why.DIED, 1, True, set(), True),
+        (AttemptFailure.UNDELIVERED, 0, False, set(), False),
+        (AttemptFailure.EMPTY, 0, False, {"a"}, False),
+        (AttemptFailure.GARBLED, 0, True, {"a"}, True),
+        (AttemptFailure.TIMEOUT, 1, True, {"a"}, True),
+        (AttemptFailure.DIED, 1, True, set(), True),
     ],
 )
 def test_what_a_failed_try_means_for_a_request_that_may_run_once(
-    why: Why, strikes: int, may_have_run: bool, excluded: set[str], is_final: bool
+    why: AttemptFailure, strikes: int, may_have_run: bool, excluded: set[str], is_final: bool
 ) -> None:
     one = new_request(once=True)
     one.begin_attempt(WorkerId("a", 1), 1.0, False)
@@ -81,10 +81,10 @@ def test_what_a_failed_try_means_for_a_request_that_may_run_once(
 def test_an_ordinary_request_is_never_final() -> None:
     one = new_request()
     one.begin_attempt(WorkerId("a", 1), 1.0, False)
-    for why in Why:
+    for why in AttemptFailure:
         record_failure(one, WorkerId("a", 1), why, 0.5)
     assert not one.placement.is_final
-    assert [failed.why for failed in one.history.tried] == list(Why)
+    assert [failed.why for failed in one.history.tried] == list(AttemptFailure)
     assert one.id == RequestId(1)
 
 
@@ -215,6 +215,6 @@ def test_a_worker_is_named_by_its_slot_in_what_the_client_reads() -> None:
     story.at(1000.0, dies("a"), *comes_up("a#2"), request(1))
     story.at(1000.25, empty("a#2"))
     (failed,) = story.refusal().tried
-    assert (failed.worker, failed.why, failed.took_s) == ("a", Why.EMPTY, 0.25)
+    assert (failed.worker, failed.why, failed.took_s) == ("a", AttemptFailure.EMPTY, 0.25)
     (noted,) = story.failed_tries()
     assert (noted.worker, noted.attempt, noted.took_s) == (worker_id("a#2"), 1, 0.25)

@@ -5,6 +5,7 @@ import sys
 import pytest
 
 from balancer.core.events import (
+    AttemptFailure,
     ClientId,
     DrainStarted,
     Event,
@@ -16,7 +17,6 @@ from balancer.core.events import (
     RequestArrived,
     RequestId,
     RequestUnreadable,
-    Why,
     WorkerId,
 )
 from tests.core.story import (
@@ -125,7 +125,7 @@ def test_a_failed_try_moves_to_the_next_worker_at_once(why: str) -> None:
     assert story.at(1000.25, FAILURES[why]) == ["1 -> b (attempt 2)"]
     (failed,) = story.failed_tries()
     found = (failed.worker, failed.request, failed.attempt, failed.why, failed.took_s)
-    assert found == (WorkerId("a", 1), 1, 1, Why(why), 0.25)
+    assert found == (WorkerId("a", 1), 1, 1, AttemptFailure(why), 0.25)
     assert story.at(1000.5, answer("b")) == [f"1 <- 200 from b after 2 attempts; a {why}"]
 
 

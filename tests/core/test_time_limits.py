@@ -1,14 +1,14 @@
 """How long a pool remembers its longest job. ``tests/docs`` has the instants of each kind."""
 
 from balancer.core.default_limits import Limits
-from balancer.core.time_limits import LONG_MEMORY_S, LongestJob, Terms
+from balancer.core.time_limits import LONG_MEMORY_S, AttemptLimits, LongestJob
 
 
 def after_jobs(*jobs: tuple[float, float]) -> LongestJob:
     """Each job is its duration and its end."""
     memory = LongestJob()
     for took_s, now in jobs:
-        memory.record(Terms(Limits(), now - took_s, now + 1, took_s + 1), now)
+        memory.record(AttemptLimits(Limits(), now - took_s, now + 1, took_s + 1), now)
     return memory
 
 

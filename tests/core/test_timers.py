@@ -3,8 +3,8 @@
 import gc
 import tracemalloc
 
-from balancer.core.events import DeadlinePassed, RequestId, TryTimedOut, WorkerId
-from balancer.core.timers import Alarm, Timers
+from balancer.core.events import AttemptTimedOut, DeadlinePassed, RequestId, WorkerId
+from balancer.core.timers import Timer, Timers
 
 
 def event(number: int) -> DeadlinePassed:
@@ -78,7 +78,7 @@ def test_a_hundred_thousand_cancelled_alarms_leave_nothing_behind() -> None:
 
 def alarms_alive() -> int:
     gc.collect()
-    return sum(type(thing) is Alarm for thing in gc.get_objects())
+    return sum(type(thing) is Timer for thing in gc.get_objects())
 
 
 def test_removing_cancelled_timers_keeps_the_others_in_order() -> None:
@@ -108,7 +108,7 @@ def test_a_deadline_comes_out_if_its_request_is_open_then() -> None:
 
 def test_deadlines_and_alarms_come_out_in_one_order_and_deadlines_first() -> None:
     deadlines = Timers({RequestId(1), RequestId(3)})
-    tried_in_vain = TryTimedOut(WorkerId("a", 1))
+    tried_in_vain = AttemptTimedOut(WorkerId("a", 1))
     deadlines.set(1003.0, tried_in_vain)
     deadlines.set(1002.0, tried_in_vain)
     deadlines.set_deadline(RequestId(3), 1003.0)

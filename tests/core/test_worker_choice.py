@@ -6,7 +6,7 @@ from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, Outcome, Reconfigured, SlotAdded
 from balancer.core.pool_settings import Policy, PoolSettings
-from balancer.core.pools.pool import Member, Pool, Pools
+from balancer.core.pools.pool import Pool, Pools, Worker
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.retry_budget import RetryBudget
 from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
@@ -34,8 +34,8 @@ def choice_in(story: Story, *excluded: str, is_final: bool = False) -> str:
     one.placement.excluded = frozenset(excluded)
     one.placement.is_final = is_final
     match choose(one):
-        case Member() as member:
-            return f"try {member.slot}"
+        case Worker() as worker:
+            return f"try {worker.slot}"
         case AwaitWorker(is_alive):
             return "wait for the overdue" if is_alive else "wait for the dead"
         case Pool() as pool:
@@ -76,11 +76,11 @@ def test_the_unavailable_workers_of_a_pool_are_cached() -> None:
     story = Story("-a", "-b")
     (pool,) = story.core.pools
     unavailable = pool.unavailable()
-    assert [member.slot for member in unavailable.down] == ["a", "b"]
+    assert [worker.slot for worker in unavailable.down] == ["a", "b"]
     story.at(1000.0, request(1), request(2))
     assert pool.unavailable() is unavailable
     story.at(1000.0, connects("a"))
-    assert [member.slot for member in pool.unavailable().unresponsive] == ["a"]
+    assert [worker.slot for worker in pool.unavailable().unresponsive] == ["a"]
 
 
 def test_the_last_resort_is_an_ejected_worker_of_the_first_pool() -> None:
@@ -267,7 +267,7 @@ def test_a_forwarded_request_is_not_caught_by_its_old_grace() -> None:
 def test_the_budget_is_a_share_of_first_tries_plus_some_for_each_worker() -> None:
     budget = budget_of(0.2, 1, 10)
     for _ in range(10):
-        budget.record_first_tries(1000.0, 1)
+        budget.record_first_attempts(1000.0, 1)
     assert [budget.spend(1000.5, 1) for _ in range(4)] == [True, True, True, False]
 
 
@@ -285,9 +285,9 @@ def test_the_window_of_the_budget_slides() -> None:
 
 def test_first_tries_leave_the_window_too() -> None:
     budget = budget_of(1.0, 0, 10)
-    budget.record_first_tries(1000.0, 1)
+    budget.record_first_attempts(1000.0, 1)
     assert not budget.spend(1010.0, 1)
-    budget.record_first_tries(1011.0, 1)
+    budget.record_first_attempts(1011.0, 1)
     assert budget.spend(1020.9, 1)
 
 

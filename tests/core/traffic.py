@@ -111,7 +111,7 @@ class Traffic:
                 job.status, job.ended_at, job.refusal = ev.STATUS[reason], now, action
                 if reason is ev.Reason.DEADLINE and not self._is_upset:
                     self._is_upset, self.upsets = True, self.upsets + 1
-            case ev.Spoilt(worker, is_repeat=False):
+            case ev.WorkerFailing(worker, is_repeat=False):
                 self.spoilt.append(worker)
                 successor = self._next_worker(worker.slot)
                 self._at(now + 10, connects(successor, beside_older=True))

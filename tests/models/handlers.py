@@ -23,11 +23,11 @@ class Exclusive:
         except OSError:
             (folder / "taken").touch()
             raise
-        self._is_spoilt = False
+        self._has_asked_for_replacement = False
 
     def __call__(self, request):
-        self._is_spoilt |= request.get("spoil", False)
-        if self._is_spoilt:
+        self._has_asked_for_replacement |= request.get("spoil", False)
+        if self._has_asked_for_replacement:
             raise RuntimeError("spoilt")
         return work(request)
 

@@ -6,7 +6,7 @@ BATCHES: dict[str, Slips] = {
     "scheduling/batches.py": {
         "who must go alone is taken along": ("            or other.placement.must_run_alone\n", ""),
         "who must go alone takes others along": (" or first.placement.must_run_alone:\n", ":\n"),
-        "whoever is there gets a batch": ("member.batching is _NONE or ", ""),
+        "whoever is there gets a batch": ("worker.batching is Batching.NONE or ", ""),
         "a batch may hold one more": ("len(found) + 1 >= most", "len(found) >= most"),
         "the bytes of a batch are not counted": (
             "        size_bytes += other.arrival.size_bytes\n",
@@ -46,8 +46,8 @@ BATCHES: dict[str, Slips] = {
             ":",
         ),
         "who takes one after another is waited for": (
-            "is_open = member.batching is _WHOLE",
-            "is_open = member.batching is not _NONE",
+            "is_open = (\n            worker.batching is Batching.WHOLE",
+            "is_open = (\n            worker.batching is not Batching.NONE",
         ),
         "a full batch is waited for": (" and self._queue.count_in(pool) < limits.batch_max", ""),
         "who must go alone waits for company": (
@@ -68,8 +68,8 @@ BATCHES: dict[str, Slips] = {
     "scheduling/attempts.py": {
         "a batch is over with its first deadline": ("max(requests, key=", "min(requests, key="),
         "company is forgotten": (
-            "worker, now, is_batch)",
-            "worker, now, request is not requests[0])",
+            "worker_id, now, is_batch)",
+            "worker_id, now, request is not requests[0])",
         ),
     },
     "scheduling/scheduler.py": {
@@ -87,12 +87,12 @@ BATCHES: dict[str, Slips] = {
     },
     "requests/failed_attempts.py": {
         "a death in company is a strike": (
-            "is_strike = is_to_blame and why in STRIKES",
-            "is_strike = why in STRIKES",
+            "is_strike = is_to_blame and failure in STRIKES",
+            "is_strike = failure in STRIKES",
         ),
         "a timeout in company makes a suspect": (
-            "(is_to_blame and why is Why.TIMEOUT)",
-            "why is Why.TIMEOUT",
+            "(is_to_blame and failure is AttemptFailure.TIMEOUT)",
+            "failure is AttemptFailure.TIMEOUT",
         ),
         "a timeout in company excludes the slot": (
             "(is_to_blame and not history.overrun)",
@@ -105,38 +105,38 @@ BATCHES: dict[str, Slips] = {
     },
     "outcomes/workers.py": {
         "a worker killed with a batch is said to have one request": (
-            "        requests = held.requests if held is not None else ()\n",
-            "        requests = held.requests[:1] if held is not None else ()\n",
+            "        requests = assignment.requests if assignment is not None else ()\n",
+            "        requests = assignment.requests[:1] if assignment is not None else ()\n",
         ),
         "only the first of a batch that fails goes on": (
-            "self._requests.open_of(held):\n            if member.worker in",
-            "self._requests.open_of(held)[:1]:\n            if member.worker in",
+            "self._requests.open_of(assignment):\n            if worker.id in",
+            "self._requests.open_of(assignment)[:1]:\n            if worker.id in",
         ),
         "a batch that fails comes back last first": (
-            "self._requests.open_of(held):\n            if member.worker in",
-            "self._requests.open_of(held)[::-1]:\n            if member.worker in",
+            "self._requests.open_of(assignment):\n            if worker.id in",
+            "self._requests.open_of(assignment)[::-1]:\n            if worker.id in",
         ),
         "a worker says anew what it does with a batch": (
-            "        if member is None or member.state is not State.CONNECTING:\n"
+            "        if worker is None or worker.state is not State.CONNECTING:\n"
             "            return\n"
-            "        self._core.timers.cancel(member.alarm)\n"
-            "        member.alarm = None\n",
-            "        if member is not None:\n"
-            "            member.batching = event.batching\n"
-            "        if member is None or member.state is not State.CONNECTING:\n"
+            "        self._core.timers.cancel(worker.timer)\n"
+            "        worker.timer = None\n",
+            "        if worker is not None:\n"
+            "            worker.batching = event.batching\n"
+            "        if worker is None or worker.state is not State.CONNECTING:\n"
             "            return\n"
-            "        self._core.timers.cancel(member.alarm)\n"
-            "        member.alarm = None\n",
+            "        self._core.timers.cancel(worker.timer)\n"
+            "        worker.timer = None\n",
         ),
     },
     "outcomes/replies.py": {
         "a wrong number of replies is accepted": (
-            "        if len(replies) != len(held.requests):\n",
-            "        if len(replies) < len(held.requests):\n",
+            "        if len(replies) != len(assignment.requests):\n",
+            "        if len(replies) < len(assignment.requests):\n",
         ),
         "replies that are missing leave their requests open": (
-            "            replies = (_GARBLED,) * len(held.requests)\n",
-            "            replies = (_GARBLED,) * min(len(replies), len(held.requests))\n",
+            "            replies = (_GARBLED,) * len(assignment.requests)\n",
+            "            replies = (_GARBLED,) * min(len(replies), len(assignment.requests))\n",
         ),
     },
     "pools/batch_budget.py": {
@@ -144,8 +144,8 @@ BATCHES: dict[str, Slips] = {
     },
     "dispatcher.py": {
         "the end of a wait for company is told to one worker": (
-            "            self._scheduler.serve(member, now)\n",
-            "            self._scheduler.serve(member, now)\n            return\n",
+            "            self._scheduler.serve(worker, now)\n",
+            "            self._scheduler.serve(worker, now)\n            return\n",
         ),
     },
 }

@@ -5,27 +5,27 @@ from tests.mutants.table_of_requests import Slips
 FAILING_WORKERS: dict[str, Slips] = {
     "health/failing_workers.py": {
         "a success does not end the probation": (
-            "streaks.pop(member, None)",
-            "streaks.get(member)",
+            "streaks.pop(worker, None)",
+            "streaks.get(worker)",
         ),
-        "a spoilt worker is never reported": ("and not was_spoilt:", "and was_spoilt:"),
+        "a spoilt worker is never reported": ("and not was_failing:", "and was_failing:"),
         "a replacement that fails in the same way is replaced": (
-            "is_repeat = member.slot in pool.replaced_slots",
+            "is_repeat = worker.slot in pool.replaced_slots",
             "is_repeat = False",
         ),
         "a worker is paused although all others fail": (
-            " and _has_healthy_worker(member.pool):",
+            " and _has_healthy_worker(worker.pool):",
             ":",
         ),
         "a pause outlasts its round": (
-            "if not streak.passes_left and _is_paused(member):",
+            "if not streak.passes_left and _is_paused(worker):",
             "if streak.passes_left < 0:",
         ),
         "two spoilt workers excuse each other": (" and not streak.is_test_due:", ":"),
         "a pause outlasts one ejection": ("min(grown_s, self._ejection_s)", "1e3 * grown_s"),
         "beside busy workers no error is a test": ("streak.passes_left = 0 ", "pass "),
         "beside an idle worker each error is a test": (
-            "pool.idle.keys() <= {member.slot} and ",
+            "pool.idle.keys() <= {worker.slot} and ",
             "",
         ),
         "the first pause is a whole ejection": (

@@ -17,8 +17,8 @@ HEDGES: dict[str, Slips] = {
             "        if idle is None:\n",
         ),
         "a request is hedged in half the time": (
-            "            due_at = _started_at(member) + rules.after_s\n",
-            "            due_at = _started_at(member) + rules.after_s / 2\n",
+            "            due_at = _started_at(worker) + rules.after_s\n",
+            "            due_at = _started_at(worker) + rules.after_s / 2\n",
         ),
         "the next slow request is forgotten": (
             "            rules.watch(due_at, pool.name, self._core.timers)\n",
@@ -26,7 +26,7 @@ HEDGES: dict[str, Slips] = {
         ),
         "a new configuration leaves hedging as it was": (
             "            if pool.hedge_rules is not None:\n"
-            "                self._core.timers.cancel(pool.hedge_rules.alarm)\n"
+            "                self._core.timers.cancel(pool.hedge_rules.timer)\n"
             "                pool.hedge_rules = None\n",
             "            if pool.hedge_rules is not None:\n                continue\n",
         ),
@@ -37,8 +37,8 @@ HEDGES: dict[str, Slips] = {
         ),
         "a request that has killed a worker is hedged": (" or request.suspicion.strikes > 0", ""),
         "a third worker gets a slow request": (
-            "not request.runs.overdue and all(one.why is not Why.HEDGED for one in history.tried)",
-            "not request.runs.overdue",
+            "one.why is not AttemptFailure.HEDGED for one in history.tried",
+            "True for one in history.tried",
         ),
     },
     "pools/hedge_rules.py": {
@@ -48,14 +48,14 @@ HEDGES: dict[str, Slips] = {
         ),
         "every second request is slow": ("* 95 // 100", "* 50 // 100"),
         "a long alarm hides the next slow request": (
-            "(self.alarm is None or self.alarm.when > due_at)",
-            "self.alarm is None",
+            "(self.timer is None or self.timer.when > due_at)",
+            "self.timer is None",
         ),
     },
     "requests/failed_attempts.py": {
         "the second worker is forgotten when the first fails": (
             "    runs.end_current()\n",
-            "    runs.beside = None\n    runs.end_current()\n",
+            "    runs.other_attempt = None\n    runs.end_current()\n",
         ),
     },
     "requests/request_parts.py": {
@@ -64,7 +64,7 @@ HEDGES: dict[str, Slips] = {
             "",
         ),
     },
-    "outcomes/failover_and_retry.py": {
+    "outcomes/failover.py": {
         "a third worker is asked when one of two has failed": (
             "        if request.runs.worker is None:\n            self._fail_over(",
             "        self._fail_over(",

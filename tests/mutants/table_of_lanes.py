@@ -24,7 +24,7 @@ LANES: dict[str, Slips] = {
             "is State.DRAINING:",
         ),
         "lanes: a full process is idle after a pause": (
-            "elif state is _IDLE and member.lanes is not None:",
+            "elif state is State.IDLE and worker.lanes is not None:",
             "elif False:",
         ),
         "lanes: one late lane has its process replaced": (
@@ -37,7 +37,7 @@ LANES: dict[str, Slips] = {
     },
     "scheduling/own_process.py": {
         "lanes: a suspect does not wait for the process to be empty": (
-            " or len(member.at_work()) > _count_late(member)",
+            " or len(worker.at_work()) > _count_late(worker)",
             "",
         ),
         "lanes: a known cause joins a late request": ("0 if request.suspicion.is_proven else ", ""),
@@ -47,7 +47,7 @@ LANES: dict[str, Slips] = {
             "update_room(before)",
         ),
         "lanes: a process is given back while its suspect runs": (
-            "if member not in self.running.values():",
+            "if worker not in self.running.values():",
             "if True:",
         ),
         "lanes: the fullest process is reserved": (
@@ -70,19 +70,19 @@ LANES: dict[str, Slips] = {
     },
     "outcomes/workers.py": {
         "lanes: a timeout kills the process": (
-            "        if member.is_lane:\n            order =",
-            "        member = member.process\n        if member.is_lane:\n            order =",
+            "        if worker.is_lane:\n            order =",
+            "        worker = worker.process\n        if worker.is_lane:\n            order =",
         ),
         "lanes: a death fails only the first lane": (
-            "for lane in member.at_work():\n            its_why",
-            "for lane in member.at_work()[:1]:\n            its_why",
+            "for lane in worker.at_work():\n            its_failure",
+            "for lane in worker.at_work()[:1]:\n            its_failure",
         ),
         "lanes: one lane that was not reached stands for all": (
-            "if lane.worker.lane in undelivered else",
+            "if lane.id.lane in undelivered else",
             "if undelivered else",
         ),
         "lanes: a shared death after the timeout is a strike": (
-            "member.state is State.DOWN and member.process.load > 1",
+            "worker.state is State.DOWN and worker.process.load > 1",
             "False",
         ),
         "lanes: free lanes outlive their process": (
@@ -94,24 +94,24 @@ LANES: dict[str, Slips] = {
             "0.0",
         ),
         "lanes: a process is replaced again and again": (
-            "DRAINING or member.is_replaced:",
-            "DRAINING or held.is_replaced:",
+            "DRAINING or worker.is_replaced:",
+            "DRAINING or assignment.is_replaced:",
         ),
     },
     "outcomes/lane_faults.py": {
-        "lanes: a blocked process is never killed": ("if member.can_be_killed:  #", "if False:  #"),
+        "lanes: a blocked process is never killed": ("if worker.can_be_killed:  #", "if False:  #"),
         "lanes: a loop that runs again is killed": (
-            "        self._core.timers.cancel(member.alarm)\n        member.lanes.is_blocked",
-            "        member.lanes.is_blocked",
+            "        self._core.timers.cancel(worker.timer)\n        worker.lanes.is_blocked",
+            "        worker.lanes.is_blocked",
         ),
         "lanes: a loop that runs again gets nothing": (
-            "        self._core.pools.update_room(member)\n",
+            "        self._core.pools.update_room(worker)\n",
             "",
         ),
         "lanes: the blocker moves on with its neighbours": ("lane is not lanes.blocker and ", ""),
         "lanes: all move on if the blocker is unknown": (
-            "member.at_work() if lanes.blocker is not None else ():",
-            "member.at_work():",
+            "worker.at_work() if lanes.blocker is not None else ():",
+            "worker.at_work():",
         ),
         "lanes: a request marked once leaves a blocked loop": ("may_run_twice and req", "req"),
         "lanes: a thread is killed with its neighbours": (
@@ -123,7 +123,7 @@ LANES: dict[str, Slips] = {
             "not",
         ),
         "lanes: a thread is looked at only once": (
-            "            lane.try_alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)\n",
+            "            lane.attempt_timer = self._core.timers.set(now + LOOK_AGAIN_S, event)\n",
             "",
         ),
         "lanes: a process with a stuck thread is not replaced": (
@@ -131,7 +131,7 @@ LANES: dict[str, Slips] = {
             "pass",
         ),
     },
-    "outcomes/failover_and_retry.py": {
+    "outcomes/failover.py": {
         "lanes: a second run goes to the process of the first": (
             "request.placement.excluded |= {lane.slot}",
             "pass",
@@ -143,8 +143,8 @@ LANES: dict[str, Slips] = {
         "lanes: a shared death is a strike": ("was_shared = is_shared", "was_shared = False"),
         "lanes: a death alone is no strike": ("len(lanes.running) > 1 and", "True and"),
         "lanes: a timeout behind a blocked loop is a strike": (
-            "why is Why.DIED or is_blocked",
-            "why is Why.DIED",
+            "failure is AttemptFailure.DIED or is_blocked",
+            "failure is AttemptFailure.DIED",
         ),
         "lanes: an unknown blocker makes no suspects": (
             "lanes.blocker in (None, lane)",
@@ -161,7 +161,7 @@ LANES: dict[str, Slips] = {
     },
     "outcomes/replies.py": {
         "lanes: the reply of a cancelled lane counts": (
-            "if member.state is _CANCELLED:",
+            "if worker.state is State.CANCELLED:",
             "if False:",
         ),
         "lanes: a closing process excludes its slot": ("lanes.is_closing or ", ""),
@@ -172,32 +172,33 @@ LANES: dict[str, Slips] = {
     },
     "health/failing_workers.py": {
         "lanes: a retired process is put on probation": (
-            "member.state in LEAVING",
-            "member.state is State.DOWN",
+            "worker.state in LEAVING",
+            "worker.state is State.DOWN",
         ),
     },
     "health/worker_ejection.py": {
         "lanes: a hang counts against the lane": (
-            "return\n    member.bad_tries += 1",
-            "return\n    holder.bad_tries += 1",
+            "return\n    worker.bad_attempts += 1",
+            "return\n    holder.bad_attempts += 1",
         ),
         "lanes: a short attempt counts as a hang": (" or is_shortened:", ":"),
         "lanes: hangs beside answers count": (
-            "member.lanes.answered_at > terms.started_at or ",
+            "worker.lanes.answered_at > limits.started_at or ",
             "",
         ),
-        "lanes: a late answer is no sign of health": (" and member.lanes is None\n", "\n"),
-        "lanes: a remote process that hangs is not killed": ("member.lanes.kept or holder", "None"),
+        "lanes: a late answer is no sign of health": (" and worker.lanes is None\n", "\n"),
+        "lanes: a remote process that hangs is not killed": ("worker.lanes.kept or holder", "None"),
     },
     "outcomes/streams.py": {
         "lanes: a chunk that crosses a cancellation counts": (
-            "if member.state is State.CANCELLED:",
+            "if worker.state is State.CANCELLED:",
             "if False:",
         ),
     },
     "outcomes/timeouts.py": {
         "lanes: a blocked process is killed at once": (
-            "if any(held is None or not held.terms.may_be_silent for held in timed):",
+            "if any(assignment is None or not assignment.limits.may_be_silent for assignment "
+            "in timed):",
             "if False:",
         ),
     },

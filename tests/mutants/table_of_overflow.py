@@ -14,19 +14,19 @@ OVERFLOW: dict[str, Slips] = {
             "",
         ),
         "a request overflows to a worker that has failed it": (
-            "for member in idle if member.slot not in request.placement.excluded)",
-            "for member in idle)",
+            "for worker in idle if worker.slot not in request.placement.excluded)",
+            "for worker in idle)",
         ),
         "a pool overflows though a worker of its own is idle": (
-            "if member is not None and choose(request) is full:\n",
-            "if member is not None:\n",
+            "if worker is not None and choose(request) is full:\n",
+            "if worker is not None:\n",
         ),
     },
     "dispatcher.py": {
         "nothing overflows after an event": ("if pools.have_overflow and not", "if False and not"),
         "nothing overflows after a timeout": (
-            "if not timers.is_due_next(ev.TryTimedOut, now):",
-            "if type(event) is not ev.TryTimedOut:",
+            "if not timers.is_due_next(ev.AttemptTimedOut, now):",
+            "if type(event) is not ev.AttemptTimedOut:",
         ),
     },
     "scheduling/scheduler.py": {

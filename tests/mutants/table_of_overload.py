@@ -13,7 +13,7 @@ OVERLOAD: dict[str, Slips] = {
             "if request.history.may_have_run or waited_s",
             "if waited_s",
         ),
-        "a pool stays behind beside an idle worker": (" and pool.idle:", " and not pool.members:"),
+        "a pool stays behind beside an idle worker": (" and pool.idle:", " and not pool.workers:"),
     },
     "pools/backlog.py": {
         "a job that is too long puts its pool behind": ("<= self.share / 2 * timeout_s:", "< 0:"),

@@ -17,8 +17,8 @@ OVERTIME: dict[str, Slips] = {
     },
     "requests/failed_attempts.py": {
         "a worker that may finish is a strike": (
-            "why in STRIKES and not is_overdue",
-            "why in STRIKES",
+            "failure in STRIKES and not is_overdue",
+            "failure in STRIKES",
         ),
         "a late death is no strike": (
             "if is_alone and is_late_strike(",
@@ -29,12 +29,12 @@ OVERTIME: dict[str, Slips] = {
             "if is_late_strike(",
         ),
         "a late death rules the slot out": (
-            "excluded -= {worker.slot}  #",
-            "excluded |= {worker.slot}  #",
+            "may succeed.\n        request.placement.excluded -=",
+            "may succeed.\n        request.placement.excluded |=",
         ),
         "a late death is still called a timeout": (
-            "FailedTry(slot, Why.DIED, tried.took_s) if is_its_own",
-            "FailedTry(slot, Why.TIMEOUT, tried.took_s) if is_its_own",
+            "FailedAttempt(slot, AttemptFailure.DIED, tried.took_s) if is_its_own",
+            "FailedAttempt(slot, AttemptFailure.TIMEOUT, tried.took_s) if is_its_own",
         ),
         "work that is done is done again by a copy": (
             "if is_done or request.arrival.once:",
@@ -49,7 +49,7 @@ OVERTIME: dict[str, Slips] = {
             "request.history",
         ),
     },
-    "outcomes/failover_and_retry.py": {
+    "outcomes/failover.py": {
         "a failure after work that is done is hidden": (
             "replace(request.history, done=None)",
             "replace(request.history, may_have_run=True)",
@@ -63,8 +63,8 @@ OVERTIME: dict[str, Slips] = {
             "pass",
         ),
         "the last late death does not stop poison": (
-            "is_strike = is_late_strike(request.history, why)",
-            "is_strike = why is Why.TIMEOUT or request.history.overrun is not None",
+            "is_strike = is_late_strike(request.history, failure)",
+            "is_strike = failure is AttemptFailure.TIMEOUT or request.history.overrun is not None",
         ),
     },
     "scheduling/wait_timers.py": {
@@ -83,8 +83,8 @@ OVERTIME: dict[str, Slips] = {
             "        idle = reversed(pool.idle.values())\n",
         ),
         "the slowest is preferred": (
-            "key=lambda member: member.mean_s)",
-            "key=lambda member: -member.mean_s)",
+            "key=lambda worker: worker.mean_s)",
+            "key=lambda worker: -worker.mean_s)",
         ),
         "a slow worker is never asked again": (
             "        other.mean_s *= 0.99\n",
@@ -122,25 +122,26 @@ OVERTIME: dict[str, Slips] = {
     "outcomes/timeouts.py": {
         "a worker is killed that a client waits for": (
             "is_awaited = any(",
-            "is_awaited = not held.is_replaced and any(",
+            "is_awaited = not assignment.is_replaced and any(",
         ),
         "a late answer is waited for beyond the deadline": (
             "may_answer and now < request.deadline",
             "may_answer",
         ),
         "a second run is killed when the first has answered": (
-            "instants(held.terms, longest_s,",
-            "instants(held.terms, 0.0,",
+            "assignment.limits, longest_s,",
+            "assignment.limits, 0.0,",
         ),
     },
     "outcomes/replies.py": {
         "a request waits for a worker that has declined late": (
-            "        if worker in request.runs.overdue:\n",
-            "        if worker in request.runs.overdue and reply.outcome is not Outcome.EMPTY:\n",
+            "        if worker_id in request.runs.overdue:\n",
+            "        if worker_id in request.runs.overdue and reply.outcome is not "
+            "Outcome.EMPTY:\n",
         ),
         "work that is done late waits for the second copy": (
             "if is_done and self",
-            "if is_done and request.runs.worker == worker and self",
+            "if is_done and request.runs.worker == worker_id and self",
         ),
     },
     "time_limits.py": {
@@ -153,8 +154,8 @@ OVERTIME: dict[str, Slips] = {
             "replace_at = max(limit_at, started_at + limits.try_timeout_s) +",
         ),
         "a request with its own timeout has overtime": (
-            "return self.limits.overtime and self.own_try_timeout_s is None",
-            "return self.limits.overtime",
+            "return self.configured.overtime and self.own_try_timeout_s is None",
+            "return self.configured.overtime",
         ),
         "a try may take only as long as the longest": ("LONG_FACTOR = 2\n", "LONG_FACTOR = 1\n"),
         "the memory of a long job takes all of a request's time": (
@@ -166,15 +167,15 @@ OVERTIME: dict[str, Slips] = {
             ":",
         ),
         "a run that nobody waits for has only the time that was left": (
-            " if is_awaited else terms.timeout_s",
+            " if is_awaited else attempt.timeout_s",
             "",
         ),
     },
     "outcomes/workers.py": {
-        "a worker is replaced again and again": ("            held.is_replaced = True\n", ""),
+        "a worker is replaced again and again": ("            assignment.is_replaced = True\n", ""),
         "a retired worker is replaced": (
-            "member.state is State.DRAINING or member.is_replaced",
-            "member.is_replaced",
+            "worker.state is State.DRAINING or worker.is_replaced",
+            "worker.is_replaced",
         ),
     },
     "requests/queue.py": {

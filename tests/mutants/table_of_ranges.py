@@ -56,12 +56,12 @@ RANGES: dict[str, Slips] = {
             "max(now, now + self",
         ),
         "range: a reload keeps the idle timer": (
-            "self._core.timers.cancel(pool.idle_alarm)\n            pool.idle_alarm = None",
+            "self._core.timers.cancel(pool.idle_timer)\n            pool.idle_timer = None",
             "pass",
         ),
         "range: a worker is asked too early": (
-            "if member.idle_since + self._core.limits.scale_down_after_s > now:",
-            "if member.idle_since > now:",
+            "if worker.idle_since + self._core.limits.scale_down_after_s > now:",
+            "if worker.idle_since > now:",
         ),
         "range: the lowest number is asked first": (", reverse=True):", "):"),
         "range: a worker is asked at the lower bound": ("elif _has_surplus(pool) and ", "elif "),
@@ -69,14 +69,14 @@ RANGES: dict[str, Slips] = {
             "pool.own_serving > bounds.least",
             "pool.own_serving > bounds.least + 1",
         ),
-        "range: a worker with busy lanes is asked": (" and not member.load]", "]"),
+        "range: a worker with busy lanes is asked": (" and not worker.load]", "]"),
         "range: a worker stops with background work": (
             "if is_needed or event.background_work:",
             "if is_needed:",
         ),
         "range: a worker stops below the lower bound": (" or pool.own_serving < bounds.least", ""),
         "range: a worker stops although a request waits": (
-            "bounds.least or self._is_awaited(member)",
+            "bounds.least or self._is_awaited(worker)",
             "bounds.least",
         ),
         "range: a worker stops although a request could overflow": (
@@ -84,12 +84,12 @@ RANGES: dict[str, Slips] = {
             "is not None or False and any(\n",
         ),
         "range: a worker that stays is asked again at once": (
-            "            self._keep(member, now)\n            self._core.pools.move",
+            "            self._keep(worker, now)\n            self._core.pools.move",
             "            self._core.pools.move",
         ),
         "range: a stopped slot is free at once": ("pool, Spare.STOPPING,", "pool, Spare.FREE,"),
         "range: a silent worker is killed without need": (
-            "if self._is_awaited(member) and Spare",
+            "if self._is_awaited(worker) and Spare",
             "if Spare",
         ),
     },
@@ -107,7 +107,7 @@ RANGES: dict[str, Slips] = {
     },
     "pools/pool.py": {
         "range: a ready worker's slot stays spare": (
-            "if state is _IDLE and pool.spares:",
+            "if state is State.IDLE and pool.spares:",
             "if False:",
         ),
         "range: a removed slot stays spare": (
@@ -121,12 +121,12 @@ RANGES: dict[str, Slips] = {
             "",
         ),
         "range: a reply does not end the idle time": (
-            "        member.process.idle_since = now\n",
+            "        worker.process.idle_since = now\n",
             "",
         ),
     },
     "outcomes/workers.py": {
-        "range: a new worker has been idle for ever": ("        member.idle_since = now\n", ""),
+        "range: a new worker has been idle for ever": ("        worker.idle_since = now\n", ""),
     },
     "dispatcher.py": {
         "range: a fallback pool does not grow after its last idle worker": (
@@ -158,15 +158,15 @@ RARE_IN_RANGES: dict[str, Slips] = {
             "",
         ),
         "range: a worker is asked although a request waits for it": (
-            "if self._is_awaited(member):\n                self._keep",
+            "if self._is_awaited(worker):\n                self._keep",
             "if False:\n                self._keep",
         ),
         "range: a silent worker is killed while another starts": (
-            " and Spare.STARTING not in member.pool.spares.values()",
+            " and Spare.STARTING not in worker.pool.spares.values()",
             "",
         ),
         "range: a silent worker is never killed": (
-            "if self._is_awaited(member) and Spare",
+            "if self._is_awaited(worker) and Spare",
             "if False and Spare",
         ),
     },
@@ -182,7 +182,7 @@ RARE_IN_RANGES: dict[str, Slips] = {
     },
     "scheduling/overload.py": {
         "range: a pool sheds while it grows": (
-            "if Spare.STARTING in member.pool.spares.values():",
+            "if Spare.STARTING in worker.pool.spares.values():",
             "if False:",
         ),
     },

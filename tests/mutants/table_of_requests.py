@@ -24,12 +24,13 @@ REQUESTS: dict[str, Slips] = {
             "request, Reason.NO_WORKERS, now",
         ),
         "a try cut short is left out of the list": (
-            "            self.record_failed_try(request, request.runs.worker, Why.TIMEOUT, now)\n",
+            "            self.record_failed_attempt(request, request.runs.worker, "
+            "AttemptFailure.TIMEOUT, now)\n",
             "            request.runs.worker = None\n",
         ),
         "a refused once name stays known": (
-            "if arrival.once and not (step",
-            "if not arrival.once and not (step",
+            "if arrival.once and not (",
+            "if not arrival.once and not (",
         ),
         "a drain takes newcomers": (
             "elif self.is_draining and event.outer is None:",
@@ -45,7 +46,7 @@ REQUESTS: dict[str, Slips] = {
             "max(limits.deadline(now, event.timeout_s), now + (event.timeout_s or 0))",
         ),
         "a client that leaves takes the once name along": (
-            "request.history.may_have_run or was_trying",
+            "request.history.may_have_run or was_running",
             "request.history.may_have_run",
         ),
         "exhausted and no_workers are mixed up": (
@@ -65,25 +66,31 @@ REQUESTS: dict[str, Slips] = {
     },
     "requests/failed_attempts.py": {
         "a death excludes the slot": (
-            "EXCLUDES_SLOT = {Why.EMPTY, Why.GARBLED, Why.TIMEOUT}",
-            "EXCLUDES_SLOT = {Why.EMPTY, Why.GARBLED, Why.TIMEOUT, Why.DIED}",
+            "EXCLUDES_SLOT = {AttemptFailure.EMPTY, AttemptFailure.GARBLED, "
+            "AttemptFailure.TIMEOUT}",
+            "EXCLUDES_SLOT = {AttemptFailure.EMPTY, AttemptFailure.GARBLED, "
+            "AttemptFailure.TIMEOUT, AttemptFailure.DIED}",
         ),
         "once is sent again after a death": (
-            "SAFE_FOR_ONCE = {Why.UNDELIVERED, Why.EMPTY}",
-            "SAFE_FOR_ONCE = {Why.UNDELIVERED, Why.EMPTY, Why.DIED}",
+            "SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY}",
+            "SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY, "
+            "AttemptFailure.DIED}",
         ),
         "once ends after an empty reply": (
-            "SAFE_FOR_ONCE = {Why.UNDELIVERED, Why.EMPTY}",
-            "SAFE_FOR_ONCE = {Why.UNDELIVERED}",
+            "SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY}",
+            "SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED}",
         ),
         "a garbled reply hides that it ran": (
-            "MAY_HAVE_RUN = {Why.GARBLED, Why.TIMEOUT, Why.DIED}",
-            "MAY_HAVE_RUN = {Why.TIMEOUT, Why.DIED}",
+            "MAY_HAVE_RUN = {AttemptFailure.GARBLED, AttemptFailure.TIMEOUT, AttemptFailure.DIED}",
+            "MAY_HAVE_RUN = {AttemptFailure.TIMEOUT, AttemptFailure.DIED}",
         ),
-        "a timeout is no strike": ("STRIKES = {Why.TIMEOUT, Why.DIED}", "STRIKES = {Why.DIED}"),
+        "a timeout is no strike": (
+            "STRIKES = {AttemptFailure.TIMEOUT, AttemptFailure.DIED}",
+            "STRIKES = {AttemptFailure.DIED}",
+        ),
         "a death in a request's past is forgotten": (
-            "history.may_have_run or why in MAY_HAVE_RUN",
-            "why in MAY_HAVE_RUN",
+            "history.may_have_run or failure in MAY_HAVE_RUN",
+            "failure in MAY_HAVE_RUN",
         ),
     },
     "requests/fair_order.py": {
@@ -92,7 +99,7 @@ REQUESTS: dict[str, Slips] = {
             "if not request.runs.attempts else rank",
         ),
         "the first in line blocks those behind": (
-            "return next(self.all_for(member), None)",
+            "return next(self.all_for(worker), None)",
             "return None",
         ),
         "a low priority starves": (
@@ -125,9 +132,9 @@ REQUESTS: dict[str, Slips] = {
     },
     "scheduling/worker_choice.py": {
         "a pool's idle worker is asked again": (
-            "                if member.slot not in excluded:\n                    return member",
-            "                if member.slot not in excluded or request.runs.attempts > 1:\n"
-            "                    return member",
+            "                if worker.slot not in excluded:\n                    return worker",
+            "                if worker.slot not in excluded or request.runs.attempts > 1:\n"
+            "                    return worker",
         ),
         "a busy pool is passed over": (
             "(pool.serving and _has_untried_serving(pool, excluded)):",
@@ -142,15 +149,15 @@ REQUESTS: dict[str, Slips] = {
             "            return next(_untried(unavailable.ejected, excluded), None) or _GIVE_UP\n",
         ),
         "whoever is many was not tried": (
-            "return len(members) > len(excluded) or",
-            "return len(members) >= len(excluded) or",
+            "return len(workers) > len(excluded) or",
+            "return len(workers) >= len(excluded) or",
         ),
     },
     "requests/retry_budget.py": {
         "company costs budget": ("    if request.runs.was_shared:\n        return False\n", ""),
         "a first death costs budget": (
-            "why in STRIKES and request.suspicion.strikes > 1",
-            "why in STRIKES",
+            "failure in STRIKES and request.suspicion.strikes > 1",
+            "failure in STRIKES",
         ),
         "the budget's window never ends": ("if n > oldest}", "if n > oldest - 5}"),
         "the budget is not written down": ("        self._second(now)[1] += 1\n", ""),

@@ -17,7 +17,7 @@ SCHEDULING: dict[str, Slips] = {
     "scheduling/scheduler.py": {
         "who joins a line waits without a date": (
             "            set_wait_timers(self._core, request, pool, now)\n",
-            "            if request.placement.affinity or request.waits.grace_alarm:\n"
+            "            if request.placement.affinity or request.waits.grace_timer:\n"
             "                set_wait_timers(self._core, request, pool, now)\n",
         ),
         "whoever waits stays where he was when a worker comes": (
@@ -25,29 +25,31 @@ SCHEDULING: dict[str, Slips] = {
             "dict[Request, None]()",
         ),
         "a free worker takes one request and no more": (
-            "while queue.places and member.state is _IDLE:",
+            "while queue.places and worker.state is State.IDLE:",
             "while not queue.size_bytes:",
         ),
     },
     "scheduling/wait_timers.py": {
         "a grace is not ended when somebody is alive": (
-            "            core.timers.cancel(waits.grace_alarm)\n"
-            "            request.waits = waits._replace(grace_alarm=None)\n",
+            "            core.timers.cancel(waits.grace_timer)\n"
+            "            request.waits = waits._replace(grace_timer=None)\n",
             "            pass\n",
         ),
         "a grace begins anew with every event": (
-            "    elif waits.grace_alarm is None:\n",
-            "    else:\n        core.timers.cancel(waits.grace_alarm)\n",
+            "    elif waits.grace_timer is None:\n",
+            "    else:\n        core.timers.cancel(waits.grace_timer)\n",
         ),
     },
-    "outcomes/failover_and_retry.py": {
+    "outcomes/failover.py": {
         "poison is never stopped": (
             "elif request.suspicion.strikes >= self",
             "elif request.suspicion.strikes > self",
         ),
         "replicas are asked after an empty reply": (
-            "if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):",
-            "if why is Why.GARBLED and member.pool.settings.is_left_after_empty(limits):",
+            "if failure is AttemptFailure.EMPTY and "
+            "worker.pool.settings.is_left_after_empty(limits):",
+            "if failure is AttemptFailure.GARBLED and "
+            "worker.pool.settings.is_left_after_empty(limits):",
         ),
         "the retry budget is not asked": ("is_free = is_silent or", "is_free = True or"),
     },
@@ -79,7 +81,7 @@ SCHEDULING: dict[str, Slips] = {
             "if request.deadline < now:",
         ),
         "a queue timeout goes on during the try": (
-            "            self._core.timers.cancel(waits.queue_alarm)\n",
+            "            self._core.timers.cancel(waits.queue_timer)\n",
             "",
         ),
     },
@@ -91,7 +93,7 @@ SCHEDULING: dict[str, Slips] = {
     },
     "scheduling/suspects.py": {
         "the end of a suspect's try is no news to the next suspect": (
-            "request.phase is Phase.TRYING or request.id in self._requests.queue",
+            "request.phase is Phase.RUNNING or request.id in self._requests.queue",
             "True",
         ),
         "a failed try strands its request": (

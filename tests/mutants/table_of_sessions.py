@@ -9,20 +9,20 @@ SESSIONS: dict[str, Slips] = {
             "_hash(slot.encode())",
         ),
         "a request with a key does not wait for its worker": (
-            "    if affinity.may_wait:\n        members = members[:1]\n",
+            "    if affinity.may_wait:\n        workers = workers[:1]\n",
             "",
         ),
         "only the worker that is preferred is ever asked": (
-            "    if affinity.may_wait:\n        members = members[:1]\n",
-            "    members = members[:1]\n",
+            "    if affinity.may_wait:\n        workers = workers[:1]\n",
+            "    workers = workers[:1]\n",
         ),
         "a request that waits for its worker is taken by another": (
             "        return self.awaited_slot in (None, slot)\n",
             "        return slot != self.key_hash\n",
         ),
         "a worker that is down is waited for": (
-            "for member in members if member.state in IN_ROTATION]",
-            "for member in members]",
+            "for worker in workers if worker.state in IN_ROTATION]",
+            "for worker in workers]",
         ),
         "every answer comes from home": ("Sticky.HIT if is_home else Sticky.MOVED", "Sticky.HIT"),
     },
@@ -44,12 +44,12 @@ SESSIONS: dict[str, Slips] = {
     },
     "scheduling/wait_timers.py": {
         "the wait for a worker has no end": (
-            "affinity.alarm = core.timers.set(ends_at, StickyWaitEnded(request.id))",
-            "affinity.alarm = None",
+            "affinity.timer = core.timers.set(ends_at, StickyWaitEnded(request.id))",
+            "affinity.timer = None",
         ),
         "the wait for a worker begins anew with every event": (
-            "    if affinity.may_wait and affinity.alarm is None:\n",
-            "    if affinity.may_wait:\n        core.timers.cancel(affinity.alarm)\n",
+            "    if affinity.may_wait and affinity.timer is None:\n",
+            "    if affinity.may_wait:\n        core.timers.cancel(affinity.timer)\n",
         ),
         "who has waited for his worker is not sent to another": (
             "            self._requests.queue.remove(request)\n"
@@ -76,7 +76,7 @@ SESSIONS: dict[str, Slips] = {
     "requests/requests.py": {
         "the wait for a worker outlives its request": (
             "            if request.placement.affinity is not None:\n"
-            "                self._core.timers.cancel(request.placement.affinity.alarm)\n",
+            "                self._core.timers.cancel(request.placement.affinity.timer)\n",
             "",
         ),
     },

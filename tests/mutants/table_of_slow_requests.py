@@ -21,17 +21,17 @@ SLOW_REQUESTS: dict[str, Slips] = {
     },
     "outcomes/workers.py": {
         "slow: a kept worker must answer its first ping early": (
-            "member.pool.limits.first_ping_timeout_s",
-            "member.pool.limits.reclaim_after_s",
+            "worker.pool.limits.first_ping_timeout_s",
+            "worker.pool.limits.reclaim_after_s",
         ),
     },
     "time_limits.py": {
         "slow: an exclusive request moves on at try_timeout": (
-            "return self.is_exclusive or (",
-            "return (",
+            "            self.is_exclusive\n",
+            "            False\n",
         ),
         "slow: a worker that is kept is replaced": (
-            "limit_at = started_at + _app_time_s(terms)",
+            "limit_at = started_at + _app_time_s(attempt)",
             "pass",
         ),
     },

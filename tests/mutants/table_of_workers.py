@@ -9,42 +9,42 @@ WORKERS: dict[str, Slips] = {
             "pass",
         ),
         "a ready worker is still waited for": (
-            "self._core.timers.cancel(member.alarm)\n        member.alarm = None\n        member.i",
-            "member.i",
+            "self._core.timers.cancel(worker.timer)\n        worker.timer = None\n        worker.i",
+            "worker.i",
         ),
         "an idle retired worker is not released": (
-            "        else:\n            self.release(member)\n",
+            "        else:\n            self.release(worker)\n",
             "",
         ),
         "a removed slot's request is forgotten": (
-            "self._lose(member, Why.DIED, now)",
-            "self._core.pools.move(member, Signal.LOST)",
+            "self._lose(worker, AttemptFailure.DIED, now)",
+            "self._core.pools.move(worker, Signal.LOST)",
         ),
         "a retired worker is lost with its request": (
-            "remove(slot):\n            self._retire(member, now)\n",
-            "remove(slot):\n            self._lose(member, Why.DIED, now)\n",
+            "remove(slot):\n            self._retire(worker, now)\n",
+            "remove(slot):\n            self._lose(worker, AttemptFailure.DIED, now)\n",
         ),
         "a successor does not retire the older one": (
             "        if older is not None:\n            self._retire(older, now)",
-            "        if older is not None and older.held is None:\n"
+            "        if older is not None and older.assignment is None:\n"
             "            self._retire(older, now)",
         ),
         "a successor does not get the slot of the dead": (
             "if newest is not None:",
-            "if newest is not None and newest.held is not None:",
+            "if newest is not None and newest.assignment is not None:",
         ),
         "a new process leaves the older one's try open": (
-            "self._lose(older, Why.DIED, now)",
-            "pools.move(older, Signal.LOST) if older.held is None else self._lose(older, Wh"
-            "y.UNDELIVERED, now)",
+            "self._lose(older, AttemptFailure.DIED, now)",
+            "pools.move(older, Signal.LOST) if older.assignment is None else "
+            "self._lose(older, AttemptFailure.UNDELIVERED, now)",
         ),
         "nobody looks after a starting worker": (
-            "        if member.is_ours:\n            ends_at",
-            "        if not member.is_ours:\n            ends_at",
+            "        if worker.is_ours:\n            ends_at",
+            "        if not worker.is_ours:\n            ends_at",
         ),
         "a death gives its request a wrong reason": (
-            "Why.UNDELIVERED if event.undelivered else Why.DIED",
-            "Why.DIED",
+            "AttemptFailure.UNDELIVERED if event.undelivered else AttemptFailure.DIED",
+            "AttemptFailure.DIED",
         ),
     },
     "outcomes/replies.py": {
@@ -58,13 +58,13 @@ WORKERS: dict[str, Slips] = {
             "            request.placement.excluded |=",
         ),
         "a late bad reply fails the try of another": (
-            "        if request.runs.is_tried_by(worker):\n",
+            "        if request.runs.is_tried_by(worker_id):\n",
             "        if request.runs.worker is not None:\n",
         ),
-        "a busy retired worker is never released": ("self._workers.release(member)", "pass"),
+        "a busy retired worker is never released": ("self._workers.release(worker)", "pass"),
         "a late reply is never the answer": (
-            "elif reply.outcome is _ANSWER:",
-            "elif reply.outcome is _ANSWER and request.runs.worker == member.worker:",
+            "elif reply.outcome is Outcome.ANSWER:",
+            "elif reply.outcome is Outcome.ANSWER and request.runs.worker == worker.id:",
         ),
     },
     "pools/worker_states.py": {
@@ -81,54 +81,58 @@ WORKERS: dict[str, Slips] = {
         "each ejection is as long as the first": ("ejections += 1", "ejections += 0"),
         "the last that serves may be ejected": ("and pool.serving > 1", "and pool.serving > 0"),
         "more than half may be ejected": (
-            "2 * (pool.ejected + 1) <= len(pool.members)",
-            "2 * pool.ejected <= len(pool.members)",
+            "2 * (pool.ejected + 1) <= len(pool.workers)",
+            "2 * pool.ejected <= len(pool.workers)",
         ),
         "a late good reply clears the record": (
             "elif outcomes & _GOOD and not is_late:",
             "elif outcomes & _GOOD:",
         ),
-        "a good reply leaves the record as it is": ("        member.bad_tries = 0\n", ""),
+        "a good reply leaves the record as it is": ("        worker.bad_attempts = 0\n", ""),
         "ejections have no cap": (
             "min(limits.ejection_max_s, first_s * factor)",
             "first_s * factor",
         ),
     },
     "outcomes/timeouts.py": {
-        "a reply does not stop its timeout": ("if now < held.instants.move_on_at:", "if False:"),
+        "a reply does not stop its timeout": (
+            "if now < assignment.instants.move_on_at:",
+            "if False:",
+        ),
         "a short try counts against the worker": ("if had_full_timeout and not", "if not"),
         "a hanging static worker is killed": (
-            "        if member.can_be_killed and now < held.instants.replace_at:\n"
-            "            member.try_alarm = self._core.timers.set(held.instants.replace_at,"
-            " event)\n"
-            "        elif member.can_be_killed:",
-            "        if now < held.instants.replace_at:\n"
-            "            member.try_alarm = self._core.timers.set(held.instants.replace_at,"
-            " event)\n"
+            "        if worker.can_be_killed and now < assignment.instants.replace_at:\n"
+            "            worker.attempt_timer = "
+            "self._core.timers.set(assignment.instants.replace_at, event)\n"
+            "        elif worker.can_be_killed:",
+            "        if now < assignment.instants.replace_at:\n"
+            "            worker.attempt_timer = "
+            "self._core.timers.set(assignment.instants.replace_at, event)\n"
             "        else:",
         ),
     },
     "pools/pool.py": {
         "the ejected are not counted back": ("pool.ejected -= 1", "pass"),
         "a successor keeps the older one's place among the idle": (
-            "            del idle[member.slot]\n            if state is _BUSY:\n",
-            "            if state is not _BUSY:\n"
-            "                del idle[member.slot]\n"
-            "            if state is _BUSY:\n",
+            "            del idle[worker.slot]\n            if state is State.BUSY:\n",
+            "            if state is not State.BUSY:\n"
+            "                del idle[worker.slot]\n"
+            "            if state is State.BUSY:\n",
         ),
         "news of an older incarnation is believed": (
-            "worker.incarnation <= self._newest.get(worker.slot, 0):",
-            "worker.incarnation < self._newest.get(worker.slot, 0):",
+            "worker_id.incarnation <= self._newest.get(worker_id.slot, 0):",
+            "worker_id.incarnation < self._newest.get(worker_id.slot, 0):",
         ),
         "a successor that was killed is forgotten": (
-            "        member.fill(worker)\n        self._newest[worker.slot] = worker.incarnation\n",
-            "        member.fill(worker)\n"
-            "        if member is self._members.get(worker.slot):\n"
-            "            self._newest[worker.slot] = worker.incarnation\n",
+            "        worker.fill(worker_id)\n"
+            "        self._newest[worker_id.slot] = worker_id.incarnation\n",
+            "        worker.fill(worker_id)\n"
+            "        if worker is self._workers.get(worker_id.slot):\n"
+            "            self._newest[worker_id.slot] = worker_id.incarnation\n",
         ),
         "any incarnation is the one in the slot": (
-            "Member | None] = self._up.get",
-            "Member | None] = lambda worker: self._members.get(worker.slot)",
+            "Worker | None] = self._up.get",
+            "Worker | None] = lambda worker_id: self._workers.get(worker_id.slot)",
         ),
         "an overdue worker is taken for dead": (
             "self._in_state(State.OVERDUE, State.CONNECTING,",
@@ -143,20 +147,20 @@ WORKERS: dict[str, Slips] = {
             "keep up\n",
         ),
         "who is forgotten is still said to be away": (
-            "        self._note_change(member.pool)\n",
+            "        self._note_change(worker.pool)\n",
             "",
         ),
         "a new process keeps the old record": (
-            "        self.bad_tries = 0\n",
-            "        self.bad_tries = getattr(self, 'bad_tries', 0)\n",
+            "        self.bad_attempts = 0\n",
+            "        self.bad_attempts = getattr(self, 'bad_attempts', 0)\n",
         ),
         "the order of the pools does not change": (
             "dict.fromkeys([*wanted, *known])",
             "dict.fromkeys([*known, *wanted])",
         ),
         "who is called idle last is asked first": (
-            "            idle[member.slot] = member\n",
-            "            idle = member.pool.idle = {member.slot: member, **idle}\n",
+            "            idle[worker.slot] = worker\n",
+            "            idle = worker.pool.idle = {worker.slot: worker, **idle}\n",
         ),
     },
     "timers.py": {
@@ -165,15 +169,15 @@ WORKERS: dict[str, Slips] = {
             "requests[0][1] is None:",
         ),
         "the order of dates depends on where they lie in memory": (
-            "(when, self._order, alarm)",
-            "(when, id(alarm), alarm)",
+            "(when, self._order, timer)",
+            "(when, id(timer), timer)",
         ),
         "a date is due a moment too late": (
             "if when is None or when > now:",
             "if when is None or when >= now:",
         ),
         "all are cancelled but the first": (
-            "        alarm.event = None\n        self._cancelled += 1\n",
+            "        timer.event = None\n        self._cancelled += 1\n",
             "        self._cancelled += 1\n",
         ),
     },
@@ -191,13 +195,16 @@ WORKERS: dict[str, Slips] = {
             "for request in self._requests.all()[1:]:",
         ),
         "actions come out twice": (
-            "        self._follow(now)\n"
+            "        self._serve_waiting_requests(now)\n"
             "        actions = self._core.actions\n"
             "        self._core.actions = []\n"
             "        return actions\n"
             "\n"
             "    def expire",
-            "        self._follow(now)\n        return [*self._core.actions]\n\n    def expire",
+            "        self._serve_waiting_requests(now)\n"
+            "        return [*self._core.actions]\n"
+            "\n"
+            "    def expire",
         ),
         "a reload leaves the old limits in place": (
             "        self._core.limits = event.limits\n",

@@ -16,16 +16,16 @@ import zmq
 from balancer.core.default_limits import Limits
 from balancer.core.events import (
     Answer,
+    AttemptFailure,
     ClientGone,
     Event,
-    FailedTry,
+    FailedAttempt,
     Forget,
     Outcome,
     Reason,
     Refuse,
     RequestArrived,
     RequestUnreadable,
-    Why,
     WorkerId,
     WorkerReply,
 )
@@ -469,7 +469,9 @@ def test_a_client_that_does_not_read_gets_an_answer_or_a_small_error_for_each_re
 def test_a_long_refusal_becomes_a_short_507_for_a_client_that_does_not_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tried = tuple(FailedTry(f"worker-{number}", Why.EMPTY, 0.001) for number in range(100))
+    tried = tuple(
+        FailedAttempt(f"worker-{number}", AttemptFailure.EMPTY, 0.001) for number in range(100)
+    )
     with closing(Loop()) as loop:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
         with closing(Reluctant(loop)) as client:

@@ -15,9 +15,11 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Action,
     Answer,
+    AttemptFailed,
+    AttemptFailure,
     ClientId,
     Event,
-    FailedTry,
+    FailedAttempt,
     Forget,
     Forward,
     ForwardBatch,
@@ -27,8 +29,6 @@ from balancer.core.events import (
     Refuse,
     RequestId,
     Sticky,
-    TryFailed,
-    Why,
     WorkerId,
     WorkerReply,
 )
@@ -71,7 +71,7 @@ class DatingObserver:
                 arrived_at = self._arrived_at[action.request]
                 started_at = self._started_at.get(action.worker, arrived_at)
                 return replace(action, arrived_at=arrived_at, started_at=started_at)
-            case Refuse(arrived_at=0.0) | Forget(arrived_at=0.0) | TryFailed(arrived_at=0.0):
+            case Refuse(arrived_at=0.0) | Forget(arrived_at=0.0) | AttemptFailed(arrived_at=0.0):
                 return replace(action, arrived_at=self._arrived_at[action.request])
             case ev.ReplyDropped(started_at=0.0):
                 return replace(action, started_at=self._started_at[action.worker])
@@ -109,7 +109,7 @@ def forward(worker: WorkerId, attempt: int, request: RequestId = R) -> Forward:
     return Forward(worker, request, attempt, 1.0, NOW)
 
 
-def answer(worker: WorkerId, attempts: int, *tried: FailedTry, status: int = 200) -> Answer:
+def answer(worker: WorkerId, attempts: int, *tried: FailedAttempt, status: int = 200) -> Answer:
     error = "ValueError: no good" if status != 200 else ""
     return Answer(R, worker, WorkerReply(Outcome.ANSWER, status, error=error), attempts, tried)
 
@@ -124,7 +124,9 @@ def test_a_successful_request_is_not_logged(story: Story) -> None:
 
 def test_a_death_and_a_failover_are_one_line_and_the_answer_another(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
-    death = story.at(NOW + 0.312, None, TryFailed(A, R, 1, Why.DIED, 0.312), forward(B, 2))
+    death = story.at(
+        NOW + 0.312, None, AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.312), forward(B, 2)
+    )
     assert [line.text for line in death] == [
         "request boot-7 lost a-1, which died after 312 ms; forwarded to b-1 (attempt 2)"
     ]
@@ -135,7 +137,9 @@ def test_a_death_and_a_failover_are_one_line_and_the_answer_another(story: Story
         "why": "died",
         "ms": 312.0,
     }
-    end = story.at(NOW + 1.412, None, answer(B, 2, FailedTry("a-1", Why.DIED, 0.312)))
+    end = story.at(
+        NOW + 1.412, None, answer(B, 2, FailedAttempt("a-1", AttemptFailure.DIED, 0.312))
+    )
     assert [line.text for line in end] == [
         "request boot-7 answered 200 by b-1 in 1.41 s, attempt 2 after a-1 died"
     ]
@@ -154,18 +158,27 @@ def test_a_death_and_a_failover_are_one_line_and_the_answer_another(story: Story
 @pytest.mark.parametrize(
     ("why", "text"),
     [
-        (Why.DIED, "request boot-7 lost a-1, which died after 5 ms; waiting for a worker"),
-        (Why.TIMEOUT, "request boot-7 got no reply from a-1 within 5 ms; waiting for a worker"),
         (
-            Why.GARBLED,
+            AttemptFailure.DIED,
+            "request boot-7 lost a-1, which died after 5 ms; waiting for a worker",
+        ),
+        (
+            AttemptFailure.TIMEOUT,
+            "request boot-7 got no reply from a-1 within 5 ms; waiting for a worker",
+        ),
+        (
+            AttemptFailure.GARBLED,
             "request boot-7 got an invalid reply from a-1 after 5 ms; waiting for a worker",
         ),
-        (Why.UNDELIVERED, "request boot-7 did not reach a-1 after 5 ms; waiting for a worker"),
+        (
+            AttemptFailure.UNDELIVERED,
+            "request boot-7 did not reach a-1 after 5 ms; waiting for a worker",
+        ),
     ],
 )
-def test_a_failed_try_says_how_it_failed(story: Story, why: Why, text: str) -> None:
+def test_a_failed_try_says_how_it_failed(story: Story, why: AttemptFailure, text: str) -> None:
     story.at(NOW, arrived(), forward(A, 1))
-    assert story.lines(NOW, None, TryFailed(A, R, 1, why, 0.005)) == [f"warning: {text}"]
+    assert story.lines(NOW, None, AttemptFailed(A, R, 1, why, 0.005)) == [f"warning: {text}"]
 
 
 @pytest.mark.parametrize("end", [Refuse(R, Reason.EXHAUSTED, 1), answer(B, 1)])
@@ -173,14 +186,16 @@ def test_a_failed_attempt_that_ends_its_request_is_logged_without_a_next_step(
     story: Story, end: Action
 ) -> None:
     story.at(NOW, arrived(), forward(A, 1))
-    line, *_ = story.lines(NOW, None, TryFailed(A, R, 1, Why.DIED, 0.005), end)
+    line, *_ = story.lines(NOW, None, AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.005), end)
     assert line == "warning: request boot-7 lost a-1, which died after 5 ms"
 
 
 def test_two_timeouts_in_one_step_are_each_logged_with_their_own_next_step(story: Story) -> None:
     """After a long pause two tries of a request may time out at once."""
     story.at(NOW, arrived(), forward(A, 1))
-    first, second = (TryFailed(w, R, n, Why.TIMEOUT, 1.0) for n, w in ((1, A), (2, B)))
+    first, second = (
+        AttemptFailed(w, R, n, AttemptFailure.TIMEOUT, 1.0) for n, w in ((1, A), (2, B))
+    )
     told = story.lines(NOW + 9, None, first, forward(B, 2), second)
     assert [line.rpartition("; ")[2] for line in told] == [
         "forwarded to b-1 (attempt 2)",
@@ -190,8 +205,14 @@ def test_two_timeouts_in_one_step_are_each_logged_with_their_own_next_step(story
 
 def test_an_empty_reply_is_not_logged(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
-    assert story.lines(NOW, None, TryFailed(A, R, 1, Why.EMPTY, 0.001), forward(B, 2)) == []
-    nothing, death = FailedTry("a-1", Why.EMPTY, 0.001), FailedTry("c-1", Why.DIED, 0.002)
+    assert (
+        story.lines(NOW, None, AttemptFailed(A, R, 1, AttemptFailure.EMPTY, 0.001), forward(B, 2))
+        == []
+    )
+    nothing, death = (
+        FailedAttempt("a-1", AttemptFailure.EMPTY, 0.001),
+        FailedAttempt("c-1", AttemptFailure.DIED, 0.002),
+    )
     assert story.lines(NOW, None, answer(B, 2, nothing)) == []
     assert len(story.lines(NOW, None, answer(B, 3, nothing, death))) == 1
     story.monitoring.watch()
@@ -207,14 +228,17 @@ def test_actions_for_other_requests_are_not_logged_as_the_next_step(
 ) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW, arrived(OTHER))
-    failed = TryFailed(A, R, 1, Why.TIMEOUT, 1.0)
+    failed = AttemptFailed(A, R, 1, AttemptFailure.TIMEOUT, 1.0)
     line, *_ = story.lines(NOW + 1, None, failed, news)
     assert line.endswith("waiting for a worker")
 
 
 def test_a_refusal_tells_who_was_tried(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
-    tried = (FailedTry("a-1", Why.EMPTY, 0.001), FailedTry("b-1", Why.DIED, 0.2))
+    tried = (
+        FailedAttempt("a-1", AttemptFailure.EMPTY, 0.001),
+        FailedAttempt("b-1", AttemptFailure.DIED, 0.2),
+    )
     (line,) = story.at(NOW + 0.25, None, Refuse(R, Reason.EXHAUSTED, 2, tried))
     text = "request boot-7 answered 503 exhausted in 250 ms, tried a-1 empty, b-1 died"
     assert (line.level, line.text) == ("warning", text)
@@ -252,7 +276,9 @@ def test_watchers_get_the_events_that_are_not_logged(story: Story, reason: Reaso
         reason.value,
     )
     story.at(NOW, arrived(), forward(A, 1))
-    (line,) = story.at(NOW, None, TryFailed(A, R, 1, Why.EMPTY, 0.001), forward(B, 2))
+    (line,) = story.at(
+        NOW, None, AttemptFailed(A, R, 1, AttemptFailure.EMPTY, 0.001), forward(B, 2)
+    )
     assert (line.is_logged, line.level, line.fields["why"]) == (False, "info", "empty")
     text = "request boot-7 got an empty reply from a-1 after 1 ms; forwarded to b-1 (attempt 2)"
     assert line.text == text
@@ -311,7 +337,7 @@ def test_control_characters_in_a_worker_name_are_escaped_in_log_lines(story: Sto
     """The console escapes them; machines get them as JSON."""
     evil = WorkerId("a\x1b[2J\n-1", 1)
     story.at(NOW, arrived(), forward(evil, 1))
-    (line,) = story.at(NOW, None, TryFailed(evil, R, 1, Why.DIED, 0.1))
+    (line,) = story.at(NOW, None, AttemptFailed(evil, R, 1, AttemptFailure.DIED, 0.1))
     assert "\x1b" not in shortened(line.text)
     assert json.loads(json.dumps(line.fields)) == line.fields
 
@@ -399,8 +425,8 @@ def test_a_storm_of_failures_costs_a_bounded_number_of_lines(story: Story) -> No
 
 def test_the_totals_add_up(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
-    story.at(NOW + 1, None, TryFailed(A, R, 1, Why.TIMEOUT, 1.0), forward(B, 2))
-    story.at(NOW + 2, None, answer(B, 2, FailedTry("a-1", Why.TIMEOUT, 1.0)))
+    story.at(NOW + 1, None, AttemptFailed(A, R, 1, AttemptFailure.TIMEOUT, 1.0), forward(B, 2))
+    story.at(NOW + 2, None, answer(B, 2, FailedAttempt("a-1", AttemptFailure.TIMEOUT, 1.0)))
     story.at(NOW + 3, None, ev.ReplyDropped(A, R))
     story.at(NOW + 4, arrived(), Refuse(R, Reason.QUEUE_FULL))
     story.at(NOW + 5, arrived(), forward(A, 1))
@@ -429,7 +455,7 @@ def test_the_totals_add_up(story: Story) -> None:
 def test_a_hedge_is_counted_and_traced_but_no_failure(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW + 1, None, Hedge(forward(B, 2), A, 1.0, NOW))
-    slow = FailedTry("a-1", Why.HEDGED, 1.0)
+    slow = FailedAttempt("a-1", AttemptFailure.HEDGED, 1.0)
     assert story.lines(NOW + 2, None, answer(B, 2, slow)) == []
     story.at(NOW + 3, None, ev.ReplyDropped(A, R))
     totals = story.totals()
@@ -444,7 +470,7 @@ def test_a_hedge_is_counted_and_traced_but_no_failure(story: Story) -> None:
 def test_a_slow_worker_that_answers_after_all_does_so_with_its_own_attempt(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW + 1, None, Hedge(forward(B, 2), A, 1.0, NOW))
-    late = answer(A, 2, FailedTry("a-1", Why.HEDGED, 1.0))
+    late = answer(A, 2, FailedAttempt("a-1", AttemptFailure.HEDGED, 1.0))
     story.at(NOW + 2, None, replace(late, started_at=NOW))
     [trace] = stories(story, NOW + 3)
     assert [(one["worker"], one["attempt"], one["ended"]) for one in trace["tries"]] == [
@@ -456,7 +482,7 @@ def test_a_slow_worker_that_answers_after_all_does_so_with_its_own_attempt(story
 def test_if_one_of_two_workers_fails_the_log_says_that_the_other_goes_on(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW + 1, None, Hedge(forward(B, 2), A, 1.0, NOW))
-    failed = TryFailed(A, R, 2, Why.GARBLED, 2.0, is_beside=True)
+    failed = AttemptFailed(A, R, 2, AttemptFailure.GARBLED, 2.0, has_other_attempt=True)
     assert story.lines(NOW + 2, None, failed) == [
         "warning: request boot-7 got an invalid reply from a-1 after 2.00 s; "
         "another worker still has it"
@@ -474,7 +500,7 @@ def test_batches_and_what_is_in_them_are_counted(story: Story) -> None:
 def test_a_failed_try_that_goes_on_in_a_batch_says_so(story: Story) -> None:
     story.at(NOW - 0.1, arrived(), forward(A, 1))
     batch = ForwardBatch(B, (forward(B, 1, RequestId(8)), forward(B, 2)))
-    assert story.lines(NOW, None, TryFailed(A, R, 1, Why.GARBLED, 0.1), batch) == [
+    assert story.lines(NOW, None, AttemptFailed(A, R, 1, AttemptFailure.GARBLED, 0.1), batch) == [
         "warning: request boot-7 got an invalid reply from a-1 after 100 ms; "
         "forwarded to b-1 (attempt 2)"
     ]
@@ -485,7 +511,7 @@ def test_each_request_of_a_batch_that_failed_says_where_it_goes(story: Story) ->
     story.at(NOW, arrived(one))
     story.at(NOW, arrived(two))
     story.at(NOW, None, ForwardBatch(A, (forward(A, 1, one), forward(A, 1, two))))
-    failed = [TryFailed(A, request, 1, Why.DIED, 0.1) for request in (one, two)]
+    failed = [AttemptFailed(A, request, 1, AttemptFailure.DIED, 0.1) for request in (one, two)]
     elsewhere = [forward(B, 2, one), forward(WorkerId("c-1", 1), 2, two)]
     told = story.lines(NOW + 0.1, None, *failed, *elsewhere)
     assert [line.rpartition("; ")[2] for line in told] == [
@@ -559,7 +585,11 @@ def test_only_the_first_three_requests_of_a_batch_are_named() -> None:
 
 
 def figures(state: str, **others: object) -> dict[str, object]:
-    nothing: dict[str, object] = {"served": 0, "busy_ms": 0.0, **{why.value: 0 for why in Why}}
+    nothing: dict[str, object] = {
+        "served": 0,
+        "busy_ms": 0.0,
+        **{why.value: 0 for why in AttemptFailure},
+    }
     nothing |= {"errors": 0, "p50_ms": None, "p99_ms": None}
     return {"state": state, **nothing, **others}
 
@@ -567,14 +597,14 @@ def figures(state: str, **others: object) -> dict[str, object]:
 def test_nothing_is_kept_of_a_request_that_is_over(story: Story) -> None:
     """However it ended: the same number may come again, and its time counts from then."""
     ends: list[Action] = [
-        answer(A, 2, FailedTry("a-1", Why.DIED, 0.1)),
+        answer(A, 2, FailedAttempt("a-1", AttemptFailure.DIED, 0.1)),
         Refuse(R, Reason.DEADLINE),
         Forget(R),
     ]
     for number, end in enumerate(ends):
         begin = NOW + 10 * number
         story.at(begin, arrived(), forward(A, 1))
-        story.at(begin + 0.1, None, TryFailed(A, R, 1, Why.DIED, 0.1), forward(A, 2))
+        story.at(begin + 0.1, None, AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.1), forward(A, 2))
         story.at(begin + 0.5, None, end)
         story.at(begin + 1.0, arrived())
         (line,) = story.lines(begin + 1.25, None, Refuse(R, Reason.EXHAUSTED))
@@ -594,9 +624,11 @@ def test_each_pool_has_its_times_and_the_ends_of_its_tries() -> None:
         monitoring.record(NOW, ev.SlotAdded(slot, slot[0]), [])
     monitoring.record(NOW, arrived(), [])
     monitoring.record(NOW + 0.02, None, [forward(A, 1)])
-    failed = TryFailed(A, R, 1, Why.DIED, 0.1)
+    failed = AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.1)
     monitoring.record(NOW + 0.12, None, [failed, forward(B, 2)])
-    monitoring.record(NOW + 0.17, None, [answer(B, 2, FailedTry("a-1", Why.DIED, 0.1))])
+    monitoring.record(
+        NOW + 0.17, None, [answer(B, 2, FailedAttempt("a-1", AttemptFailure.DIED, 0.1))]
+    )
     monitoring.record(NOW + 1.0, arrived(), [])
     monitoring.record(NOW + 1.001, None, [forward(B, 1)])
     monitoring.record(NOW + 1.002, None, [answer(B, 1)])
@@ -639,9 +671,9 @@ def test_only_the_first_try_tells_how_long_a_request_was_queued(story: Story) ->
     story.at(NOW, ev.SlotAdded("a-1", "a"))
     story.at(NOW, arrived())
     story.at(NOW + 0.25, None, forward(A, 1))
-    story.at(NOW + 0.5, None, TryFailed(A, R, 1, Why.DIED, 0.25), forward(A, 2))
-    story.at(NOW + 1.5, None, TryFailed(A, R, 2, Why.DIED, 1.0), forward(A, 3))
-    story.at(NOW + 2.0, None, answer(A, 3, FailedTry("a-1", Why.DIED, 0.25)))
+    story.at(NOW + 0.5, None, AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.25), forward(A, 2))
+    story.at(NOW + 1.5, None, AttemptFailed(A, R, 2, AttemptFailure.DIED, 1.0), forward(A, 3))
+    story.at(NOW + 2.0, None, answer(A, 3, FailedAttempt("a-1", AttemptFailure.DIED, 0.25)))
     pools = story.monitoring.snapshot(Dispatcher(Limits(), []), NOW + 3)["pools"]
     assert pool_named("a", {"pools": pools})["queue_time"]["sum_s"] == 0.25
 
@@ -694,8 +726,8 @@ def test_answers_do_not_accumulate_memory_if_no_status_is_asked_for(forgetful: S
     "trouble",
     [
         [Refuse(R, Reason.QUEUE_FULL)],
-        [TryFailed(A, R, 1, Why.EMPTY, 0.1), Refuse(R, Reason.EXHAUSTED)],
-        [TryFailed(A, R, 1, Why.DIED, 0.1), Forget(R)],
+        [AttemptFailed(A, R, 1, AttemptFailure.EMPTY, 0.1), Refuse(R, Reason.EXHAUSTED)],
+        [AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.1), Forget(R)],
         [answer(A, 1, status=500)],
     ],
 )
@@ -722,7 +754,12 @@ def test_the_busy_time_of_a_batch_is_counted_once(story: Story) -> None:
 
 
 @pytest.mark.parametrize(
-    "last", [answer(A, 1, status=500), TryFailed(A, R, 1, Why.DIED, 0.25), ev.ReplyDropped(A, R)]
+    "last",
+    [
+        answer(A, 1, status=500),
+        AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.25),
+        ev.ReplyDropped(A, R),
+    ],
 )
 def test_busy_time_includes_a_deferred_answer_and_the_attempt_after_it(
     story: Story, last: Action
@@ -745,9 +782,9 @@ def test_the_busy_time_of_an_overdue_worker_is_counted_once_up_to_its_late_reply
     story: Story,
 ) -> None:
     story.at(NOW, arrived(), forward(A, 1))
-    story.at(NOW + 1.0, None, TryFailed(A, R, 1, Why.TIMEOUT, 1.0), forward(B, 2))
+    story.at(NOW + 1.0, None, AttemptFailed(A, R, 1, AttemptFailure.TIMEOUT, 1.0), forward(B, 2))
     assert busy_ms(story) == 1000.0
-    story.at(NOW + 1.2, None, answer(B, 2, FailedTry("a-1", Why.TIMEOUT, 1.0)))
+    story.at(NOW + 1.2, None, answer(B, 2, FailedAttempt("a-1", AttemptFailure.TIMEOUT, 1.0)))
     story.at(NOW + 1.8, None, ev.ReplyDropped(A, R))
     assert busy_ms(story) == 1800.0
     assert story.totals()["late_replies"] == 1
@@ -757,7 +794,7 @@ def test_busy_time_adds_an_answered_and_a_failed_attempt(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     story.at(NOW + 1.0, None, answer(A, 1))
     story.at(NOW + 1.0, arrived(), forward(A, 1))
-    story.at(NOW + 2.0, None, TryFailed(A, R, 1, Why.DIED, 1.0))
+    story.at(NOW + 2.0, None, AttemptFailed(A, R, 1, AttemptFailure.DIED, 1.0))
     assert busy_ms(story) == 2000.0
 
 
@@ -798,8 +835,8 @@ def stories(
 def test_a_trace_lists_every_attempt(story: Story) -> None:
     story.at(NOW, arrived())
     story.at(NOW + 0.02, None, forward(A, 1))
-    story.at(NOW + 0.12, None, TryFailed(A, R, 1, Why.DIED, 0.1), forward(B, 2))
-    story.at(NOW + 0.17, None, answer(B, 2, FailedTry("a-1", Why.DIED, 0.1)))
+    story.at(NOW + 0.12, None, AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.1), forward(B, 2))
+    story.at(NOW + 0.17, None, answer(B, 2, FailedAttempt("a-1", AttemptFailure.DIED, 0.1)))
     (told,) = stories(story, NOW + 60)
     assert told == {
         "request": "boot-7",
@@ -838,10 +875,10 @@ def test_good_requests_do_not_displace_the_traces_of_failed_ones(story: Story) -
 
 
 def test_an_empty_reply_does_not_mark_a_trace_as_troubled(story: Story) -> None:
-    tried = FailedTry("a-1", Why.EMPTY, 0.1)
+    tried = FailedAttempt("a-1", AttemptFailure.EMPTY, 0.1)
     for status in (200, 500):
         story.at(NOW, arrived(), forward(A, 1))
-        story.at(NOW + 0.1, None, TryFailed(A, R, 1, Why.EMPTY, 0.1), forward(B, 2))
+        story.at(NOW + 0.1, None, AttemptFailed(A, R, 1, AttemptFailure.EMPTY, 0.1), forward(B, 2))
         story.at(NOW + 0.2, None, answer(B, 2, tried, status=status))
     assert [told["status"] for told in stories(story, NOW + 5, troubled=True)] == [500]
     both = stories(story, NOW + 5)

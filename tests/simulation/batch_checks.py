@@ -17,13 +17,13 @@ ASK_EVERY = 37
 
 def check_forward_batch(ledger: Ledger, now: float, action: ev.ForwardBatch) -> None:
     """Each try in it must be right by itself, and all of them together."""
-    requests = [one.request for one in action.tries]
+    requests = [one.request for one in action.forwards]
     if len(requests) < 2 or len(set(requests)) < len(requests):
         raise Violation("batch", f"{action} is no batch")
-    if any(one.worker != action.worker for one in action.tries):
+    if any(one.worker != action.worker for one in action.forwards):
         raise Violation("batch", f"{action} goes to several workers")
     earlier: set[RequestId] = set()
-    for one in action.tries:
+    for one in action.forwards:
         check_forward(ledger, now, one, earlier, requests)
         earlier.add(one.request)
     worker = ledger.roster.workers[action.worker.slot]
@@ -69,10 +69,10 @@ def _check_company(case: Case, first: Case, limits: Limits) -> None:
 
 
 def _check_size(ledger: Ledger, now: float, action: ev.ForwardBatch, worker: Worker) -> None:
-    count, limits = len(action.tries), ledger.limits
+    count, limits = len(action.forwards), ledger.limits
     if count > limits.batch_max:
         raise Violation("P8 bounded", f"a batch of {count}, the limit is {limits.batch_max}")
-    size_bytes = sum(ledger.cases[one.request].arrived.size_bytes for one in action.tries)
+    size_bytes = sum(ledger.cases[one.request].arrived.size_bytes for one in action.forwards)
     if size_bytes > limits.max_body_bytes:
         raise Violation("P8 bounded", f"a batch of {size_bytes} bytes: {limits.max_body_bytes}")
     room = room_for(ledger, now, worker)

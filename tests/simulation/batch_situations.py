@@ -1,7 +1,7 @@
 """Rare situations of batches by name. Each is asked before the ledger takes note."""
 
 from balancer.core import events as ev
-from balancer.core.events import Batching, Outcome, Reason, Why
+from balancer.core.events import AttemptFailure, Batching, Outcome, Reason
 from tests.simulation.batch_rules import fill_until, up_for
 from tests.simulation.end_predicates import last_in_hand, refused
 from tests.simulation.ledger import Ledger, arrivals_of
@@ -33,22 +33,22 @@ def goes_to(batching: Batching) -> Predicate:
 
 def had_waited(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
     """Somebody in it was made to wait though a worker was idle, and that is over by the clock."""
-    cases = [ledger.cases[one.request] for one in action.tries]
+    cases = [ledger.cases[one.request] for one in action.forwards]
     until = [fill_until(ledger.limits, case) for case in cases]
     return ledger.event is None and any(0 < at <= now for at in until)
 
 
 def was_filled_up(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
-    return bool(arrivals_of(ledger.event)) and len(action.tries) == ledger.limits.batch_max
+    return bool(arrivals_of(ledger.event)) and len(action.forwards) == ledger.limits.batch_max
 
 
 def some_were_declined(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
-    return any(ledger.cases[one.request].failed for one in action.tries)
+    return any(ledger.cases[one.request].failed for one in action.forwards)
 
 
 def is_cut_short(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
     """The next in line must go alone, and there was room for more."""
-    taken = {one.request for one in action.tries}
+    taken = {one.request for one in action.forwards}
     left = [case for request, case in ledger.queued.items() if request not in taken]
     is_full = len(taken) == ledger.limits.batch_max
     return not is_full and any(case.must_go_alone and not case.is_suspect for case in left)
@@ -72,7 +72,7 @@ def overtakes_who_waits(ledger: Ledger, now: float, action: ev.Forward) -> bool:
 def each_goes_alone(ledger: Ledger, now: float, action: ev.Forward) -> bool:
     """All of a batch that died are open, and this is the last of them that goes on."""
     case = ledger.cases[action.request]
-    if not case.was_in_company or case.failed[-1].why is not Why.DIED:
+    if not case.was_in_company or case.failed[-1].why is not AttemptFailure.DIED:
         return False
     batch = case.attempts[-1]
     others = [ledger.cases.get(request) for request in batch.requests if request != action.request]
@@ -149,7 +149,7 @@ def was_in_batch(ledger: Ledger, now: float, case: Case) -> bool:
 
 def was_poison_in_company(ledger: Ledger, now: float, case: Case) -> bool:
     """It has harmed one more than may be told by its strikes."""
-    harmed = sum(one.why in (Why.DIED, Why.TIMEOUT) for one in case.failed)
+    harmed = sum(one.why in (AttemptFailure.DIED, AttemptFailure.TIMEOUT) for one in case.failed)
     return harmed > case.strikes
 
 

@@ -30,7 +30,7 @@ class BatchWork:
         self._task = task
         self._world = world
         self._lane = world.lane(task.worker.slot)
-        self._left = deque(task.tries)
+        self._left = deque(task.forwards)
         self._begun_at = world.now
         self._replies: list[WorkerReply] = []
         self._is_garbled = False
@@ -68,7 +68,7 @@ class BatchWork:
     def _do_all(self) -> None:
         behaviours: list[Behaviour] = []
         takes_s = 0.0
-        for one in self._task.tries:
+        for one in self._task.forwards:
             if self._world.now > one.expires_at:
                 self._refuse(one)
                 continue

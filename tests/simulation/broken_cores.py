@@ -10,6 +10,7 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Action,
     Answer,
+    AttemptFailed,
     BatchReplied,
     Event,
     Forward,
@@ -17,7 +18,6 @@ from balancer.core.events import (
     Outcome,
     Refuse,
     ReplyArrived,
-    TryFailed,
     WorkerLost,
     WorkerReady,
 )
@@ -79,12 +79,12 @@ def with_value(action: Action) -> list[Action]:
 
 
 def gives_up_the_slow(action: Action) -> list[Action]:
-    return [replace(action, is_overdue=False)] if isinstance(action, TryFailed) else [action]
+    return [replace(action, is_overdue=False)] if isinstance(action, AttemptFailed) else [action]
 
 
 def loses_the_last(action: Action) -> list[Action]:
-    if isinstance(action, ForwardBatch) and len(action.tries) > 2:
-        return [replace(action, tries=action.tries[:-1])]
+    if isinstance(action, ForwardBatch) and len(action.forwards) > 2:
+        return [replace(action, forwards=action.forwards[:-1])]
     return [action]
 
 

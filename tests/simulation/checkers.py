@@ -32,10 +32,10 @@ _CHECKS: dict[type, Callable[[Ledger, float, Any], None]] = {
     ev.Forward: check_lone_forward,
     ev.ForwardBatch: check_forward_batch,
     ev.Hedge: check_hedge,
-    ev.TryFailed: check_try_failed,
+    ev.AttemptFailed: check_try_failed,
     ev.Kill: check_kill_or_cancel,
     ev.Replace: check_replace,
-    ev.Spoilt: lambda *_: None,  # see ``SpoiltWatch``
+    ev.WorkerFailing: lambda *_: None,  # see ``SpoiltWatch``
     ev.StartWorker: check_start,
     ev.AskIdle: lambda *_: None,  # see ``RangeWatch``
     ev.StopWorker: check_stop,
@@ -127,7 +127,7 @@ class Checkers:
 
     def _goes_on(self, action: Action) -> bool:
         """Whether it failed a try that has been, or will be, followed by one on the budget."""
-        if not isinstance(action, ev.TryFailed):
+        if not isinstance(action, ev.AttemptFailed):
             return False
         case = self._ledger.cases.get(action.request)
         return case is not None and case.has_cost

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from balancer.core import events as ev
-from balancer.core.events import Reason, Why
+from balancer.core.events import AttemptFailure, Reason
 from tests.simulation.ledger import Ledger
 from tests.simulation.records import Case, State
 from tests.simulation.situation_predicates import Predicate, worker_of
@@ -23,7 +23,7 @@ def refused(reason: Reason, because: Callable[[Ledger, float, Case], bool]) -> P
 
 def waits_after_death(ledger: Ledger, now: float, case: Case) -> bool:
     is_queued = case.arrived.request in ledger.queued
-    return is_queued and bool(case.failed) and case.failed[-1].why is Why.DIED
+    return is_queued and bool(case.failed) and case.failed[-1].why is AttemptFailure.DIED
 
 
 def never_tried(ledger: Ledger, now: float, case: Case) -> bool:

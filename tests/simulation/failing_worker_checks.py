@@ -74,7 +74,7 @@ class SpoiltWatch:
         worker.errors += 1
         if is_test or worker.errors == PROBATION_FROM:
             own.rounds, own.passed, own.ends = own.rounds + 1, 0, []
-        is_reported = any(isinstance(action, ev.Spoilt) for action in actions)
+        is_reported = any(isinstance(action, ev.WorkerFailing) for action in actions)
         is_spoilt = own.points >= _POINTS and not own.is_reported
         if is_reported != is_spoilt and not self._ledger.has_keys:
             raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
@@ -94,7 +94,7 @@ class SpoiltWatch:
                 self._note_attempt(self._ledger.roster.find(action.forward.worker), action)
             case ev.Ejected(after_errors=True):
                 self._check_ejection(action)
-            case ev.Spoilt():
+            case ev.WorkerFailing():
                 self._check_report(action)
 
     def on_end_of_step(self) -> None:
@@ -102,7 +102,7 @@ class SpoiltWatch:
         ledger = self._ledger
         for id, own in self._probations.items():
             worker = ledger.roster.find(id)
-            if worker is None or worker.state is not State.EJECTED or worker.bad_tries:
+            if worker is None or worker.state is not State.EJECTED or worker.bad_attempts:
                 continue
             if own.is_due and not own.is_reported and not ledger.has_keys:
                 raise Violation(_PROMISE, f"{id} is still paused after {own}")
@@ -136,7 +136,7 @@ class SpoiltWatch:
         if not own.is_reported and all(one.errors for one in self._others(worker)):
             raise Violation(_PROMISE, f"{action}, and all other workers fail, too")
 
-    def _check_report(self, action: ev.Spoilt) -> None:
+    def _check_report(self, action: ev.WorkerFailing) -> None:
         if self._failed is None or self._failed.errors < PROBATION_FROM + _ROUNDS_MIN:
             raise Violation(_PROMISE, f"{action} of {self._failed}")
         if action.is_repeat != (action.worker.slot in self._replaced):

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from balancer.core import events as ev
-from balancer.core.events import FailedTry, Why
+from balancer.core.events import AttemptFailure, FailedAttempt
 from tests.simulation.records import Attempt, Case
 
 if TYPE_CHECKING:
@@ -16,25 +16,27 @@ def costs_budget(case: Case) -> bool:
     if case.was_in_company:
         return False
     why = case.failed[-1].why
-    return why is Why.TIMEOUT or (why is Why.DIED and case.strikes > 1)
+    return why is AttemptFailure.TIMEOUT or (why is AttemptFailure.DIED and case.strikes > 1)
 
 
 def is_host_lost(event: ev.Event | None) -> bool:
     return isinstance(event, ev.WorkerLost) and event.is_silent
 
 
-def note_try_failed(ledger: "Ledger", now: float, action: ev.TryFailed) -> None:
+def note_try_failed(ledger: "Ledger", now: float, action: ev.AttemptFailed) -> None:
     case, why = ledger.cases[action.request], action.why
     attempt = case.try_of(action.worker)
     assert attempt is not None
     case.end_try(attempt)
     slot = action.worker.slot
-    case.failed = [one for one in case.failed if (one.worker, one.why) != (slot, Why.HEDGED)]
-    case.failed.append(FailedTry(slot, why, action.took_s))
+    case.failed = [
+        one for one in case.failed if (one.worker, one.why) != (slot, AttemptFailure.HEDGED)
+    ]
+    case.failed.append(FailedAttempt(slot, why, action.took_s))
     if action.is_overdue:
         case.overdue.append(attempt)
     _note_harm(ledger, case, attempt, action)
-    if why is Why.EMPTY and ledger.limits.on_empty_next_pool:
+    if why is AttemptFailure.EMPTY and ledger.limits.on_empty_next_pool:
         case.declined_pools |= {attempt.pool}
     if case.holder is None:
         ledger.unplaced[action.request] = case
@@ -43,28 +45,28 @@ def note_try_failed(ledger: "Ledger", now: float, action: ev.TryFailed) -> None:
             case.gives_way_until = now + min(ledger.limits.try_timeout_s, (case.deadline - now) / 2)
             case.leaves_last_idle_until = now + (case.gives_way_until - now) / 10
     worker = ledger.roster.find(action.worker)
-    if why is Why.TIMEOUT and attempt.times_out_at <= now and worker is not None:
+    if why is AttemptFailure.TIMEOUT and attempt.times_out_at <= now and worker is not None:
         ledger.roster.be_overdue(worker, attempt, now)
 
 
-def _note_harm(ledger: "Ledger", case: Case, attempt: Attempt, action: ev.TryFailed) -> None:
+def _note_harm(ledger: "Ledger", case: Case, attempt: Attempt, action: ev.AttemptFailed) -> None:
     """What the request is blamed for, and what it may have done."""
     why, is_alone = action.why, not attempt.is_batch and not is_host_lost(ledger.event)
     case.was_in_company = not is_alone
-    if is_alone and why in (Why.TIMEOUT, Why.DIED):
+    if is_alone and why in (AttemptFailure.TIMEOUT, AttemptFailure.DIED):
         case.strikes += not action.is_overdue
-        case.has_hung = case.has_hung or why is Why.TIMEOUT
+        case.has_hung = case.has_hung or why is AttemptFailure.TIMEOUT
     case.limit_runs(ledger.limits.strikes)
     case.is_poison = case.strikes >= ledger.limits.strikes
-    if why in (Why.TIMEOUT, Why.DIED, Why.GARBLED):
+    if why in (AttemptFailure.TIMEOUT, AttemptFailure.DIED, AttemptFailure.GARBLED):
         case.may_have_run = True
         if attempt.pool not in case.declined_pools:  # else it was a copy of what is done
             case.done_by = None
         is_cut_off = case.arrived.exclusive and is_host_lost(ledger.event)
         case.is_final = case.arrived.once or is_cut_off
-    if is_alone and why is Why.TIMEOUT:
+    if is_alone and why is AttemptFailure.TIMEOUT:
         case.excluded_slots |= {action.worker.slot}
-    if is_alone and why is Why.DIED:
+    if is_alone and why is AttemptFailure.DIED:
         case.deaths += 1
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from balancer.core import events as ev
-from balancer.core.events import RequestId, Why, WorkerId
+from balancer.core.events import AttemptFailure, RequestId, WorkerId
 from tests.simulation.batch_rules import may_wait_for, up_for
 from tests.simulation.ledger import Ledger
 from tests.simulation.order_checks import is_preferred
@@ -44,7 +44,7 @@ def check_hedge(ledger: Ledger, now: float, action: ev.Hedge) -> None:
 
 def _may_have_another(case: Case) -> bool:
     """Nobody else has or had it during this try, it may run twice, and did no harm so far."""
-    is_alone = not case.overdue and Why.HEDGED not in {one.why for one in case.failed}
+    is_alone = not case.overdue and AttemptFailure.HEDGED not in {one.why for one in case.failed}
     harmless = not (case.strikes or case.has_hung or case.arrived.exclusive)
     return is_alone and harmless and not case.arrived.once and case.arrived.key is None
 

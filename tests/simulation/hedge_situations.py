@@ -25,7 +25,7 @@ def answers(*, is_second: bool) -> Predicate:
 
 
 def fails(*, is_second: bool) -> Predicate:
-    def predicate(ledger: Ledger, now: float, action: ev.TryFailed) -> bool:
+    def predicate(ledger: Ledger, now: float, action: ev.AttemptFailed) -> bool:
         beside = ledger.cases[action.request].beside
         return beside is not None and (beside.worker == action.worker) is is_second
 
@@ -46,7 +46,7 @@ HEDGES: dict[type, dict[str, Predicate]] = {
         "the first of two workers answered": answers(is_second=False),
         "the second of two workers answered": answers(is_second=True),
     },
-    ev.TryFailed: {
+    ev.AttemptFailed: {
         "the first of two workers failed and the second went on": fails(is_second=False),
         "the second of two workers failed and the first went on": fails(is_second=True),
     },

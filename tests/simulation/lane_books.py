@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from balancer.core import events as ev
-from balancer.core.events import Outcome, RequestId, Why, WorkerId
+from balancer.core.events import AttemptFailure, Outcome, RequestId, WorkerId
 from tests.simulation.ledger import arrivals_of
 from tests.simulation.records import NEVER, TINY_S
 from tests.simulation.scenario import Scenario
@@ -65,11 +65,11 @@ class Worker:
     task_timeout_s: float = NEVER
     runs: dict[WorkerId, Run] = field(default_factory=dict)
     errors: int = 0
-    bad_tries: int = 0
+    bad_attempts: int = 0
     """How many attempts in a row have reached their end, or have got an invalid reply."""
     replied_at: float = -NEVER
     """When it last gave a valid reply."""
-    report: ev.Spoilt | None = None
+    report: ev.WorkerFailing | None = None
     """Set from the report that it hangs until the cancellation that is the cause."""
     is_retired: bool = False
     is_ejected: bool = False
@@ -395,15 +395,15 @@ class LaneBooks:
         outcome, is_chunk = event.reply.outcome, isinstance(event, ev.ChunkArrived)
         if is_chunk and event.reply.status == ev.CHUNK_STATUS:
             if not run.is_streaming:
-                worker.bad_tries, worker.replied_at = 0, now
+                worker.bad_attempts, worker.replied_at = 0, now
         elif is_chunk and not self.cases_of(run):
             is_hang = now >= run.hangs_from and not run.is_streaming
             is_ours = worker.id.slot not in self._static
-            worker.bad_tries += is_hang and is_ours and self._shows_hang(worker, run)
+            worker.bad_attempts += is_hang and is_ours and self._shows_hang(worker, run)
         elif outcome is Outcome.GARBLED:
-            worker.bad_tries += 1
+            worker.bad_attempts += 1
         elif outcome in (Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE):
-            worker.bad_tries, worker.replied_at = 0, now
+            worker.bad_attempts, worker.replied_at = 0, now
 
     def counts_as_hang(self, order: ev.Cancel) -> bool:
         """Whether the attempt has reached its end after its full time, while the loop runs."""
@@ -423,14 +423,14 @@ class LaneBooks:
             case ev.Hedge() | ev.Continue():
                 self._begin(now, action.forward.worker, (action.forward,))
             case ev.ForwardBatch():
-                self._begin(now, action.worker, action.tries)
-            case ev.TryFailed():
+                self._begin(now, action.worker, action.forwards)
+            case ev.AttemptFailed():
                 self._note_failure(now, action)
             case ev.Answer() | ev.Refuse() | ev.Forget():
                 self.cases.pop(action.request, None)
             case ev.Cancel():
                 run, worker = self.run(action.worker), self.process(action.worker)
-                worker.bad_tries += self.counts_as_hang(action)
+                worker.bad_attempts += self.counts_as_hang(action)
                 is_first = not any(one.is_kept for one in worker.runs.values())
                 run.is_kept = is_first and bool(worker.report and worker.report.will_be_killed)
                 worker.report = None
@@ -443,7 +443,7 @@ class LaneBooks:
                 run.is_paused = False
                 run.has_full_time = True
                 run.began_at = now
-            case ev.Spoilt(has_hung=True) if self.event is None:
+            case ev.WorkerFailing(has_hung=True) if self.event is None:
                 self.workers[action.worker].report = action
             case ev.Kill():
                 self._lose(self.workers[action.worker])
@@ -489,25 +489,25 @@ class LaneBooks:
             worker.is_ejected = False
         self.used_lanes.add(id)
 
-    def _note_failure(self, now: float, action: ev.TryFailed) -> None:
+    def _note_failure(self, now: float, action: ev.AttemptFailed) -> None:
         case, worker, why = self.cases[action.request], self.process(action.worker), action.why
         case.current.remove(action.worker)
         case.was_shared = False
         case.alone_until = now + min(self.limits.try_timeout_s, (case.deadline - now) / 2)
         if action.is_overdue:
             case.overdue.add(action.worker)
-        if why in (Why.EMPTY, Why.GARBLED):
+        if why in (AttemptFailure.EMPTY, AttemptFailure.GARBLED):
             case.refused_slots.add(worker.id.slot)
-        if why is Why.TIMEOUT:
+        if why is AttemptFailure.TIMEOUT:
             case.avoided.add(worker.id.slot)
             if isinstance(self.event, ev.WorkerBlocked):
                 worker.runs[action.worker].is_late = True
         if not action.worker.lane:
             case.is_usual = False  # it may have to let others go first
-        if why not in (Why.TIMEOUT, Why.DIED):
+        if why not in (AttemptFailure.TIMEOUT, AttemptFailure.DIED):
             return
         is_silent = isinstance(self.event, ev.WorkerLost) and self.event.is_silent
-        has_ended = why is Why.DIED and not is_silent
+        has_ended = why is AttemptFailure.DIED and not is_silent
         if case.arrived.once or (case.arrived.exclusive and not has_ended):
             case.is_usual = False  # it may get no further attempt
         if is_silent:
@@ -516,14 +516,14 @@ class LaneBooks:
             self._note_lane_failure(now, case, worker, action)
         else:
             case.strikes_max += 1
-            case.deaths_max += why is Why.DIED
+            case.deaths_max += why is AttemptFailure.DIED
             case.may_be_suspect |= case.deaths_max >= 2
 
     def _note_lane_failure(
-        self, now: float, case: Case, worker: Worker, action: ev.TryFailed
+        self, now: float, case: Case, worker: Worker, action: ev.AttemptFailed
     ) -> None:
         """A death concerns all lanes, and so does a timeout while the loop is blocked."""
-        concerns_all = action.why is Why.DIED or worker.is_blocked
+        concerns_all = action.why is AttemptFailure.DIED or worker.is_blocked
         is_blocker = worker.blocker is not None and worker.blocker.worker == action.worker
         case.was_shared = concerns_all and len(worker.runs) > 1 and not is_blocker
         if concerns_all and not case.was_shared and case.may_be_suspect and not case.strikes_min:
@@ -533,9 +533,9 @@ class LaneBooks:
         if not case.was_shared and not action.is_overdue:
             case.strikes_min += 1
             case.strikes_max += 1
-        if not case.was_shared and (action.why is Why.TIMEOUT or case.strikes_max > 1):
+        if not case.was_shared and (action.why is AttemptFailure.TIMEOUT or case.strikes_max > 1):
             case.is_usual = False  # second runs get only a quarter of the lanes
-        if action.why is Why.DIED:
+        if action.why is AttemptFailure.DIED:
             self._note_death(case)
         elif worker.is_blocked and (is_blocker or worker.blocker is None):
             case.has_blocked |= not case.was_shared

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from balancer.core import events as ev
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Reason, RequestId, Why, WorkerId
+from balancer.core.events import AttemptFailure, Reason, RequestId, WorkerId
 from balancer.core.pools.worker_states import State
 from tests.simulation.checkers import Checkers, Rest
 from tests.simulation.lane_books import Case, LaneBooks, Worker
@@ -136,7 +136,7 @@ def _rank(books: LaneBooks, worker: Worker, pool: list[Worker]) -> tuple[int, in
 # --- attempts and requests end -----------------------------------------------------------------
 
 
-def _check_try_failed(books: LaneBooks, now: float, action: ev.TryFailed) -> None:
+def _check_try_failed(books: LaneBooks, now: float, action: ev.AttemptFailed) -> None:
     case, event = books.cases[action.request], books.event
     if action.worker not in case.current:
         raise Violation("P4 failover", f"{action} ends no current attempt")
@@ -145,12 +145,14 @@ def _check_try_failed(books: LaneBooks, now: float, action: ev.TryFailed) -> Non
     worker = books.process(action.worker)
     if worker.id in books.lost:
         is_undelivered = action.worker.lane in getattr(event, "undelivered_lanes", ())
-        is_true = action.why is (Why.UNDELIVERED if is_undelivered else Why.DIED)
-    elif action.why is Why.TIMEOUT and isinstance(event, ev.WorkerBlocked):
+        is_true = action.why is (
+            AttemptFailure.UNDELIVERED if is_undelivered else AttemptFailure.DIED
+        )
+    elif action.why is AttemptFailure.TIMEOUT and isinstance(event, ev.WorkerBlocked):
         is_neighbour = worker.blocker is not None and worker.blocker.worker != action.worker
         may_run_twice = not (case.arrived.once or case.arrived.exclusive or case.is_next_chunk)
         is_true = is_neighbour and may_run_twice
-    elif action.why is Why.TIMEOUT:
+    elif action.why is AttemptFailure.TIMEOUT:
         run = worker.runs[action.worker]
         is_true = now >= min(run.expires_at, run.task_ends_at, books.drain_ends_at)
     else:
@@ -203,7 +205,7 @@ def _check_cancel(books: LaneBooks, now: float, action: ev.Cancel) -> None:
         if run.worker in case.current or (run.worker in case.overdue and case.is_usual):
             raise Violation("cancel", f"{action}, and {case} waits for it")
     worker = books.process(action.worker)
-    is_third = worker.bad_tries + 1 == books.limits.ejection_tries
+    is_third = worker.bad_attempts + 1 == books.limits.ejection_tries
     is_third &= books.counts_as_hang(action) and not worker.is_retired
     if is_third != (worker.report is not None):
         raise Violation("P12 hung process", f"{action} is the third in a row: {is_third}; {worker}")
@@ -251,7 +253,7 @@ def _check_released(books: LaneBooks, now: float, action: ev.Released) -> None:
 _CHECKS = {
     ev.Forward: _check_forward,
     ev.Hedge: _check_forward,
-    ev.TryFailed: _check_try_failed,
+    ev.AttemptFailed: _check_try_failed,
     ev.Answer: _check_answer,
     ev.Refuse: _check_refuse,
     ev.Cancel: _check_cancel,
@@ -364,7 +366,7 @@ def check_core_at_rest(books: LaneBooks, core: Dispatcher, scenario: Scenario) -
         if worker.can_be_killed and any(map(books.is_cancelled, worker.runs)):
             raise Violation("ignored cancel", f"{worker} is never killed")
     is_calm = not scenario.is_lasting and Fault.DRAIN not in scenario.faults
-    for member in core.pools.members() if is_calm else ():
+    for worker in core.pools.workers() if is_calm else ():
         # A core with a planted bug has its own copy of the states.
-        if member.state != State.IDLE or member.at_work():
-            raise Violation("P9 self-healing", f"{member} at the end")
+        if worker.state != State.IDLE or worker.at_work():
+            raise Violation("P9 self-healing", f"{worker} at the end")

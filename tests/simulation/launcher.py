@@ -15,8 +15,8 @@ from balancer.core.events import (
     SlotAdded,
     SlotRemoved,
     SlotRetired,
-    Spoilt,
     WorkerConnected,
+    WorkerFailing,
     WorkerId,
     WorkerLost,
     WorkerReady,
@@ -65,7 +65,7 @@ class Launcher:
         if isinstance(action, Kill):
             self.kill(action)
         elif isinstance(action, Replace) or (
-            isinstance(action, Spoilt) and action.is_ours and not action.is_repeat
+            isinstance(action, WorkerFailing) and action.is_ours and not action.is_repeat
         ):
             self.replace(action)
         elif isinstance(action, Released):
@@ -129,7 +129,7 @@ class Launcher:
             ready = partial(self.report_ready, process, process.worker)
             self._world.later(lane.steps_s(0, 2), ready)
 
-    def replace(self, order: Replace | Spoilt) -> None:
+    def replace(self, order: Replace | WorkerFailing) -> None:
         """Start another process beside one that is spoilt or busy for long, as soon as may be."""
         process = self.processes[order.worker]
         self._world.faults["replaced"] += 1

@@ -8,12 +8,12 @@ from typing import Any
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.events import (
+    AttemptFailure,
     ClientId,
-    FailedTry,
+    FailedAttempt,
     Outcome,
     Reason,
     RequestId,
-    Why,
     WorkerId,
 )
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
@@ -100,7 +100,7 @@ class Ledger:
             ev.Forward: self._note_forward,
             ev.ForwardBatch: self._note_batch,
             ev.Hedge: self._note_hedge,
-            ev.TryFailed: partial(note_try_failed, self),
+            ev.AttemptFailed: partial(note_try_failed, self),
             ev.Answer: self._note_end,
             ev.Refuse: self._note_refuse,
             ev.Forget: self._note_end,
@@ -395,11 +395,11 @@ class Ledger:
         first = case.holder
         self._begin_try(now, action.forward.worker, (action.forward.request,))
         case.holder, case.beside = first, case.holder
-        case.failed.append(FailedTry(worker.slot, Why.HEDGED, action.slow_s))
+        case.failed.append(FailedAttempt(worker.slot, AttemptFailure.HEDGED, action.slow_s))
         self.hedges.note_hedge(self.roster.workers[worker.slot].pool)
 
     def _note_batch(self, now: float, action: ev.ForwardBatch) -> None:
-        self._begin_try(now, action.worker, tuple(one.request for one in action.tries))
+        self._begin_try(now, action.worker, tuple(one.request for one in action.forwards))
 
     def _begin_try(self, now: float, id: WorkerId, requests: tuple[RequestId, ...]) -> None:
         worker, cases = self.roster.workers[id.slot], [self.cases[one] for one in requests]

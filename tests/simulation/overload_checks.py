@@ -29,7 +29,7 @@ class OverloadWatch:
     def on_action(self, now: float, action: ev.Action) -> None:
         """Call it before the ledger takes note of the action."""
         match action:
-            case ev.TryFailed(why=ev.Why.TIMEOUT):
+            case ev.AttemptFailed(why=ev.AttemptFailure.TIMEOUT):
                 case = self._ledger.cases[action.request]
                 self._note_timeout(case, case.try_of(action.worker), now)
             case ev.Kill() if any(self._is_open_at_deadline(id, now) for id in action.requests):

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
-from balancer.core.events import FailedTry, Outcome, RequestId, Why
+from balancer.core.events import AttemptFailure, FailedAttempt, Outcome, RequestId
 from tests.simulation.records import TINY_S, Attempt, Case, Worker
 
 _HOUR_S = 3600.0
@@ -124,10 +124,10 @@ def note_end(
     return is_dead
 
 
-def _as_death(failed: FailedTry) -> FailedTry:
-    if failed.why is not Why.TIMEOUT:
+def _as_death(failed: FailedAttempt) -> FailedAttempt:
+    if failed.why is not AttemptFailure.TIMEOUT:
         return failed
-    return FailedTry(failed.worker, Why.DIED, failed.took_s)
+    return FailedAttempt(failed.worker, AttemptFailure.DIED, failed.took_s)
 
 
 def note_in_vain(case: Case, worker: ev.WorkerId, pools: Set[str], outcome: Outcome) -> None:

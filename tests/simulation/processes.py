@@ -56,7 +56,9 @@ class Process:
         self._is_static = is_static
         # In some slots the replacement fails, too.
         last_spoilt = {"1": 1, "4": 2}.get(worker.slot[-1], 0)
-        self._is_spoilt = Fault.SPOILT in scenario.faults and worker.incarnation <= last_spoilt
+        self._has_asked_for_replacement = (
+            Fault.SPOILT in scenario.faults and worker.incarnation <= last_spoilt
+        )
         self._on_death = on_death
         self._task: Task | None = None
         self._thaws_at = world.now
@@ -164,7 +166,7 @@ class Process:
         if Fault.POISON in scenario.faults and request % 7 == 0:
             self._world.faults[Fault.POISON] += 1
             return Behaviour.HANGS if request % 2 and not self._is_static else Behaviour.DIES_DURING
-        if self._is_spoilt:
+        if self._has_asked_for_replacement:
             self._world.faults[Fault.SPOILT] += 1
             return Behaviour.ERROR
         if self.fixed_behaviour is not None:

@@ -4,7 +4,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import Batching, FailedTry, RequestArrived, RequestId, WorkerId
+from balancer.core.events import Batching, FailedAttempt, RequestArrived, RequestId, WorkerId
 
 TINY_S = 1e-6
 """What two ways to add up the same durations may differ by."""
@@ -114,7 +114,7 @@ class Worker:
     idle_order: int = 0
     mean_s: float = 0.0
     """Its moving average, by the rule of the policy that prefers the fastest."""
-    bad_tries: int = 0
+    bad_attempts: int = 0
     ejections: int = 0
     ejected_until: float = NEVER
     host: str = ""
@@ -131,7 +131,7 @@ class Case:
     deadline: float
     """What the request names itself, if that is not the usual one."""
     attempts: list[Attempt] = field(default_factory=list)
-    failed: list[FailedTry] = field(default_factory=list)
+    failed: list[FailedAttempt] = field(default_factory=list)
     holder: Attempt | None = None
     """The try it waits for; without one it waits for a worker."""
     beside: Attempt | None = None

@@ -292,7 +292,7 @@ class Roster:
         self._be_idle(worker, is_known=True)
         if not attempt.is_over:
             note_record(worker, {reply.outcome for reply in self.replies.values()})
-        first_s, is_bad = self.limits.ejection_s, worker.bad_tries >= self.limits.ejection_tries
+        first_s, is_bad = self.limits.ejection_s, worker.bad_attempts >= self.limits.ejection_tries
         if first_s is not None and is_bad and self.is_spare(worker):
             duration_s = first_s * 2**worker.ejections
             self.to_eject[worker.id] = min(duration_s, self.limits.ejection_max_s)
@@ -349,7 +349,7 @@ class Roster:
             return
         attempt.is_over, attempt.over_since = True, now
         attempt.kill_at += now - attempt.times_out_at
-        worker.bad_tries += attempt.is_full and not attempt.may_run_over
+        worker.bad_attempts += attempt.is_full and not attempt.may_run_over
         if worker.state is not State.DRAINING:
             worker.state = State.OVERDUE
 

@@ -46,7 +46,7 @@ def check_sticky(ledger: Ledger, case: Case, action: ev.Answer) -> None:
     the request."""
     key, slot = case.arrived.key, action.worker.slot
     expected = None if key is None else Sticky.MOVED
-    declined_by = {one.worker for one in action.tried if one.why is ev.Why.EMPTY}
+    declined_by = {one.worker for one in action.tried if one.why is ev.AttemptFailure.EMPTY}
     for pool, slots in ledger.pools_of(case) if key is not None else ():
         if pool in case.closed_pools or not slots:
             continue

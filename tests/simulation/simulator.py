@@ -12,6 +12,7 @@ from random import Random
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Action,
+    AttemptFailure,
     DrainStarted,
     Event,
     Hedge,
@@ -19,7 +20,6 @@ from balancer.core.events import (
     Refuse,
     RequestArrived,
     RequestsArrived,
-    Why,
 )
 from tests.simulation.checkers import Checkers, Rest
 from tests.simulation.clients import Clients
@@ -140,9 +140,9 @@ class Simulation:
         core = self._dispatcher
         is_over = bool(self._scenario.ranges) and core.drained and self._world.next_at() is None
         busy = (
-            [one for member in core.pools.members() for one in member.at_work()] if is_over else []
+            [one for worker in core.pools.workers() for one in worker.at_work()] if is_over else []
         )
-        return bool(busy) and all(one.try_alarm is None for one in busy)
+        return bool(busy) and all(one.attempt_timer is None for one in busy)
 
     def _finish(self) -> Result:
         result, world = self.result, self._world
@@ -281,6 +281,6 @@ def _had_no_time_for_starts(action: Action) -> bool:
     one start after another, and these may take longer than ``deadline_max_s``."""
     if not isinstance(action, Refuse):
         return False
-    was_declined = any(one.why is Why.EMPTY for one in action.tried)
+    was_declined = any(one.why is AttemptFailure.EMPTY for one in action.tried)
     is_late = action.reason is Reason.DEADLINE and was_declined
     return is_late or action.reason is Reason.QUEUE_TIMEOUT

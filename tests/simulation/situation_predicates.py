@@ -114,7 +114,7 @@ def spared_from_ejection(ledger: Ledger, now: float, event: ev.ReplyArrived) -> 
     if worker is None or event.reply.outcome is not Outcome.GARBLED or worker.attempt is None:
         return False
     serving = [other for other in ledger.roster.workers.values() if other.pool == worker.pool]
-    return worker.bad_tries + 1 >= ledger.limits.ejection_tries and len(serving) == 1
+    return worker.bad_attempts + 1 >= ledger.limits.ejection_tries and len(serving) == 1
 
 
 # --- workers come and go -----------------------------------------------------------------------

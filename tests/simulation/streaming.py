@@ -195,7 +195,7 @@ class StreamingSimulation(Simulation):
             elif isinstance(action, Forward):
                 self._begin(action)
             elif isinstance(action, ForwardBatch):
-                for one in action.tries:
+                for one in action.forwards:
                     self._begin(one)
             elif isinstance(action, Hedge):
                 self._begin(action.forward)
@@ -251,7 +251,7 @@ class StreamingSimulation(Simulation):
     def _check_at_rest(self) -> None:
         """After all streams their workers are free again."""
         super()._check_at_rest()
-        held = [one for one in self._dispatcher.pools.members() if one.held is not None]
+        held = [one for one in self._dispatcher.pools.workers() if one.assignment is not None]
         is_lasting = self._scenario.is_lasting or Fault.DRAIN in self._scenario.faults
         if held and not is_lasting:
             raise Violation("stream", f"{held} at the end")

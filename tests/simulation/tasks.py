@@ -17,7 +17,7 @@ Reply = ReplyArrived | BatchReplied
 
 
 def tries_of(task: Task) -> tuple[Forward, ...]:
-    return task.tries if isinstance(task, ForwardBatch) else (task,)
+    return task.forwards if isinstance(task, ForwardBatch) else (task,)
 
 
 def process_of(worker: WorkerId) -> WorkerId:

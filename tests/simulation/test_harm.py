@@ -14,11 +14,11 @@ HARMFUL = [
     Mutant(
         "sheds without being behind",
         "scheduling/scheduler.py",
-        "pool.backlog and sheds(batch[0], pool, queue.all_for(member), self._requests, now):",
+        "pool.backlog and sheds(batch[0], pool, queue.all_for(worker), self._requests, now):",
         "now - batch[0].arrived_at > batch[0].timeout_s / 2:\n"
         "                self._requests.refuse(batch[0], Reason.QUEUE_FULL, now)",
     ),
-    Mutant("no tests", "pools/error_streak.py", "self.points >= SPOILT_FROM", "self.length >= 3"),
+    Mutant("no tests", "pools/error_streak.py", "self.points >= FAILING_FROM", "self.length >= 3"),
 ]
 HARMFUL_RANGES = [
     Mutant(
@@ -95,7 +95,7 @@ HARMFUL_LIMITS = {
     Mutant(
         "neighbours stay",
         "outcomes/lane_faults.py",
-        "self._timeouts.move_on(lane, lane.held, now)",
+        "self._timeouts.move_on(lane, lane.assignment, now)",
         "pass",
     ): fault_harm.lost_to_block,
     Mutant(
@@ -104,8 +104,8 @@ HARMFUL_LIMITS = {
     Mutant(
         "a decline starts the clock",
         "requests/request_lifecycle.py",
-        "(Why.EMPTY, Why.UNDELIVERED)",
-        "(Why.UNDELIVERED,)",
+        "(AttemptFailure.EMPTY, AttemptFailure.UNDELIVERED)",
+        "(AttemptFailure.UNDELIVERED,)",
     ): item_harm.healthy_items_lost_or_repeated,
     Mutant(
         "items do not wait for a worker that hangs",

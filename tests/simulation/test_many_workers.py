@@ -8,7 +8,15 @@ import pytest
 
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Answer, Batching, Forward, Refuse, ReplyArrived, TryFailed, Why
+from balancer.core.events import (
+    Answer,
+    AttemptFailed,
+    AttemptFailure,
+    Batching,
+    Forward,
+    Refuse,
+    ReplyArrived,
+)
 from balancer.core.pool_settings import Policy, PoolSettings
 from tests.simulation.ledger import arrivals_of
 from tests.simulation.scenario import Behaviour, Fault, draw
@@ -40,7 +48,7 @@ class QuickCheckers:
                 assert action.worker not in self._held, f"{action} goes to a busy worker"
                 self._held[action.worker] = action.request
                 self.used_slots.add(action.worker.slot)
-            elif isinstance(action, TryFailed):
+            elif isinstance(action, AttemptFailed):
                 self.failures[action.why] += 1
             elif isinstance(action, Answer | Refuse):
                 self.ends[action.request] += 1
@@ -80,4 +88,4 @@ def test_each_of_1000_workers_gets_requests_and_each_request_ends_once():
     simulation.run()
     assert len(checkers.used_slots) == WORKERS
     assert len(checkers.answered) > 0.9 * len(checkers.ends) > 2 * WORKERS
-    assert checkers.failures.keys() >= {Why.DIED, Why.TIMEOUT}
+    assert checkers.failures.keys() >= {AttemptFailure.DIED, AttemptFailure.TIMEOUT}

@@ -1,9 +1,9 @@
-"""Checks of what the balancer does with workers: Forward, TryFailed, ReplyDropped."""
+"""Checks of what the balancer does with workers: Forward, AttemptFailed, ReplyDropped."""
 
 from collections.abc import Collection
 
 from balancer.core import events as ev
-from balancer.core.events import Outcome, RequestId, Why
+from balancer.core.events import AttemptFailure, Outcome, RequestId
 from tests.simulation.ledger import Ledger
 from tests.simulation.order_checks import (
     check_last_resort,
@@ -112,7 +112,7 @@ def check_times(
         raise Violation("P1 deadline", f"a try expires at {action.expires_at}, not {expires_at}")
 
 
-def check_try_failed(ledger: Ledger, now: float, action: ev.TryFailed) -> None:
+def check_try_failed(ledger: Ledger, now: float, action: ev.AttemptFailed) -> None:
     case = ledger.cases.get(action.request)
     attempt = case.try_of(action.worker) if case is not None else None
     if case is None or attempt is None:
@@ -125,21 +125,23 @@ def check_try_failed(ledger: Ledger, now: float, action: ev.TryFailed) -> None:
         raise Violation("P5 list of tries", f"{action} because of {ledger.event}")
     if action.is_overdue != _may_still_answer(ledger, now, attempt, action):
         raise Violation("overtime", f"{action} of {case}")
-    if action.is_beside != (case.beside is not None):
+    if action.has_other_attempt != (case.beside is not None):
         raise Violation("hedge", f"{action} of {case}")
     if attempt is ledger.roster.released:
         _check_batch_order(ledger, action)
 
 
-def _may_still_answer(ledger: Ledger, now: float, attempt: Attempt, action: ev.TryFailed) -> bool:
+def _may_still_answer(
+    ledger: Ledger, now: float, attempt: Attempt, action: ev.AttemptFailed
+) -> bool:
     """Whether the worker goes on for a client that waits."""
     if ledger.is_draining and now >= ledger.drain_ends_at:
         return action.is_overdue  # which of the dates came first cannot be told
-    is_over = action.why is Why.TIMEOUT and now >= attempt.times_out_at
+    is_over = action.why is AttemptFailure.TIMEOUT and now >= attempt.times_out_at
     return is_over and attempt.may_run_over and now < ledger.cases[action.request].deadline
 
 
-def _check_batch_order(ledger: Ledger, action: ev.TryFailed) -> None:
+def _check_batch_order(ledger: Ledger, action: ev.AttemptFailed) -> None:
     """The tries of a batch that is over end in its order: nobody before this one waits for it."""
     released = ledger.roster.released
     for request in released.requests if released is not None else ():
@@ -151,11 +153,11 @@ def _check_batch_order(ledger: Ledger, action: ev.TryFailed) -> None:
 
 
 def _is_true(
-    ledger: Ledger, now: float, case: Case, attempt: Attempt, action: ev.TryFailed
+    ledger: Ledger, now: float, case: Case, attempt: Attempt, action: ev.AttemptFailed
 ) -> bool:
     """Whether the try ended for the reason that is given."""
     event = ledger.event
-    if action.why is Why.TIMEOUT:
+    if action.why is AttemptFailure.TIMEOUT:
         # Its time may also be cut short by the end of the request: the refusal follows then.
         is_cut = now >= case.deadline or (ledger.is_draining and now >= ledger.drain_ends_at)
         return event is None and (is_cut or now >= attempt.times_out_at)
@@ -163,20 +165,22 @@ def _is_true(
         return False
     match event:
         case ev.WorkerConnected() | ev.SlotRemoved():
-            return action.why is Why.DIED
+            return action.why is AttemptFailure.DIED
         case ev.WorkerLost(undelivered=undelivered):
-            return action.why is (Why.UNDELIVERED if undelivered else Why.DIED)
+            return action.why is (
+                AttemptFailure.UNDELIVERED if undelivered else AttemptFailure.DIED
+            )
         case ev.ReplyArrived() | ev.BatchReplied():
             return action.why is _WHY.get(ledger.roster.replies[action.request].outcome)
     return False
 
 
 _WHY = {
-    Outcome.EMPTY: Why.EMPTY,
-    Outcome.NOTHING: Why.EMPTY,
-    Outcome.DONE: Why.EMPTY,
-    Outcome.GARBLED: Why.GARBLED,
-    Outcome.EXPIRED: Why.UNDELIVERED,
+    Outcome.EMPTY: AttemptFailure.EMPTY,
+    Outcome.NOTHING: AttemptFailure.EMPTY,
+    Outcome.DONE: AttemptFailure.EMPTY,
+    Outcome.GARBLED: AttemptFailure.GARBLED,
+    Outcome.EXPIRED: AttemptFailure.UNDELIVERED,
 }
 
 
@@ -196,7 +200,7 @@ def check_ejected(ledger: Ledger, now: float, action: ev.Ejected) -> None:
 def check_readmitted(ledger: Ledger, now: float, action: ev.Readmitted) -> None:
     worker = ledger.roster.find(action.worker)
     is_early = worker is not None and worker.ejected_until > now
-    is_pause = action.after_errors and worker is not None and not worker.bad_tries
+    is_pause = action.after_errors and worker is not None and not worker.bad_attempts
     if worker is None or worker.state is not State.EJECTED or (is_early and not is_pause):
         raise Violation("ejection", f"{action}, but it was not to be")
 

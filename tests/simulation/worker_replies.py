@@ -25,6 +25,6 @@ def time_of_each_s(attempt: Attempt, event: ReplyArrived | BatchReplied, now: fl
 def note_record(worker: Worker, outcomes: set[Outcome]) -> None:
     """A reply that came in time: garbage in it is one bad try; who did any work is good."""
     if Outcome.GARBLED in outcomes:
-        worker.bad_tries += 1
+        worker.bad_attempts += 1
     elif outcomes - {Outcome.EXPIRED}:
-        worker.bad_tries = worker.ejections = 0
+        worker.bad_attempts = worker.ejections = 0

@@ -6,7 +6,7 @@ import sys
 import msgpack
 import pytest
 
-from balancer.core.events import Forward, Reason, Refuse, TryFailed, Why, WorkerId
+from balancer.core.events import AttemptFailed, AttemptFailure, Forward, Reason, Refuse, WorkerId
 from balancer.server.clients.open_requests import ClientRequest
 from balancer.server.reports.lost_attempts import WAITING_MAX, LostAttempts
 from balancer.wire.client_request import Header, decode_request, encode_request
@@ -56,7 +56,10 @@ def after_deaths(count, route):
     for number in range(count):
         requests[number] = traced
         lost.trace_for(number, route, has_room=False)
-        ends = [TryFailed(WORKER, number, 1, Why.DIED, 1.0), Refuse(number, Reason.EXHAUSTED)]
+        ends = [
+            AttemptFailed(WORKER, number, 1, AttemptFailure.DIED, 1.0),
+            Refuse(number, Reason.EXHAUSTED),
+        ]
         lost.record(0.0, None, ends)
         del requests[number]
     requests[count] = traced

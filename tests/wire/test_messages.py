@@ -14,14 +14,14 @@ from hypothesis import strategies as st
 
 from balancer.core.events import (
     STATUS,
-    FailedTry,
+    AttemptFailure,
+    FailedAttempt,
     Outcome,
     Reason,
     Refuse,
     RequestId,
     RetryLater,
     Sticky,
-    Why,
     WorkerReply,
 )
 from balancer.wire import client_request, encoding, reply_encoding, size_limits, worker_messages
@@ -282,7 +282,10 @@ def test_an_id_that_cannot_be_echoed_is_left_out() -> None:
 
 # --- the answer --------------------------------------------------------------------------------
 
-TRIED = (FailedTry("server1-1", Why.DIED, 0.31204), FailedTry("server1-2", Why.EMPTY, 0.0004))
+TRIED = (
+    FailedAttempt("server1-1", AttemptFailure.DIED, 0.31204),
+    FailedAttempt("server1-2", AttemptFailure.EMPTY, 0.0004),
+)
 VALUES: list[Any] = [None, 0, "world", b"\xff", [1, [2, {"a": b"b"}]], {}, 2**64 - 1, "x" * 70_000]
 
 
@@ -290,7 +293,7 @@ VALUES: list[Any] = [None, 0, "world", b"\xff", [1, [2, {"a": b"b"}]], {}, 2**64
 @pytest.mark.parametrize("tried", [(), TRIED])
 @pytest.mark.parametrize("value", VALUES, ids=lambda value: repr(value)[:20])
 def test_the_workers_bytes_are_spliced_into_a_valid_map(
-    value: Any, tried: tuple[FailedTry, ...], id: client_request.ClientRequestId
+    value: Any, tried: tuple[FailedAttempt, ...], id: client_request.ClientRequestId
 ) -> None:
     frame = reply_encoding.encode_answer(
         WorkerReply(Outcome.ANSWER, value=pack(value)), "server2-1", 3, tried, id
@@ -837,7 +840,7 @@ def test_a_payload_equal_to_the_too_large_marker_is_an_ordinary_payload() -> Non
 def test_an_answer_is_shortened_to_an_error_that_says_the_same_of_worker_and_attempts(
     id: str | bytes | None,
 ) -> None:
-    tried = [FailedTry("w-0", Why.DIED, 0.1)]
+    tried = [FailedAttempt("w-0", AttemptFailure.DIED, 0.1)]
     value = pack([{b"a": {1: [b"x" * 70_000, None]}}] * 3)
     for reply in (WorkerReply(Outcome.ANSWER, value=value), WorkerReply(Outcome.ANSWER, 500)):
         answer = reply_encoding.encode_answer(reply, "w-1", 2, tried, id)

@@ -5,9 +5,9 @@ does a worker that cannot be killed. In a worker with lanes, only the request is
 """
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import Reason, RequestCancelled, RequestsRecalled, Why
+from balancer.core.events import AttemptFailure, Reason, RequestCancelled, RequestsRecalled
 from balancer.core.outcomes.workers import Workers
-from balancer.core.pools.pool import Member
+from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
@@ -29,8 +29,8 @@ class Cancellation:
             return
         holders = self._holders(request) if request.runs.attempts and event.stops_work else []
         self._requests.drop(request, is_cancelled=event.stops_work)
-        for member in holders:
-            self._workers.kill(member, Why.DIED, now, is_unneeded=True)
+        for worker in holders:
+            self._workers.kill(worker, AttemptFailure.DIED, now, is_unneeded=True)
 
     def on_recalled(self, event: RequestsRecalled, now: float) -> None:
         """Refuse the requests of a client that no worker has worked on."""
@@ -38,22 +38,24 @@ class Cancellation:
             if not request.has_begun and not request.history.may_have_run:
                 self._requests.refuse(request, Reason.NO_WORKERS, now)
 
-    def _holders(self, request: Request) -> list[Member]:
+    def _holders(self, request: Request) -> list[Worker]:
         """Return the killable workers that run the cancelled request and no other. There are
         several if a slow attempt still runs beside a later one."""
-        beside = (request.runs.beside.worker,) if request.runs.beside is not None else ()
+        beside = (
+            (request.runs.other_attempt.worker,) if request.runs.other_attempt is not None else ()
+        )
         # Some of these have left their slots, and finish what they hold.
         trying = [
             self._core.pools.find(one)
             for one in (*request.runs.overdue, *beside, request.runs.worker)
             if one
         ]
-        members = dict.fromkeys([*trying, *self._core.pools.members()])
-        return [one for one in members if one is not None and _can_be_killed_for(one, request)]
+        workers = dict.fromkeys([*trying, *self._core.pools.workers()])
+        return [one for one in workers if one is not None and _can_be_killed_for(one, request)]
 
 
-def _can_be_killed_for(member: Member, request: Request) -> bool:
-    held = member.held
-    if member.state is State.CANCELLED:
+def _can_be_killed_for(worker: Worker, request: Request) -> bool:
+    assignment = worker.assignment
+    if worker.state is State.CANCELLED:
         return False
-    return member.can_be_killed and held is not None and held.requests == (request.id,)
+    return worker.can_be_killed and assignment is not None and assignment.requests == (request.id,)

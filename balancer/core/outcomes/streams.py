@@ -28,13 +28,13 @@ from balancer.core.events import (
 from balancer.core.health.worker_ejection import update_record
 from balancer.core.outcomes.replies import Replies
 from balancer.core.pools.assignment import Assignment
-from balancer.core.pools.pool import Member
+from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
-from balancer.core.time_limits import instants, terms_of_closing
-from balancer.core.timers import Alarm
+from balancer.core.time_limits import instants, limits_of_closing
+from balancer.core.timers import Timer
 
 ENDED_KEPT_MAX = 64
 """How many streams may be kept that have ended without a word of their client."""
@@ -43,18 +43,18 @@ ENDED_KEPT_MAX = 64
 class HeldStream:
     """The state of a result that a worker is sending to a client chunk by chunk."""
 
-    __slots__ = ("alarm", "held", "member")
+    __slots__ = ("assignment", "timer", "worker")
 
-    def __init__(self, member: Member, held: Assignment) -> None:
-        self.member = member
-        self.held = held
+    def __init__(self, worker: Worker, assignment: Assignment) -> None:
+        self.worker = worker
+        self.assignment = assignment
         """What the worker holds, as long as the stream is open."""
-        self.alarm: Alarm | None = None
+        self.timer: Timer | None = None
         """When the stream ends if the client asks for nothing; None while it waits for a chunk."""
 
     @property
     def is_open(self) -> bool:
-        return self.member.held is self.held
+        return self.worker.assignment is self.assignment
 
 
 class Streams:
@@ -73,7 +73,7 @@ class Streams:
         self._replies = replies
         self._streams: dict[tuple[ClientId, StreamId], HeldStream] = {}
         """May have some that are not open any more."""
-        self._alarms = 0
+        self._waiting_for_clients = 0
         """How many streams wait for their clients."""
 
     @property
@@ -87,17 +87,17 @@ class Streams:
         """Pass a client's request for the next chunk to the stream's worker, or refuse it."""
         arrival = event.arrival
         stream = self._find((arrival.client, event.stream), now)
-        if stream is None or not stream.is_open or stream.alarm is None:
+        if stream is None or not stream.is_open or stream.timer is None:
             refusal = Refuse(arrival.request, Reason.STREAM_OVER, may_have_run=True, arrived_at=now)
             self._core.actions.append(refusal)
             return
         self._stop_waiting(stream)
         request = self._requests.admit_next(arrival, now)
         request.stream = event.stream
-        may_be_silent = event.may_be_silent and stream.member.is_lane
-        self._attempts.ask_next(request, stream.member, now, may_be_silent)
-        assert stream.member.held is not None
-        stream.held = stream.member.held
+        may_be_silent = event.may_be_silent and stream.worker.is_lane
+        self._attempts.ask_next(request, stream.worker, now, may_be_silent)
+        assert stream.worker.assignment is not None
+        stream.assignment = stream.worker.assignment
 
     def on_closed(self, event: StreamClosed, now: float) -> None:
         """End a stream whose client needs no more of it. If the worker is busy with a chunk, it
@@ -111,7 +111,7 @@ class Streams:
         """Start the idle time of a stream again."""
         key = event.client, event.stream
         stream = self._find(key, now)
-        if stream is not None and stream.alarm is not None:
+        if stream is not None and stream.timer is not None:
             self._stop_waiting(stream)
             self._wait_for_client(key, stream, now)
 
@@ -119,9 +119,9 @@ class Streams:
         """Return a stream whose client wants more. End it instead if its process has lanes, and
         has waited long enough to stop, unless the stream is on its way to a known end."""
         stream = self._streams.get(key)
-        if stream is None or stream.member.stalls_at is not None:
+        if stream is None or stream.worker.stalls_at is not None:
             return stream
-        lanes = stream.member.process.lanes
+        lanes = stream.worker.process.lanes
         if lanes is not None and now >= lanes.streams_end_at:
             self._end(key, now)
             return None
@@ -138,22 +138,24 @@ class Streams:
 
     def _end(self, key: tuple[ClientId, StreamId], now: float) -> None:
         stream = self._streams.pop(key, None)
-        if stream is not None and stream.alarm is not None:
+        if stream is not None and stream.timer is not None:
             self._stop_waiting(stream)
             if stream.is_open:
-                self._close(stream.member, now)
+                self._close(stream.worker, now)
 
     def _stop_waiting(self, stream: HeldStream) -> None:
-        self._core.timers.cancel(stream.alarm)
-        stream.alarm = None
-        self._alarms -= 1
-        self._requests.must_read_clients = self._requests.is_draining or self._alarms > 0
+        self._core.timers.cancel(stream.timer)
+        stream.timer = None
+        self._waiting_for_clients -= 1
+        self._requests.must_read_clients = (
+            self._requests.is_draining or self._waiting_for_clients > 0
+        )
 
     def keep_to_workers(self) -> None:
         """After a change of routes, keep requests for a stream's next chunk away from the pools,
         because only the worker that began the stream can answer them."""
         for stream in self._streams.values():
-            for request in self._requests.open_of(stream.held):
+            for request in self._requests.open_of(stream.assignment):
                 request.placement.pools = ()
 
     def forget_all(self) -> None:
@@ -165,71 +167,73 @@ class Streams:
     def on_chunk(self, event: ChunkArrived, now: float) -> None:
         """Send a worker's chunk to the client, and reserve the worker for the next chunk. If the
         client no longer waits, have the worker end the stream."""
-        member = self._core.pools.find(event.worker)
-        if member is None or member.held is None:
+        worker = self._core.pools.find(event.worker)
+        if worker is None or worker.assignment is None:
             return
-        if member.state is State.CANCELLED:  # a chunk may have crossed the order
+        if worker.state is State.CANCELLED:  # a chunk may have crossed the order
             if event.reply.status == END_STATUS:
-                self._replies.on_cancelled(member, now)
+                self._replies.on_cancelled(worker, now)
             return
-        held = member.held
-        request = self._requests.find(held.requests[0])
+        assignment = worker.assignment
+        request = self._requests.find(assignment.requests[0])
         stream = request.stream if request is not None else None
         if request is not None and stream is None:  # no stream was asked for
             self._replies.on_reply(ReplyArrived(event.worker, WorkerReply(Outcome.GARBLED)), now)
         elif event.reply.status == END_STATUS:
-            self._on_ended(member, request, event, now)
+            self._on_ended(worker, request, event, now)
         else:
-            self._keep_worker(member, held, now)
-            self._note_progress(member, event, now)
+            self._keep_worker(worker, assignment, now)
+            self._note_progress(worker, event, now)
             if request is None or stream is None:
-                self._close(member, now)
+                self._close(worker, now)
             else:
                 self._wait_for_client(
-                    (request.arrival.client, stream), HeldStream(member, held), now
+                    (request.arrival.client, stream), HeldStream(worker, assignment), now
                 )
-                self._requests.answer(request, event.worker, event.reply, held.terms.started_at)
+                self._requests.answer(
+                    request, event.worker, event.reply, assignment.limits.started_at
+                )
 
     def _on_ended(
-        self, member: Member, request: Request | None, event: ChunkArrived, now: float
+        self, worker: Worker, request: Request | None, event: ChunkArrived, now: float
     ) -> None:
         if request is None:
-            self._replies.on_stream_closed(member, now)
+            self._replies.on_stream_closed(worker, now)
             return
         assert request.stream is not None
         self._streams.pop((request.arrival.client, request.stream), None)
         self._replies.on_reply(ReplyArrived(event.worker, event.reply), now)
 
-    def _keep_worker(self, member: Member, held: Assignment, now: float) -> None:
+    def _keep_worker(self, worker: Worker, assignment: Assignment, now: float) -> None:
         """Reserve the worker for its stream and stop its timers, until the client asks for more."""
-        self._core.timers.cancel(member.try_alarm)
-        member.try_alarm = None
+        self._core.timers.cancel(worker.attempt_timer)
+        worker.attempt_timer = None
         # An old stream in one lane may go on while every new request of its process hangs. So
         # there only the first chunk counts as a good reply.
-        if not member.is_streaming:
-            is_late = member.state is State.OVERDUE
-            update_record(member.process, {Outcome.ANSWER}, now, is_late=is_late)
-        member.is_streaming = member.is_lane
-        member.pool.longest_job.record(held.terms, now)
-        self._core.pools.move(member, Signal.YIELDED)
+        if not worker.is_streaming:
+            is_late = worker.state is State.OVERDUE
+            update_record(worker.process, {Outcome.ANSWER}, now, is_late=is_late)
+        worker.is_streaming = worker.is_lane
+        worker.pool.longest_job.record(assignment.limits, now)
+        self._core.pools.move(worker, Signal.YIELDED)
 
-    def _note_progress(self, member: Member, event: ChunkArrived, now: float) -> None:
+    def _note_progress(self, worker: Worker, event: ChunkArrived, now: float) -> None:
         """Only a chunk can show a stall: between two, it may be the client that takes its time."""
         if event.is_progress:
-            member.stalls_at = inf
-        elif member.stalls_at == inf:
-            member.stalls_at = now + self._core.limits.deadline_s
-        elif member.stalls_at is not None and now >= member.stalls_at:
-            member.stalls_at = None
+            worker.stalls_at = inf
+        elif worker.stalls_at == inf:
+            worker.stalls_at = now + self._core.limits.deadline_s
+        elif worker.stalls_at is not None and now >= worker.stalls_at:
+            worker.stalls_at = None
 
     def _wait_for_client(
         self, key: tuple[ClientId, StreamId], stream: HeldStream, now: float
     ) -> None:
         self._end_other(key, stream, now)
         idle = StreamIdle(*key)
-        stream.alarm = self._core.timers.set(now + self._core.limits.stream_idle_s, idle)
+        stream.timer = self._core.timers.set(now + self._core.limits.stream_idle_s, idle)
         self._streams[key] = stream
-        self._alarms += 1
+        self._waiting_for_clients += 1
         self._requests.must_read_clients = True
         if len(self._streams) > ENDED_KEPT_MAX + 2 * self._core.pools.count_lanes():
             for old in [old for old, one in self._streams.items() if not one.is_open]:
@@ -238,16 +242,16 @@ class Streams:
     def _end_other(self, key: tuple[ClientId, StreamId], stream: HeldStream, now: float) -> None:
         """End an earlier stream for which the client has used the same id."""
         earlier = self._streams.get(key)
-        if earlier is not None and earlier.member is not stream.member:
+        if earlier is not None and earlier.worker is not stream.worker:
             self._end(key, now)
 
-    def _close(self, member: Member, now: float) -> None:
+    def _close(self, worker: Worker, now: float) -> None:
         """Have the worker end its stream. If that takes too long, the worker is killed."""
-        before = member.held
+        before = worker.assignment
         assert before is not None
-        terms = terms_of_closing(member.pool.limits, now)
-        held = Assignment(before.requests, terms, instants(terms), counts_as_sample=False)
-        held.is_replaced = before.is_replaced
-        self._attempts.hold(member, held)
-        remaining_s = terms.timeout_s if terms.is_of_app else None
-        self._core.actions.append(CloseStream(member.worker, remaining_s))
+        limits = limits_of_closing(worker.pool.limits, now)
+        assignment = Assignment(before.requests, limits, instants(limits), counts_as_sample=False)
+        assignment.is_replaced = before.is_replaced
+        self._attempts.hold(worker, assignment)
+        remaining_s = limits.timeout_s if limits.keeps_slow_worker else None
+        self._core.actions.append(CloseStream(worker.id, remaining_s))

@@ -17,12 +17,12 @@ balancer is down, the worker ends itself with SIGALRM 1 s after that limit.
 from dataclasses import replace
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import HangConfirmed, TryTimedOut, Why
+from balancer.core.events import AttemptFailure, AttemptTimedOut, HangConfirmed
 from balancer.core.health.worker_ejection import record_end
-from balancer.core.outcomes.failover_and_retry import Failover
+from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
-from balancer.core.pools.pool import Member
+from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import Signal
 from balancer.core.requests.request_parts import Overrun
 from balancer.core.requests.requests import Requests
@@ -43,80 +43,91 @@ class Timeouts:
         self._failover = failover
         self._workers = workers
 
-    def on_try_timed_out(self, event: TryTimedOut, now: float) -> None:
+    def on_attempt_timed_out(self, event: AttemptTimedOut, now: float) -> None:
         """Do what is due for a worker's attempt, and set the timer for its next instant."""
-        member = self._core.pools.find(event.worker)
-        assert member is not None
-        member.try_alarm = None
-        held = member.held
-        if held is None:
+        worker = self._core.pools.find(event.worker)
+        assert worker is not None
+        worker.attempt_timer = None
+        assignment = worker.assignment
+        if assignment is None:
             return
-        if now < held.instants.move_on_at:  # the timer was set for an earlier attempt
-            member.try_alarm = self._core.timers.set(held.instants.move_on_at, event)
+        if now < assignment.instants.move_on_at:  # the timer was set for an earlier attempt
+            worker.attempt_timer = self._core.timers.set(assignment.instants.move_on_at, event)
             return
-        exceeds_task_limit = held.terms.exceeds_task_limit(now)
+        exceeds_task_limit = assignment.limits.exceeds_task_limit(now)
         if exceeds_task_limit:
-            self._record_overrun(member, held)
-        if exceeds_task_limit and member.can_be_killed:
-            record_end(self._core, member, held.terms)
-            self._workers.kill(member, Why.TIMEOUT, now)
+            self._record_overrun(worker, assignment)
+        if exceeds_task_limit and worker.can_be_killed:
+            record_end(self._core, worker, assignment.limits)
+            self._workers.kill(worker, AttemptFailure.TIMEOUT, now)
             return
-        if held.late_s is None:
-            self.move_on(member, held, now)
-        if member.can_be_killed and now < held.instants.replace_at:
-            member.try_alarm = self._core.timers.set(held.instants.replace_at, event)
-        elif member.can_be_killed:
-            self._replace_or_end(member, held, now)
+        if assignment.late_s is None:
+            self.move_on(worker, assignment, now)
+        if worker.can_be_killed and now < assignment.instants.replace_at:
+            worker.attempt_timer = self._core.timers.set(assignment.instants.replace_at, event)
+        elif worker.can_be_killed:
+            self._replace_or_end(worker, assignment, now)
 
-    def _record_overrun(self, member: Member, held: Assignment) -> None:
-        overrun = Overrun(member.slot, held.terms.task_timeout_s)
-        for request in self._requests.open_of(held):
+    def _record_overrun(self, worker: Worker, assignment: Assignment) -> None:
+        overrun = Overrun(worker.slot, assignment.limits.task_timeout_s)
+        for request in self._requests.open_of(assignment):
             request.history = replace(request.history, overrun=overrun)
 
-    def move_on(self, member: Member, held: Assignment, now: float) -> None:
+    def move_on(self, worker: Worker, assignment: Assignment, now: float) -> None:
         """Fail the attempt as timed out. If that happens early, the later instants stay."""
-        terms = held.terms
-        held.late_s = max(0.0, now - held.instants.move_on_at)
-        held.instants = instants(terms, held.longest_s, paused_s=held.late_s)
-        self._core.pools.move(member, Signal.TIMED_OUT)
+        limits = assignment.limits
+        assignment.late_s = max(0.0, now - assignment.instants.move_on_at)
+        assignment.instants = instants(limits, assignment.longest_s, paused_s=assignment.late_s)
+        self._core.pools.move(worker, Signal.TIMED_OUT)
         # A worker that exceeds only a client's shorter time is not counted as failing.
-        had_full_timeout = held.instants.move_on_at >= terms.started_at + terms.limits.try_timeout_s
-        if had_full_timeout and not terms.has_overtime and not member.is_lane:
-            member.bad_tries += 1
-        may_answer = terms.has_overtime and not terms.exceeds_task_limit(now)
-        for request in self._requests.tried_by(member.worker, held):
+        had_full_timeout = (
+            assignment.instants.move_on_at >= limits.started_at + limits.configured.try_timeout_s
+        )
+        if had_full_timeout and not limits.has_overtime and not worker.is_lane:
+            worker.bad_attempts += 1
+        may_answer = limits.has_overtime and not limits.exceeds_task_limit(now)
+        for request in self._requests.tried_by(worker.id, assignment):
             is_overdue = may_answer and now < request.deadline
-            self._failover.fail_try(request, member, Why.TIMEOUT, now, is_overdue=is_overdue)
+            self._failover.fail_attempt(
+                request, worker, AttemptFailure.TIMEOUT, now, is_overdue=is_overdue
+            )
 
-    def _replace_or_end(self, member: Member, held: Assignment, now: float) -> None:
+    def _replace_or_end(self, worker: Worker, assignment: Assignment, now: float) -> None:
         """Judge a late run by what is known now: whether a client still waits for it, and how long
         the pool's jobs may take. That can only give it more time than it had at its start."""
-        is_awaited = any(member.worker in one.runs.overdue for one in self._requests.open_of(held))
-        longest_s = member.pool.longest_job.took_s(now)
-        due = instants(held.terms, longest_s, is_awaited=is_awaited, paused_s=held.late_s or 0.0)
+        is_awaited = any(
+            worker.id in one.runs.overdue for one in self._requests.open_of(assignment)
+        )
+        longest_s = worker.pool.longest_job.took_s(now)
+        due = instants(
+            assignment.limits, longest_s, is_awaited=is_awaited, paused_s=assignment.late_s or 0.0
+        )
         if now >= due.end_at and not is_awaited:
             # Other jobs have taken as long, so the log does not call this one a hang.
-            is_usual = now - held.terms.started_at <= longest_s and not held.terms.is_of_app
-            is_unneeded = held.terms.has_overtime and is_usual
-            record_end(self._core, member, held.terms)
-            self._workers.kill(member, Why.DIED, now, is_unneeded=is_unneeded)
+            is_usual = (
+                now - assignment.limits.started_at <= longest_s
+                and not assignment.limits.keeps_slow_worker
+            )
+            is_unneeded = assignment.limits.has_overtime and is_usual
+            record_end(self._core, worker, assignment.limits)
+            self._workers.kill(worker, AttemptFailure.DIED, now, is_unneeded=is_unneeded)
             return
         due_at = due.replace_at
         if now >= due.replace_at:
-            if member.process.is_held_up:
-                self._workers.replace(member)
+            if worker.process.is_held_up:
+                self._workers.replace(worker)
             due_at = now + LOOK_AGAIN_S
         due_at = min(due_at, due.end_at) if now < due.end_at else due_at
-        member.try_alarm = self._core.timers.set(due_at, TryTimedOut(member.worker))
+        worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker.id))
 
     def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
         """Kill a process that does not answer: it is new, or its event loop is blocked. While it
         runs an attempt, the instants of that decide instead. A silent stream does not count,
         because its limit is no sign of work."""
-        member = self._core.pools.find(event.worker)
-        assert member is not None
-        timed = [lane.held for lane in member.at_work() if lane.try_alarm is not None]
-        if any(held is None or not held.terms.may_be_silent for held in timed):
-            member.alarm = self._core.timers.set(now + LOOK_AGAIN_S, event)
+        worker = self._core.pools.find(event.worker)
+        assert worker is not None
+        timed = [lane.assignment for lane in worker.at_work() if lane.attempt_timer is not None]
+        if any(assignment is None or not assignment.limits.may_be_silent for assignment in timed):
+            worker.timer = self._core.timers.set(now + LOOK_AGAIN_S, event)
         else:
-            self._workers.kill(member, Why.DIED, now)
+            self._workers.kill(worker, AttemptFailure.DIED, now)

@@ -5,25 +5,25 @@ input of the next run. A process with lanes never unwinds, and neither does one 
 core does not know, because an earlier balancer has sent it.
 """
 
-from balancer.core.pools.pool import Member
+from balancer.core.pools.pool import Worker
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.scheduling.attempts import count_declined
 
 
-def is_last_run(request: Request, member: Member) -> bool:
+def is_last_run(request: Request, worker: Worker) -> bool:
     """Return True if no other worker runs this open request, and none will after this one."""
     runs = request.runs
-    beside = runs.beside.worker if runs.beside is not None else None
-    if any(one not in (None, member.worker) for one in (runs.worker, beside, *runs.overdue)):
+    beside = runs.other_attempt.worker if runs.other_attempt is not None else None
+    if any(one not in (None, worker.id) for one in (runs.worker, beside, *runs.overdue)):
         return False
-    return request.arrival.once or _has_used_retries(request, member)
+    return request.arrival.once or _has_used_retries(request, worker)
 
 
-def _has_used_retries(request: Request, member: Member) -> bool:
+def _has_used_retries(request: Request, worker: Worker) -> bool:
     """Return True if every further worker declines the request because of ``@task(retries=…)``.
     The handler of another pool may not."""
-    limits = member.task_retries or {}
+    limits = worker.task_retries or {}
     retries = limits.get((request.arrival.route or "").rpartition("/")[2], limits.get(""))
-    if retries is None or request.placement.pools != (member.pool,):
+    if retries is None or request.placement.pools != (worker.pool,):
         return False
-    return request.runs.attempts - count_declined(request, member.pool) > retries
+    return request.runs.attempts - count_declined(request, worker.pool) > retries

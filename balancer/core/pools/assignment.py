@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from balancer.core.events import RequestId
-from balancer.core.time_limits import Instants, Terms
+from balancer.core.time_limits import AttemptLimits, Instants
 
 
 @dataclass(slots=True)
@@ -12,7 +12,7 @@ class Assignment:
 
     requests: tuple[RequestId, ...]
     """One request, or those of a batch in their order."""
-    terms: Terms
+    limits: AttemptLimits
     instants: Instants
     counts_as_sample: bool = True
     """True if the time that this takes counts for the estimated time per request."""

@@ -5,10 +5,10 @@
 
 PROBATION_FROM = 3
 """After this many errors in a row, a worker is on probation."""
-CLEAN_ROUND, MIXED_ROUND, SPOILT_FROM = 3, 1, 18
+CLEAN_ROUND, MIXED_ROUND, FAILING_FROM = 3, 1, 18
 """What a failed test counts if no other request of its round failed, and if at most half did. The
-sum makes a worker spoilt. If both counted the same, bad requests would cost workers. If the second
-counted nothing, bad requests would hide a spoilt worker."""
+sum makes a worker failing. If both counted the same, bad requests would cost workers. If the second
+counted nothing, bad requests would hide a failing worker."""
 
 
 class ErrorStreak:
@@ -29,7 +29,7 @@ class ErrorStreak:
         """True if the worker got no requests for a while after its latest error."""
         self.is_replaced = False
         self.ejections = 0
-        """Since the worker is spoilt."""
+        """Since the worker is failing."""
 
     @property
     def is_on_probation(self) -> bool:
@@ -40,8 +40,8 @@ class ErrorStreak:
         return self.is_on_probation and not self.passes_left
 
     @property
-    def is_spoilt(self) -> bool:
-        return self.points >= SPOILT_FROM
+    def is_failing(self) -> bool:
+        return self.points >= FAILING_FROM
 
     def record_error(self) -> None:
         """Count an error of this worker. After a test, begin a longer round."""

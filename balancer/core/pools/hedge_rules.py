@@ -4,7 +4,7 @@ from collections import deque
 
 from balancer.core.default_limits import HEDGE_P95
 from balancer.core.events import HedgeDue
-from balancer.core.timers import Alarm, Timers
+from balancer.core.timers import Timer, Timers
 
 SAMPLES = 200
 """The 95th percentile is that of so many recent attempts."""
@@ -21,7 +21,7 @@ _NEVER = float("inf")
 class HedgeRules:
     """Decides when and how often a pool may send a slow request to a second worker (hedging)."""
 
-    __slots__ = ("_took_s", "_unspent", "_until_update", "after_s", "alarm", "tries_per_hedge")
+    __slots__ = ("_took_s", "_unspent", "_until_update", "after_s", "timer", "tries_per_hedge")
 
     def __init__(self, after: float | str, tries_per_hedge: int) -> None:
         self.after_s = _NEVER if after == HEDGE_P95 else float(after)
@@ -32,10 +32,10 @@ class HedgeRules:
         self.tries_per_hedge = tries_per_hedge
         self._unspent = 0
         """Attempts that have not paid for a hedge yet."""
-        self.alarm: Alarm | None = None
+        self.timer: Timer | None = None
         """Due when the next attempt may have to be hedged, or earlier."""
 
-    def begin_try(self, pool: str, now: float, timers: Timers) -> None:
+    def begin_attempt(self, pool: str, now: float, timers: Timers) -> None:
         """Note a new attempt: it adds to the budget for sending slow requests to a second worker,
         and sets the timer that checks whether it is slow."""
         self._unspent = min(self._unspent + 1, BURST * self.tries_per_hedge)
@@ -44,9 +44,9 @@ class HedgeRules:
     def watch(self, due_at: float, pool: str, timers: Timers) -> None:
         """Set the timer that looks for slow requests in the pool, unless it is due earlier. One
         timer is enough for all workers, because most attempts end before it is due."""
-        if due_at < _NEVER and (self.alarm is None or self.alarm.when > due_at):
-            timers.cancel(self.alarm)
-            self.alarm = timers.set(due_at, HedgeDue(pool))
+        if due_at < _NEVER and (self.timer is None or self.timer.when > due_at):
+            timers.cancel(self.timer)
+            self.timer = timers.set(due_at, HedgeDue(pool))
 
     def spend(self) -> bool:
         """Use up budget to send one slow request to a second worker; False if none is left."""

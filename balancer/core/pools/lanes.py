@@ -1,15 +1,15 @@
 """The lanes of a worker with ``--concurrency``: each runs one request at a time.
 
-The process stays the member of its pool. It is chosen, excluded, ejected and counted like any other
+The process stays the worker of its pool. It is chosen, excluded, ejected and counted like any other
 worker, and is idle for as long as it has a free lane. It holds no request itself. Each attempt runs
-in a lane, which is a ``Member`` too, with its own id, state and timers.
+in a lane, which is a ``Worker`` too, with its own id, state and timers.
 """
 
 from math import inf
 from typing import Generic, TypeVar
 
 Lane = TypeVar("Lane")
-"""Always ``Member``, whose module imports this one."""
+"""Always ``Worker``, whose module imports this one."""
 
 
 class Lanes(Generic[Lane]):

@@ -5,27 +5,24 @@ from collections.abc import Iterable
 from balancer.core.events import Outcome, WorkerReply
 from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.spare_slots import by_number
 from balancer.core.pools.worker_states import State
 
-# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_RECENT = Policy.RECENT
 
-
-def by_preference(pool: Pool) -> Iterable[Member]:
+def by_preference(pool: Pool) -> Iterable[Worker]:
     """Return the idle workers of the pool in the order in which its policy asks them. With lanes,
     those with the fewest requests come first. A worker on probation comes first when its test is
     due, and otherwise last."""
     policy = pool.settings.policy
-    idle: Iterable[Member]
-    if policy is _RECENT:
+    idle: Iterable[Worker]
+    if policy is Policy.RECENT:
         idle = reversed(pool.idle.values())
     elif policy is Policy.ROUND_ROBIN:
         idle = pool.idle.values()
     else:
         latest_first = reversed(pool.idle.values())
-        idle = sorted(latest_first, key=lambda member: member.mean_s)
+        idle = sorted(latest_first, key=lambda worker: worker.mean_s)
     if pool.concurrency > 1:
         idle = sorted(idle, key=_load)
         if pool.settings.range is not None:
@@ -33,35 +30,35 @@ def by_preference(pool: Pool) -> Iterable[Member]:
     return sorted(idle, key=_probation_rank) if pool.streaks else idle
 
 
-def _load(member: Member) -> int:
-    return member.load
+def _load(worker: Worker) -> int:
+    return worker.load
 
 
-def _fill_in_order(idle: list[Member], pool: Pool, least: int) -> list[Member]:
+def _fill_in_order(idle: list[Worker], pool: Pool, least: int) -> list[Worker]:
     """Put the workers above the lower bound last, by their numbers. If they shared the requests
     evenly, none would ever be idle and stop."""
-    own = [member.slot for member in pool.members.values() if member.is_ours]
+    own = [worker.slot for worker in pool.workers.values() if worker.is_ours]
     further = sorted(own, key=by_number)[least:]
     places = {slot: place for place, slot in enumerate(further)}
-    return sorted(idle, key=lambda member: places.get(member.slot, -1))
+    return sorted(idle, key=lambda worker: places.get(worker.slot, -1))
 
 
-def _probation_rank(member: Member) -> int:
-    streak = member.pool.streaks.get(member)
+def _probation_rank(worker: Worker) -> int:
+    streak = worker.pool.streaks.get(worker)
     if streak is None or not streak.is_on_probation:
         return 0
     return -1 if streak.is_test_due else 1
 
 
-def assume_slowest(member: Member) -> None:
+def assume_slowest(worker: Worker) -> None:
     """Rate a new worker as slow as the slowest of its pool, so that it is asked last. The processes
     that it replaces may have died one after another."""
-    others = member.pool.members.values()
-    member.mean_s = max([other.mean_s for other in others if other.state is not State.DOWN])
+    others = worker.pool.workers.values()
+    worker.mean_s = max([other.mean_s for other in others if other.state is not State.DOWN])
 
 
 def record_speed(
-    member: Member, held: Assignment, replies: Iterable[WorkerReply], now: float
+    worker: Worker, assignment: Assignment, replies: Iterable[WorkerReply], now: float
 ) -> None:
     """Update the worker's moving average of the time for a request. After an error it counts as
     twice as slow as all others, because a worker that always fails may be very fast.
@@ -69,14 +66,14 @@ def record_speed(
     The averages of idle workers shrink by 1 % each time. So a worker that was slow is asked again
     now and then, and can show that it has become faster.
     """
-    took_s = (now - held.terms.started_at) / len(held.requests)
+    took_s = (now - assignment.limits.started_at) / len(assignment.requests)
     if any(reply.status != 200 or reply.outcome is not Outcome.ANSWER for reply in replies):
-        alive = [one for one in member.pool.members.values() if one.state is not State.DOWN]
-        others_s = [2 * one.mean_s for one in alive if one is not member]
-        slow_s = max([took_s, member.mean_s, *others_s])
-        member.mean_s = min(slow_s, held.terms.limits.try_timeout_s)
+        alive = [one for one in worker.pool.workers.values() if one.state is not State.DOWN]
+        others_s = [2 * one.mean_s for one in alive if one is not worker]
+        slow_s = max([took_s, worker.mean_s, *others_s])
+        worker.mean_s = min(slow_s, assignment.limits.configured.try_timeout_s)
         return
-    for other in member.pool.idle.values():
-        if other is not member:
+    for other in worker.pool.idle.values():
+        if other is not worker:
             other.mean_s *= 0.99
-    member.mean_s = member.mean_s * 0.75 + took_s * 0.25 if member.mean_s else took_s
+    worker.mean_s = worker.mean_s * 0.75 + took_s * 0.25 if worker.mean_s else took_s

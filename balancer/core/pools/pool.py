@@ -24,21 +24,22 @@ from balancer.core.pools.worker_states import (
     State,
 )
 from balancer.core.time_limits import LongestJob
-from balancer.core.timers import Alarm
+from balancer.core.timers import Timer
 
 
-class Member:
+class Worker:
     """The balancer's record of one worker in a pool: its process, state and running requests.
     A lane of a worker has such a record, too (``lanes.py``)."""
 
     __slots__ = (
-        "alarm",
-        "bad_tries",
+        "assignment",
+        "attempt_timer",
+        "bad_attempts",
         "batching",
         "ejections",
         "has_supervisor",
-        "held",
         "host",
+        "id",
         "idle_since",
         "is_lane",
         "is_ours",
@@ -54,8 +55,7 @@ class Member:
         "takes_kill_orders",
         "task_retries",
         "task_timeouts_s",
-        "try_alarm",
-        "worker",
+        "timer",
     )
 
     def __init__(self, slot: str, pool: "Pool", is_ours: bool) -> None:
@@ -64,13 +64,13 @@ class Member:
         self.is_ours = is_ours
         self.state = State.DOWN
         self.is_lane = False
-        self.process: Member = self
+        self.process: Worker = self
         """The record of its process, if this is a lane."""
         self.fill(WorkerId(slot, 0))
 
-    def fill(self, worker: WorkerId) -> None:
+    def fill(self, worker_id: WorkerId) -> None:
         """Reset this record for a newly started worker process, with no failures counted."""
-        self.worker = worker
+        self.id = worker_id
         self.host = ""
         self.has_supervisor = False
         self.takes_kill_orders = False
@@ -79,8 +79,8 @@ class Member:
         self.task_retries: Mapping[str, int] | None = None
         self.route: str | None = None
         """That of its latest request."""
-        self.held: Assignment | None = None
-        self.lanes: Lanes[Member] | None = None
+        self.assignment: Assignment | None = None
+        self.lanes: Lanes[Worker] | None = None
         """Set for a process that takes several requests at once. It then holds none itself."""
         self.idle_since = 0.0
         """When the process got ready, or last ended a request."""
@@ -89,13 +89,13 @@ class Member:
         self.stalls_at: float | None = None
         """Set while a lane's response has a known length and makes progress, which spares it when
         streams are ended. An empty chunk at or after this time ends that."""
-        self.alarm: Alarm | None = None
+        self.timer: Timer | None = None
         """While connecting or blocked: when to stop waiting for the worker. While ejected: when
         that ends. While asked: when to check for its answer."""
-        self.try_alarm: Alarm | None = None
+        self.attempt_timer: Timer | None = None
         """Due at the next instant of the attempt, or earlier. Most attempts end long before, so the
-        alarm is kept for the next ones: that costs less than a new one for each."""
-        self.bad_tries = 0
+        timer is kept for the next ones: that costs less than a new one for each."""
+        self.bad_attempts = 0
         """Invalid replies and timeouts in a row. With lanes, a timeout counts at its *end*."""
         self.ejections = 0
         """Ejections since the last good reply."""
@@ -127,19 +127,21 @@ class Member:
         """Return True if the process can take no other request: it has as many as it takes, its
         event loop is blocked, or it has left its slot."""
         if self.lanes is None:
-            return self.held is not None
+            return self.assignment is not None
         return self.load == self.lanes.limit or self.lanes.is_blocked or self.state in LEAVING
 
     @property
     def is_replaced(self) -> bool:
         """Return True if the process finishes a slow request beside its replacement."""
-        return any(one.held is not None and one.held.is_replaced for one in self.at_work())
+        return any(
+            one.assignment is not None and one.assignment.is_replaced for one in self.at_work()
+        )
 
-    def at_work(self) -> "list[Member]":
+    def at_work(self) -> "list[Worker]":
         """Return the records that hold the requests of this process: its own, or its lanes'."""
         if self.lanes is not None:
             return list(self.lanes.running)
-        return [] if self.held is None else [self]
+        return [] if self.assignment is None else [self]
 
     def task_timeout_s(self, route: str | None) -> float:
         """Return the ``@task(try_timeout=…)`` of the function for this route, or infinity."""
@@ -147,20 +149,22 @@ class Member:
         return timeouts_s.get((route or "").rpartition("/")[2], timeouts_s.get("", inf))
 
     def __repr__(self) -> str:
-        held = f" on {', '.join(map(str, self.held.requests))}" if self.held else ""
+        assignment = (
+            f" on {', '.join(map(str, self.assignment.requests))}" if self.assignment else ""
+        )
         if self.lanes is not None:
-            held = f" with {self.load} of {self.lanes.limit}"
-        return f"{self.slot}#{self.worker.incarnation} {self.state.value}{held}"
+            assignment = f" with {self.load} of {self.lanes.limit}"
+        return f"{self.slot}#{self.id.incarnation} {self.state.value}{assignment}"
 
 
 class OutOfRotation(NamedTuple):
     """The workers of a pool that get no requests now, but may come back."""
 
-    down: tuple[Member, ...]
-    unresponsive: tuple[Member, ...]
+    down: tuple[Worker, ...]
+    unresponsive: tuple[Worker, ...]
     """Overdue, asked or still connecting. They will reply or be killed."""
-    ejected: tuple[Member, ...]
-    last_resorts: tuple[Member, ...]
+    ejected: tuple[Worker, ...]
+    last_resorts: tuple[Worker, ...]
     """Ejected, but busy with a request that had no other worker left."""
 
 
@@ -175,35 +179,35 @@ class Pool:
         worker, an attempt or a batch reads these."""
         self.overflow: Pool | None = None
         """The pool whose idle workers take requests that would wait for this one."""
-        self.members: dict[str, Member] = {}
+        self.workers: dict[str, Worker] = {}
         self.spares: dict[str, Spare] = {}
         """With a range: the slots that get a worker on demand, or are getting one."""
-        self.idle_alarm: Alarm | None = None
+        self.idle_timer: Timer | None = None
         """Due when a worker may have been idle for long enough to stop."""
-        self.idle: dict[str, Member] = {}
+        self.idle: dict[str, Worker] = {}
         """The last one is asked first. It has just replied, so it is warm, and the others may sleep
         on. New and readmitted workers are put first, because the others are known to be good."""
         self.serving = 0
         """How many workers are in rotation, idle or busy."""
         self.own = 0
-        """How many members the cluster starts itself. A range does not count the endpoints."""
+        """How many workers the cluster starts itself. A range does not count the endpoints."""
         self.own_serving = 0
         self.ejected = 0
         self.concurrency = 1
         """How many requests a worker takes at once; the highest number if they differ."""
-        self.streaks: dict[Member, ErrorStreak] = {}
+        self.streaks: dict[Worker, ErrorStreak] = {}
         """The workers whose latest answers were errors of the handler."""
         self.harmless_errors = 0
         """The most errors in a row after which a worker on probation has succeeded again."""
         self.replaced_slots: set[str] = set()
-        """The slots that have had no success since their worker was replaced as spoilt."""
+        """The slots that have had no success since their worker was replaced as failing."""
         self.service = ServiceTime()
         self.backlog: Backlog | None = None
         """Set while the pool is behind."""
         self.longest_job = LongestJob()
         self.hedge_rules: HedgeRules | None = None
         """None while hedging is off."""
-        self.batch_wait_alarm: Alarm | None = None
+        self.batch_wait_timer: Timer | None = None
         """Due when the first request that waits to share a batch has waited long enough."""
         self.out_of_rotation: OutOfRotation | None = None
         """The cache of ``unavailable``."""
@@ -230,20 +234,13 @@ class Pool:
         bounds = self.settings.range
         return len(self.spares) * (1 if bounds is None else bounds.concurrency)
 
-    def at_work(self) -> list[Member]:
+    def at_work(self) -> list[Worker]:
         """Return the workers and lanes whose attempts have not timed out."""
-        members = self.members.values()
-        return [one for member in members for one in member.at_work() if one.state in AT_WORK]
+        workers = self.workers.values()
+        return [one for worker in workers for one in worker.at_work() if one.state in AT_WORK]
 
-    def _in_state(self, *states: State) -> tuple[Member, ...]:
-        return tuple(member for member in self.members.values() if member.state in states)
-
-
-# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_DOWN = State.DOWN
-_IDLE = State.IDLE
-_BUSY = State.BUSY
-_REPLIED = Signal.REPLIED
+    def _in_state(self, *states: State) -> tuple[Worker, ...]:
+        return tuple(worker for worker in self.workers.values() if worker.state in states)
 
 
 class Pools:
@@ -264,27 +261,27 @@ class Pools:
         """True if waiting requests may belong elsewhere now. Each change of the pools sets this,
         except that of a worker between idle and busy. The dispatcher acts on it after the event."""
         self.arrange(names, settings)
-        self._members: dict[str, Member] = {}
+        self._workers: dict[str, Worker] = {}
         self._newest: dict[str, int] = {}
         """The highest incarnation that each slot has had since it was added, dead ones included."""
-        self._up: dict[WorkerId, Member] = {}
+        self._up: dict[WorkerId, Worker] = {}
         """All workers that are not down."""
-        self.find: Callable[[WorkerId], Member | None] = self._up.get
-        """Returns the member that has this very incarnation, or None if that is gone."""
-        self._aside: dict[WorkerId, Member] = {}
+        self.find: Callable[[WorkerId], Worker | None] = self._up.get
+        """Returns the worker that has this very incarnation, or None if that is gone."""
+        self._aside: dict[WorkerId, Worker] = {}
         """Successors that are not ready yet, and retired workers that finish what they hold."""
 
     def __iter__(self) -> Iterator[Pool]:
         return iter(self.order)
 
     def __repr__(self) -> str:
-        return ", ".join(repr(member) for member in (*self.members(), *self._aside.values()))
+        return ", ".join(repr(worker) for worker in (*self.workers(), *self._aside.values()))
 
-    def members(self) -> Iterator[Member]:
-        return iter(self._members.values())
+    def workers(self) -> Iterator[Worker]:
+        return iter(self._workers.values())
 
     def __len__(self) -> int:
-        return len(self._members)
+        return len(self._workers)
 
     def serving(self) -> int:
         """Return how many requests the workers in rotation take at once."""
@@ -292,11 +289,11 @@ class Pools:
 
     def count_lanes(self) -> int:
         """Return how many requests all workers take at once, those that are down included."""
-        return sum([len(pool.members) * pool.concurrency for pool in self.order])
+        return sum([len(pool.workers) * pool.concurrency for pool in self.order])
 
     def count_batch_places(self) -> int:
         """Return how many requests all workers hold if each gets the largest batch."""
-        return sum([len(one.members) * one.concurrency * one.limits.batch_max for one in self])
+        return sum([len(one.workers) * one.concurrency * one.limits.batch_max for one in self])
 
     def derive_limits(self, limits: Limits) -> None:
         """Give each pool its limits, from those of the cluster and its settings."""
@@ -333,222 +330,227 @@ class Pools:
         self.order = tuple(
             pool
             for pool in self._pools.values()
-            if pool.name in self._configured or pool.members.keys() - {leaving}
+            if pool.name in self._configured or pool.workers.keys() - {leaving}
         )
         return self.order != before
 
     # --- slots and their processes ----------------------------------------------------------------
 
     def add(self, slot: str, pool_name: str, *, is_ours: bool = True) -> None:
-        if slot not in self._members:
+        if slot not in self._workers:
             pool = self._pools[pool_name]
-            member = Member(slot, pool, is_ours)
-            self._members[slot] = member
-            pool.members[slot] = member
+            worker = Worker(slot, pool, is_ours)
+            self._workers[slot] = worker
+            pool.workers[slot] = worker
             pool.own += is_ours
             if slot in pool.spares:
                 pool.spares[slot] = Spare.STARTING
                 pool.backlog = None  # with one more worker it may keep up
             self._note_change(pool)
 
-    def remove(self, slot: str) -> list[Member]:
+    def remove(self, slot: str) -> list[Worker]:
         """Remove a worker from its pool. Return it and its replacements for the caller to end."""
         if self.have_range:
             for pool in self._pools.values():
                 if pool.spares.pop(slot, None) is not None:
                     self._note_change(pool)
-        member = self._members.pop(slot, None)
-        if member is None:
+        worker = self._workers.pop(slot, None)
+        if worker is None:
             return []
-        del member.pool.members[slot]
-        member.pool.own -= member.is_ours
-        member.pool.replaced_slots.discard(slot)
-        self._note_change(member.pool)
+        del worker.pool.workers[slot]
+        worker.pool.own -= worker.is_ours
+        worker.pool.replaced_slots.discard(slot)
+        self._note_change(worker.pool)
         self._newest.pop(slot, None)
         successors = list(self.successors(slot))
         for successor in successors:
-            del self._aside[successor.worker]
-        return [member, *successors]
+            del self._aside[successor.id]
+        return [worker, *successors]
 
-    def make_spare(self, slot: str, pool: Pool, state: Spare) -> list[Member]:
+    def make_spare(self, slot: str, pool: Pool, state: Spare) -> list[Worker]:
         """Do the same as ``remove``, but let the slot get a worker on demand."""
-        members = self.remove(slot)
+        workers = self.remove(slot)
         pool.spares[slot] = state
         self._note_change(pool)
         self.have_range = True
-        return members
+        return workers
 
-    def current(self, slot: str) -> Member | None:
-        return self._members.get(slot)
+    def current(self, slot: str) -> Worker | None:
+        return self._workers.get(slot)
 
-    def find_slot_for(self, worker: WorkerId) -> Member | None:
+    def find_slot_for(self, worker_id: WorkerId) -> Worker | None:
         """Return the record of the worker that a newly connected process belongs to. Return None if
         the worker is unknown or already has a newer process."""
-        member = self._members.get(worker.slot)
-        if member is None or worker.incarnation <= self._newest.get(worker.slot, 0):
+        worker = self._workers.get(worker_id.slot)
+        if worker is None or worker_id.incarnation <= self._newest.get(worker_id.slot, 0):
             return None
-        known = (other.incarnation for other in self._aside if other.slot == worker.slot)
-        return member if worker.incarnation > max(known, default=0) else None
+        known = (other.incarnation for other in self._aside if other.slot == worker_id.slot)
+        return worker if worker_id.incarnation > max(known, default=0) else None
 
-    def successors(self, slot: str) -> Iterator[Member]:
+    def successors(self, slot: str) -> Iterator[Worker]:
         """Return the processes that are starting in order to replace the named worker."""
         if not self._aside:
             return iter(())
         return (
-            member
-            for member in self._aside.values()
-            if member.slot == slot and member.state is State.CONNECTING
+            worker
+            for worker in self._aside.values()
+            if worker.slot == slot and worker.state is State.CONNECTING
         )
 
-    def add_beside(self, worker: WorkerId, older: Member) -> Member:
+    def add_successor(self, worker_id: WorkerId, older: Worker) -> Worker:
         """Create the record of a replacement process while the old worker still runs."""
-        member = Member(older.slot, older.pool, older.is_ours)
-        self.fill(member, worker)
-        self._aside[worker] = member
-        return member
+        worker = Worker(older.slot, older.pool, older.is_ours)
+        self.fill(worker, worker_id)
+        self._aside[worker_id] = worker
+        return worker
 
-    def fill(self, member: Member, worker: WorkerId) -> None:
+    def fill(self, worker: Worker, worker_id: WorkerId) -> None:
         """Reset a worker's record for a new process, and note that process as its newest."""
-        member.fill(worker)
-        self._newest[worker.slot] = worker.incarnation
+        worker.fill(worker_id)
+        self._newest[worker_id.slot] = worker_id.incarnation
 
-    def take_over_slot(self, successor: Member) -> Member | None:
+    def take_over_slot(self, successor: Worker) -> Worker | None:
         """Put a replacement in the place of the old worker, and return the old one for the caller
         to end. Return None if that was done already, or the place was removed."""
-        if self._aside.get(successor.worker) is not successor:
+        if self._aside.get(successor.id) is not successor:
             return None
-        del self._aside[successor.worker]
+        del self._aside[successor.id]
         return self._put_in_slot(successor)
 
-    def vacate(self, worker: WorkerId) -> Member | None:
+    def vacate(self, worker_id: WorkerId) -> Worker | None:
         """Leave a process's slot empty, and return the process for the caller to end. If it has not
         connected yet, it cannot take the slot any more."""
-        older = self._members.get(worker.slot)
+        older = self._workers.get(worker_id.slot)
         if older is None:
             return None
-        self._newest[worker.slot] = worker.incarnation
-        return self._put_in_slot(Member(older.slot, older.pool, older.is_ours))
+        self._newest[worker_id.slot] = worker_id.incarnation
+        return self._put_in_slot(Worker(older.slot, older.pool, older.is_ours))
 
-    def _put_in_slot(self, member: Member) -> Member:
-        older = self._members[member.slot]
-        self._members[older.slot] = member
-        older.pool.members[older.slot] = member
+    def _put_in_slot(self, worker: Worker) -> Worker:
+        older = self._workers[worker.slot]
+        self._workers[older.slot] = worker
+        older.pool.workers[older.slot] = worker
         self._note_change(older.pool)
         return older
 
-    def keep_aside(self, member: Member) -> None:
+    def keep_aside(self, worker: Worker) -> None:
         """Keep track of a worker that has left its pool until it has finished its requests."""
-        self._aside[member.worker] = member
+        self._aside[worker.id] = worker
 
-    def has_place_beside(self, pool: Pool) -> bool:
+    def has_room_for_replaced_worker(self, pool: Pool) -> bool:
         """Return True if the pool has room for one more worker that finishes its requests beside
         its replacement. It has one for each slot."""
-        members = [*pool.members.values(), *self._aside.values()]
-        beside = [one for one in members if one.pool is pool and one.is_replaced]
-        return len(beside) < len(pool.members)
+        workers = [*pool.workers.values(), *self._aside.values()]
+        beside = [one for one in workers if one.pool is pool and one.is_replaced]
+        return len(beside) < len(pool.workers)
 
     # --- lanes ------------------------------------------------------------------------------------
 
-    def free_lane(self, member: Member) -> Member:
+    def free_lane(self, worker: Worker) -> Worker:
         """Return an idle lane of a process that has room."""
-        lanes = member.lanes
+        lanes = worker.lanes
         assert lanes is not None
         if not lanes.free:
-            lane = Member(member.slot, member.pool, is_ours=True)  # any lane can be cancelled
-            lane.worker = WorkerId(member.slot, member.worker.incarnation, len(lanes.running) + 1)
+            lane = Worker(worker.slot, worker.pool, is_ours=True)  # any lane can be cancelled
+            lane.id = WorkerId(worker.slot, worker.id.incarnation, len(lanes.running) + 1)
             lane.is_lane = True
-            lane.process = member
-            lane.state = _IDLE
-            lane.task_timeouts_s = member.task_timeouts_s
+            lane.process = worker
+            lane.state = State.IDLE
+            lane.task_timeouts_s = worker.task_timeouts_s
             lanes.free.append(lane)
-            self._up[lane.worker] = lane
+            self._up[lane.id] = lane
         return lanes.free[-1]
 
-    def update_room(self, member: Member) -> None:
+    def update_room(self, worker: Worker) -> None:
         """Move a process to the state that its lanes call for."""
-        lanes = member.lanes
+        lanes = worker.lanes
         assert lanes is not None
-        if member.state is _IDLE:
+        if worker.state is State.IDLE:
             if not lanes.has_room:
-                self.move(member, Signal.FORWARDED)
-        elif member.state is _BUSY:
+                self.move(worker, Signal.FORWARDED)
+        elif worker.state is State.BUSY:
             if lanes.has_room:
-                self.move(member, _REPLIED)
-        elif member.state is State.OVERDUE:
+                self.move(worker, Signal.REPLIED)
+        elif worker.state is State.OVERDUE:
             if not lanes.is_withdrawn:
-                self.move(member, _REPLIED)
-        elif member.state is State.DRAINING and not lanes.running:
-            self.move(member, _REPLIED)
+                self.move(worker, Signal.REPLIED)
+        elif worker.state is State.DRAINING and not lanes.running:
+            self.move(worker, Signal.REPLIED)
 
-    def _move_lane(self, lane: Member, signal: Signal) -> None:
-        member = lane.process
-        lanes = member.lanes
+    def _move_lane(self, lane: Worker, signal: Signal) -> None:
+        worker = lane.process
+        lanes = worker.lanes
         assert lanes is not None
         before = lane.state
         lane.state = WORKER_TRANSITIONS[before, signal]
-        if lane.state is _DOWN:
-            del self._up[lane.worker]
-        elif before is _IDLE:
+        if lane.state is State.DOWN:
+            del self._up[lane.id]
+        elif before is State.IDLE:
             lanes.running[lanes.free.pop()] = None
-            self.update_room(member)
-        elif lane.state is _IDLE:
+            self.update_room(worker)
+        elif lane.state is State.IDLE:
             lane.is_streaming = False
             lane.stalls_at = None
             if before is State.CANCELLED:
                 lanes.is_stuck &= lanes.kept is not None
-            elif before is _BUSY and member.state is _IDLE:  # the latest to reply in time is first
-                member.pool.idle[member.slot] = member.pool.idle.pop(member.slot)
+            elif (
+                before is State.BUSY and worker.state is State.IDLE
+            ):  # the latest to reply in time is first
+                worker.pool.idle[worker.slot] = worker.pool.idle.pop(worker.slot)
             del lanes.running[lane]
             lanes.free.append(lane)
-            self.update_room(member)
+            self.update_room(worker)
 
     # --- states -----------------------------------------------------------------------------------
 
-    def move(self, member: Member, signal: Signal) -> None:
+    def move(self, worker: Worker, signal: Signal) -> None:
         """Change the worker's state as WORKER_TRANSITIONS says, and update the pool's idle list and
         counts."""
-        if member.is_lane:
-            self._move_lane(member, signal)
+        if worker.is_lane:
+            self._move_lane(worker, signal)
             return
-        before = member.state
-        idle = member.pool.idle
+        before = worker.state
+        idle = worker.pool.idle
         state = WORKER_TRANSITIONS[before, signal]
-        member.state = state
-        if before is _IDLE:
-            del idle[member.slot]
-            if state is _BUSY:
+        worker.state = state
+        if before is State.IDLE:
+            del idle[worker.slot]
+            if state is State.BUSY:
                 return
-        elif state is _IDLE:
-            idle[member.slot] = member
-            if signal is _REPLIED and before is _BUSY:
+        elif state is State.IDLE:
+            idle[worker.slot] = worker
+            if signal is Signal.REPLIED and before is State.BUSY:
                 return
-            if signal is not _REPLIED and member.pool.settings.policy is not Policy.ROUND_ROBIN:
-                member.pool.idle = {member.slot: member, **idle}
-        self._update_counts(member, before, state)
+            if (
+                signal is not Signal.REPLIED
+                and worker.pool.settings.policy is not Policy.ROUND_ROBIN
+            ):
+                worker.pool.idle = {worker.slot: worker, **idle}
+        self._update_counts(worker, before, state)
 
-    def _update_counts(self, member: Member, before: State, state: State) -> None:
+    def _update_counts(self, worker: Worker, before: State, state: State) -> None:
         """Update the pool's counts of usable and paused workers after a worker changed state. A
         change between idle and busy does not need this."""
-        pool = member.pool
+        pool = worker.pool
         self._note_change(pool)
         if before in IN_ROTATION:
             pool.serving -= 1
-            pool.own_serving -= member.is_ours
+            pool.own_serving -= worker.is_ours
         elif before is State.EJECTED:
             pool.ejected -= 1
         if state in IN_ROTATION:
             pool.serving += 1
-            pool.own_serving += member.is_ours
+            pool.own_serving += worker.is_ours
         elif state is State.EJECTED:
             pool.ejected += 1
-        if state is _IDLE and pool.spares:
-            pool.spares.pop(member.slot, None)
-        if before is _DOWN:
-            self._up[member.worker] = member
-        elif state is _DOWN:
-            del self._up[member.worker]
-            self._aside.pop(member.worker, None)
+        if state is State.IDLE and pool.spares:
+            pool.spares.pop(worker.slot, None)
+        if before is State.DOWN:
+            self._up[worker.id] = worker
+        elif state is State.DOWN:
+            del self._up[worker.id]
+            self._aside.pop(worker.id, None)
         if state in LEAVING:
-            pool.streaks.pop(member, None)
-        elif state is _IDLE and member.lanes is not None:
-            self.update_room(member)
+            pool.streaks.pop(worker, None)
+        elif state is State.IDLE and worker.lanes is not None:
+            self.update_room(worker)

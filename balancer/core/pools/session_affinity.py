@@ -17,9 +17,9 @@ from functools import lru_cache
 from hashlib import blake2b
 
 from balancer.core.events import Sticky
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import IN_ROTATION, State
-from balancer.core.timers import Alarm
+from balancer.core.timers import Timer
 
 _HASH_BYTES = 8
 _HASHES = 1 << 8 * _HASH_BYTES
@@ -28,7 +28,7 @@ _HASHES = 1 << 8 * _HASH_BYTES
 class Affinity:
     """A request's session key, and the state of its wait for the worker that usually serves it."""
 
-    __slots__ = ("alarm", "awaited_slot", "key_hash", "may_wait")
+    __slots__ = ("awaited_slot", "key_hash", "may_wait", "timer")
 
     def __init__(self, key: str, *, may_wait: bool) -> None:
         # A client may send a long key, and the cache of orders would keep it.
@@ -42,7 +42,7 @@ class Affinity:
         """True until the request has waited long enough for the preferred worker."""
         self.awaited_slot: str | None = None
         """While the request waits for the preferred worker: its slot. No other may take it."""
-        self.alarm: Alarm | None = None
+        self.timer: Timer | None = None
         """Due when the request has waited long enough."""
 
     def allows(self, slot: str) -> bool:
@@ -61,33 +61,33 @@ def pool_of_key(affinity: Affinity, pools: Sequence[Pool]) -> Pool:
     return max(pools, key=rank)
 
 
-def idle_by_key(affinity: Affinity, pool: Pool) -> list[Member]:
+def idle_by_key(affinity: Affinity, pool: Pool) -> list[Worker]:
     """Return the idle workers that may take a new request with a session key, best first. Until the
     request has waited long enough, that is only the key's usual worker."""
-    members = _in_rotation(affinity, pool)
+    workers = _in_rotation(affinity, pool)
     if affinity.may_wait:
-        members = members[:1]
-    return [member for member in members if member.state is State.IDLE]
+        workers = workers[:1]
+    return [worker for worker in workers if worker.state is State.IDLE]
 
 
-def prefers(affinity: Affinity, member: Member) -> bool:
+def prefers(affinity: Affinity, worker: Worker) -> bool:
     """Return True if the session key prefers this worker to all others that are in rotation."""
-    order = own_order(affinity.key_hash, tuple(member.pool.members))
-    before = order[: order.index(member.slot)]
-    return not any(member.pool.members[slot].state in IN_ROTATION for slot in before)
+    order = own_order(affinity.key_hash, tuple(worker.pool.workers))
+    before = order[: order.index(worker.slot)]
+    return not any(worker.pool.workers[slot].state in IN_ROTATION for slot in before)
 
 
 def await_preferred(affinity: Affinity, pool: Pool) -> None:
     """Reserve a queued request for the usual worker of its session key, if it may still wait."""
     if affinity.may_wait:
-        members = _in_rotation(affinity, pool)
-        affinity.awaited_slot = members[0].slot if members else None
+        workers = _in_rotation(affinity, pool)
+        affinity.awaited_slot = workers[0].slot if workers else None
 
 
-def _in_rotation(affinity: Affinity, pool: Pool) -> list[Member]:
+def _in_rotation(affinity: Affinity, pool: Pool) -> list[Worker]:
     """Return the pool's usable workers in the order in which a session key prefers them."""
-    members = [pool.members[slot] for slot in own_order(affinity.key_hash, tuple(pool.members))]
-    return [member for member in members if member.state in IN_ROTATION]
+    workers = [pool.workers[slot] for slot in own_order(affinity.key_hash, tuple(pool.workers))]
+    return [worker for worker in workers if worker.state in IN_ROTATION]
 
 
 def rate_answer(
@@ -96,10 +96,10 @@ def rate_answer(
     """Return HIT if a request was answered by the usual worker of its session key, else MOVED. That
     worker is in the first pool that has not declined the request, even if the pool was down."""
     for pool in pools:
-        if slot in pool.members:
-            is_home = own_order(affinity.key_hash, tuple(pool.members))[0] == slot
+        if slot in pool.workers:
+            is_home = own_order(affinity.key_hash, tuple(pool.workers))[0] == slot
             return Sticky.HIT if is_home else Sticky.MOVED
-        if pool.members and not pool.members.keys() & declined_by:
+        if pool.workers and not pool.workers.keys() & declined_by:
             break
     return Sticky.MOVED
 

@@ -4,7 +4,7 @@
 
     FREE --StartWorker--> STARTING --ready--> (in use) --StopWorker--> STOPPING --exited--> FREE
 
-A slot that is FREE or STOPPING is no member of its pool, so no rule counts it as a worker that is
+A slot that is FREE or STOPPING is no worker of its pool, so no rule counts it as a worker that is
 down. The launcher knows whether a slot has a process. Its ``SlotSpare`` holds in any state.
 """
 
@@ -14,7 +14,7 @@ from enum import StrEnum
 class Spare(StrEnum):
     FREE = "free"
     STARTING = "starting"
-    """It is a member again, but its worker has not been ready yet."""
+    """It is a worker again, but its worker has not been ready yet."""
     STOPPING = "stopping"
     """Its last process still exits, and may hold a GPU."""
 

@@ -45,7 +45,7 @@ comes from ``health/``, READMITTED when the pause ends, and YIELDED from
 ``outcomes/streams.py``.
 
 Each request has a state machine of its own (``requests/request_lifecycle.py``). FORWARDED makes the
-worker's request TRYING. REPLIED, TIMED_OUT and LOST end that attempt: the request is answered, or
+worker's request RUNNING. REPLIED, TIMED_OUT and LOST end that attempt: the request is answered, or
 it is QUEUED for the next worker. The reverse does not hold. A request that ends does not free its
 worker, which holds it until it replies or is lost. So a reply always belongs to that request.
 

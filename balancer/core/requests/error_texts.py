@@ -1,7 +1,7 @@
 """The error texts that clients get from the balancer, and the hints that it adds to them."""
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import Reason, Why
+from balancer.core.events import AttemptFailure, Reason
 from balancer.core.requests.request_lifecycle import Request
 
 _SERVICE_UNAVAILABLE = "Error 503: Service Unavailable."
@@ -53,9 +53,9 @@ def explain_last_attempt(request: Request) -> str:
         return "marked once: not sent to another worker"
     if history.returned_nothing:
         return explain_empty_result(history.returned_nothing[-1])
-    if history.tried and history.tried[-1].why is Why.TIMEOUT and not history.overrun:
+    if history.tried and history.tried[-1].why is AttemptFailure.TIMEOUT and not history.overrun:
         return f"it took {history.tried[-1].worker} longer than try_timeout"
-    died = [one.worker for one in history.tried if one.why is Why.DIED]
+    died = [one.worker for one in history.tried if one.why is AttemptFailure.DIED]
     return f"{died[-1]} died while it had the request" if died else ""
 
 
@@ -65,7 +65,7 @@ def explain_memory(slot: str) -> str:
 
 def explain_missed_deadline(request: Request, core: CoreState) -> str:
     """Return what would have helped the request to meet its deadline, or an empty string."""
-    if request.history.tried and request.history.tried[-1].why is Why.TIMEOUT:
+    if request.history.tried and request.history.tried[-1].why is AttemptFailure.TIMEOUT:
         limits = core.limits
         if any(pool.limits.keeps_slow_workers for pool in core.pools):
             return "a worker was busy with it: if requests need this long, raise --deadline"

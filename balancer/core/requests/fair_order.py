@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, cycle
 
 from balancer.core.events import ClientId
-from balancer.core.pools.pool import Member
+from balancer.core.pools.pool import Worker
 from balancer.core.requests.request_lifecycle import Request
 
 SHARE = 16
@@ -42,21 +42,21 @@ class PoolQueue:
         for part in self.by_urgency:
             part.clear()
 
-    def all_for(self, member: Member | None) -> Iterator[Request]:
+    def all_for(self, worker: Worker | None) -> Iterator[Request]:
         """Yield in order the waiting requests that this worker may take; with None, all."""
         for part in self.order:
             if part.clients:
-                yield from part.all_for(member)
+                yield from part.all_for(worker)
 
-    def first_for(self, member: Member) -> Request | None:
+    def first_for(self, worker: Worker) -> Request | None:
         """Return the first waiting request that this worker may take, or None."""
         for part in self.order:
             if part.clients:
                 for senders in part.clients.values():
                     for request in senders.values():
-                        if request.placement.may_go_to(member):
+                        if request.placement.may_go_to(worker):
                             return request
-                        return next(self.all_for(member), None)
+                        return next(self.all_for(worker), None)
         return None
 
 
@@ -82,16 +82,16 @@ class RoundRobin:
         self.clients.clear()
         self._further.clear()
 
-    def all_for(self, member: Member | None) -> Iterator[Request]:
+    def all_for(self, worker: Worker | None) -> Iterator[Request]:
         """Yield in order the waiting requests that this worker may take; with None, all."""
         if len(self.clients) == 1 and not self._further:  # quick: batches ask for this all the time
             [senders] = self.clients.values()
             requests = senders.values()
-            return iter(requests) if member is None else _allowed(requests, member)
+            return iter(requests) if worker is None else _allowed(requests, worker)
         if (first := self._first_of_only_sender()) is not None:  # the same for a map
-            return self._line(first, member)
+            return self._line(first, worker)
         return _in_turns(
-            _in_turns([self._line(first, member) for first in senders.values()])
+            _in_turns([self._line(first, worker) for first in senders.values()])
             for senders in self.clients.values()
         )
 
@@ -102,10 +102,10 @@ class RoundRobin:
         [senders] = self.clients.values()
         return next(iter(senders.values())) if len(senders) == 1 else None
 
-    def _line(self, first: Request, member: Member | None) -> Iterator[Request]:
+    def _line(self, first: Request, worker: Worker | None) -> Iterator[Request]:
         """Yield one sender's waiting requests from ``first`` on, if the worker may take them."""
         own = chain((first,), self._further.get((first.arrival.client, first.arrival.sender), ()))
-        return own if member is None else _allowed(own, member)
+        return own if worker is None else _allowed(own, worker)
 
     def add(self, request: Request) -> None:
         """Queue a request behind the other waiting requests of the same sender."""
@@ -152,10 +152,10 @@ class RoundRobin:
             clients[client] = clients.pop(client)
 
 
-def _allowed(requests: Iterable[Request], member: Member) -> Iterator[Request]:
+def _allowed(requests: Iterable[Request], worker: Worker) -> Iterator[Request]:
     """Yield those of the requests that this worker may take."""
     for request in requests:
-        if request.placement.may_go_to(member):
+        if request.placement.may_go_to(worker):
             yield request
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
 from balancer.core.events import RequestId
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.requests.fair_order import PoolQueue, RoundRobin, urgency
 from balancer.core.requests.request_lifecycle import Request
 
@@ -97,10 +97,10 @@ class Queue:
     def _holder(self, part: RoundRobin) -> PoolQueue:
         return next(queue for queue in self._queues.values() if part in queue.by_urgency)
 
-    def first_for(self, member: Member) -> Request | None:
+    def first_for(self, worker: Worker) -> Request | None:
         """Return the request that this worker should take next, or None. It stays in the queue."""
-        queue = self._queues.get(member.pool.name)
-        return queue.first_for(member) if queue is not None else None
+        queue = self._queues.get(worker.pool.name)
+        return queue.first_for(worker) if queue is not None else None
 
     def first_with_room(self, requests: list[Request], limits: Limits) -> list[Request]:
         """Return as many of these new requests as fit within the queue's limits, in order."""
@@ -131,10 +131,10 @@ class Queue:
             extra += sum([pool.count_spare_lanes() for pool in request.placement.pools])
         return _is_within(limits, len(self) + 1, size_bytes, extra)
 
-    def all_for(self, member: Member) -> Iterator[Request]:
+    def all_for(self, worker: Worker) -> Iterator[Request]:
         """Yield all requests that this worker could take, in order."""
-        queue = self._queues.get(member.pool.name)
-        return queue.all_for(member) if queue is not None else iter(())
+        queue = self._queues.get(worker.pool.name)
+        return queue.all_for(worker) if queue is not None else iter(())
 
     def all_in(self, pool: Pool | None) -> Iterator[Request]:
         """Yield the requests that wait for this pool, in order. With None, yield those that wait

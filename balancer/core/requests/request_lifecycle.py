@@ -4,9 +4,9 @@ A request is open from the moment that the core accepts it. An open request is i
 and it ends in exactly one of three::
 
                             FORWARDED
-    accepted --> QUEUED ----------------> TRYING --+  FORWARDED, to a second
+    accepted --> QUEUED ----------------> RUNNING --+  FORWARDED, to a second
                    |    <----------------   | ^    |  worker as well (a hedge)
-                   |        TRY_FAILED      | +----+
+                   |        ATTEMPT_FAILED      | +----+
                    +-----------+------------+
                                |
              +-----------------+-----------------+
@@ -16,21 +16,21 @@ and it ends in exactly one of three::
 
 QUEUED means that no attempt is running within its time. The request waits for a busy worker, for
 the replacement of a dead one, or for the delay after a handler's ``Retry``. It takes an idle worker
-at once, unless it waits for a batch to fill or is held back as a suspect. TRYING means that a
-worker has the request, and that its attempt has not timed out. A hedged request stays TRYING until
+at once, unless it waits for a batch to fill or is held back as a suspect. RUNNING means that a
+worker has the request, and that its attempt has not timed out. A hedged request stays RUNNING until
 both of its attempts have failed.
 
 The steps, and who takes them:
 
 - FORWARDED: ``scheduling/attempts.py`` sends the request to a worker.
-- TRY_FAILED: the worker declined, sent an invalid reply, asked for a retry, timed out or died.
-  ``outcomes/failover_and_retry.py`` then schedules the request again. A failover is nothing more
+- ATTEMPT_FAILED: the worker declined, sent an invalid reply, asked for a retry, timed out or died.
+  ``outcomes/failover.py`` then schedules the request again. A failover is nothing more
   than this step and the next FORWARDED. ``failed_attempts.py`` records which workers to avoid.
 - ANSWERED, REFUSED, CLIENT_GONE: ``requests.py`` ends the request with a worker's reply, with an
   error such as a 503 or a 504, or without a reply because its client has left or cancelled it.
 
 Each worker has a state machine of its own (``pools/worker_states.py``). Usually the two move
-together: an attempt makes the request TRYING and the worker BUSY, and the answer makes the request
+together: an attempt makes the request RUNNING and the worker BUSY, and the answer makes the request
 ANSWERED and the worker IDLE. They part in two cases, because a worker cannot be interrupted:
 
 - An attempt times out. The request returns to QUEUED and goes on, but the worker is OVERDUE and
@@ -47,7 +47,7 @@ from enum import StrEnum
 from math import inf
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import RequestArrived, RequestId, StreamId, Why, WorkerId
+from balancer.core.events import AttemptFailure, RequestArrived, RequestId, StreamId, WorkerId
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity
 from balancer.core.requests.request_parts import NO_FAILURES, NO_WAITS, Placement, Runs
@@ -58,7 +58,7 @@ class Phase(StrEnum):
     """The state of a request."""
 
     QUEUED = "queued"
-    TRYING = "trying"
+    RUNNING = "trying"
     ANSWERED = "answered"
     REFUSED = "refused"
     DROPPED = "dropped"
@@ -68,27 +68,23 @@ class Step(StrEnum):
     """What moves a request from one phase to the next."""
 
     FORWARDED = "forwarded"
-    TRY_FAILED = "try failed"
+    ATTEMPT_FAILED = "try failed"
     ANSWERED = "answered"
     REFUSED = "refused"
     CLIENT_GONE = "client gone"
 
 
 TRANSITIONS: dict[tuple[Phase, Step], Phase] = {
-    (Phase.QUEUED, Step.FORWARDED): Phase.TRYING,
+    (Phase.QUEUED, Step.FORWARDED): Phase.RUNNING,
     (Phase.QUEUED, Step.ANSWERED): Phase.ANSWERED,  # by the late reply of an earlier attempt
     (Phase.QUEUED, Step.REFUSED): Phase.REFUSED,
     (Phase.QUEUED, Step.CLIENT_GONE): Phase.DROPPED,
-    (Phase.TRYING, Step.FORWARDED): Phase.TRYING,  # to a second worker, too
-    (Phase.TRYING, Step.TRY_FAILED): Phase.QUEUED,
-    (Phase.TRYING, Step.ANSWERED): Phase.ANSWERED,
-    (Phase.TRYING, Step.REFUSED): Phase.REFUSED,
-    (Phase.TRYING, Step.CLIENT_GONE): Phase.DROPPED,
+    (Phase.RUNNING, Step.FORWARDED): Phase.RUNNING,  # to a second worker, too
+    (Phase.RUNNING, Step.ATTEMPT_FAILED): Phase.QUEUED,
+    (Phase.RUNNING, Step.ANSWERED): Phase.ANSWERED,
+    (Phase.RUNNING, Step.REFUSED): Phase.REFUSED,
+    (Phase.RUNNING, Step.CLIENT_GONE): Phase.DROPPED,
 }
-
-# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_QUEUED = Phase.QUEUED
-_FORWARDED = Step.FORWARDED
 
 
 class Request:
@@ -119,7 +115,7 @@ class Request:
         affinity: Affinity | None = None,
     ) -> None:
         self.id: RequestId = arrival.request
-        self.phase = _QUEUED
+        self.phase = Phase.QUEUED
         self.arrival = arrival
         """Who sent the request, and with which options."""
         self.arrived_at = now
@@ -143,11 +139,11 @@ class Request:
         """Change the phase as TRANSITIONS says."""
         self.phase = TRANSITIONS[self.phase, step]
 
-    def begin_attempt(self, worker: WorkerId, now: float, was_shared: bool) -> int:
+    def begin_attempt(self, worker_id: WorkerId, now: float, was_shared: bool) -> int:
         """Record that the request was sent to this worker. Return the number of the attempt."""
-        self.move(_FORWARDED)
+        self.move(Step.FORWARDED)
         runs = self.runs
-        runs.worker = worker
+        runs.worker = worker_id
         runs.started_at = now
         runs.was_shared = was_shared
         runs.attempts += 1
@@ -158,10 +154,12 @@ class Request:
     @property
     def has_begun(self) -> bool:
         """Return True if a worker has the request, or had it and did not decline it."""
-        if self.phase is not _QUEUED:
+        if self.phase is not Phase.QUEUED:
             return True
         tried = self.history.tried
-        return bool(tried) and any(one.why not in (Why.EMPTY, Why.UNDELIVERED) for one in tried)
+        return bool(tried) and any(
+            one.why not in (AttemptFailure.EMPTY, AttemptFailure.UNDELIVERED) for one in tried
+        )
 
     def is_too_late_to_try(self, now: float, limits: Limits) -> bool:
         """Return True if the deadline is too near to start an attempt."""
@@ -178,6 +176,6 @@ class Request:
         """Return when an optional wait ends, such as for a batch or a preferred worker. The wait
         takes at most half of the time until the deadline or queue timeout."""
         ends_at = self.deadline
-        if self.waits.queue_alarm is not None:
-            ends_at = min(ends_at, self.waits.queue_alarm.when)
+        if self.waits.queue_timer is not None:
+            ends_at = min(ends_at, self.waits.queue_timer.when)
         return since + min(wait_s, (ends_at - since) / 2)

@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from balancer.core.events import FailedTry, WorkerId
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.events import FailedAttempt, WorkerId
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.session_affinity import Affinity
-from balancer.core.timers import Alarm
+from balancer.core.timers import Timer
 
 RUNS_MAX = 2
 """How many workers may be busy with one request at the same time, overdue ones included."""
@@ -45,19 +45,19 @@ class Placement:
         """True if no other worker may get the request: it is marked ``once`` and may have run, or
         it is exclusive and may still run."""
 
-    def may_go_to(self, member: Member) -> bool:
+    def may_go_to(self, worker: Worker) -> bool:
         """Return True if this worker may take the request from the queue: it has not failed or
         declined it, and the request does not wait for its session's worker."""
-        is_allowed = self.affinity is None or self.affinity.allows(member.slot)
-        return is_allowed and member.slot not in self.excluded
+        is_allowed = self.affinity is None or self.affinity.allows(worker.slot)
+        return is_allowed and worker.slot not in self.excluded
 
 
 class Waits(NamedTuple):
     """What a request waits for between attempts, and the timers that end these waits."""
 
-    queue_alarm: Alarm | None = None
+    queue_timer: Timer | None = None
     """Ends the wait for a first worker, after ``queue_timeout_s``."""
-    grace_alarm: Alarm | None = None
+    grace_timer: Timer | None = None
     """Ends the wait for a dead worker to come back, or the delay after a ``Retry``."""
 
 
@@ -65,7 +65,7 @@ NO_WAITS = Waits()
 """Most requests wait for nothing but their turn, so they share this."""
 
 
-class RunningTry(NamedTuple):
+class RunningAttempt(NamedTuple):
     """The worker and start time of an attempt, for a request that two workers run at once."""
 
     worker: WorkerId
@@ -77,8 +77,8 @@ class Runs:
 
     __slots__ = (
         "attempts",
-        "beside",
         "limit",
+        "other_attempt",
         "overdue",
         "started_at",
         "was_shared",
@@ -94,7 +94,7 @@ class Runs:
         """When the current or latest attempt began; 0.0 before the first."""
         self.was_shared = False
         """True if another request of its batch or its process may be why that attempt failed."""
-        self.beside: RunningTry | None = None
+        self.other_attempt: RunningAttempt | None = None
         """The other one of two attempts at the same time, if the request was hedged."""
         self.overdue: tuple[WorkerId, ...] = ()
         """Workers that may still answer, although their attempts have timed out."""
@@ -102,24 +102,30 @@ class Runs:
         """How many workers may be busy with the request at once. Another one is asked only when one
         of them has ended."""
 
-    def is_tried_by(self, worker: WorkerId) -> bool:
+    def is_tried_by(self, worker_id: WorkerId) -> bool:
         """Return True if the worker has an attempt of the request that has not timed out."""
-        return worker == self.worker or (self.beside is not None and worker == self.beside.worker)
+        return worker_id == self.worker or (
+            self.other_attempt is not None and worker_id == self.other_attempt.worker
+        )
 
-    def select_try(self, worker: WorkerId) -> None:
+    def select_attempt(self, worker_id: WorkerId) -> None:
         """If two workers run the request at once, make this worker's attempt the current one."""
-        if self.beside is not None and self.beside.worker == worker and self.worker is not None:
-            other = RunningTry(self.worker, self.started_at)
+        if (
+            self.other_attempt is not None
+            and self.other_attempt.worker == worker_id
+            and self.worker is not None
+        ):
+            other = RunningAttempt(self.worker, self.started_at)
             self.end_current()
-            self.beside = other
+            self.other_attempt = other
 
     def end_current(self) -> None:
         """End the current attempt. One that runs beside it becomes the current one."""
         self.worker = None
-        if self.beside is not None:
-            self.worker = self.beside.worker
-            self.started_at = self.beside.started_at
-            self.beside = None
+        if self.other_attempt is not None:
+            self.worker = self.other_attempt.worker
+            self.started_at = self.other_attempt.started_at
+            self.other_attempt = None
 
 
 class Done(NamedTuple):
@@ -146,7 +152,7 @@ class Overrun(NamedTuple):
 class History:
     """The attempts of a request that brought no answer. ``failed_attempts.py`` has the rules."""
 
-    tried: tuple[FailedTry, ...] = ()
+    tried: tuple[FailedAttempt, ...] = ()
     """The client gets this list."""
     may_have_run: bool = False
     overrun: Overrun | None = None

@@ -6,6 +6,9 @@ from collections.abc import Set
 from balancer.core.core_state import CoreState
 from balancer.core.events import (
     Answer,
+    AttemptFailed,
+    AttemptFailure,
+    AttemptTimedOut,
     ClientId,
     Forget,
     Outcome,
@@ -13,9 +16,6 @@ from balancer.core.events import (
     Refuse,
     RequestArrived,
     RequestId,
-    TryFailed,
-    TryTimedOut,
-    Why,
     WorkerId,
     WorkerReply,
 )
@@ -36,10 +36,6 @@ from balancer.core.requests.retry_budget import RetryBudget
 
 _NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
 """The answer if the work was done by a handler that returns nothing."""
-
-# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_TRYING = Phase.TRYING
-_ANSWERED = Step.ANSWERED
 
 
 class Requests:
@@ -83,14 +79,16 @@ class Requests:
     def of(self, client: ClientId) -> list[Request]:
         return list(self._clients.get(client, {}).values())
 
-    def open_of(self, held: Assignment) -> list[Request]:
+    def open_of(self, assignment: Assignment) -> list[Request]:
         """Return those of a worker's current requests that have not ended yet."""
-        requests = map(self._core.open_requests.get, held.requests)
+        requests = map(self._core.open_requests.get, assignment.requests)
         return [request for request in requests if request is not None]
 
-    def tried_by(self, worker: WorkerId, held: Assignment) -> list[Request]:
+    def tried_by(self, worker_id: WorkerId, assignment: Assignment) -> list[Request]:
         """Return those of a worker's current requests that have neither ended nor timed out."""
-        return [request for request in self.open_of(held) if request.runs.is_tried_by(worker)]
+        return [
+            request for request in self.open_of(assignment) if request.runs.is_tried_by(worker_id)
+        ]
 
     # --- how a request begins -----------------------------------------------------------------
 
@@ -152,20 +150,20 @@ class Requests:
     # --- how a request ends -------------------------------------------------------------------
 
     def answer(
-        self, request: Request, worker: WorkerId, reply: WorkerReply, started_at: float
+        self, request: Request, worker_id: WorkerId, reply: WorkerReply, started_at: float
     ) -> None:
         """End a request by sending a worker's reply to its client."""
-        self._close(request, _ANSWERED)
+        self._close(request, Step.ANSWERED)
         history = request.history
         placement = request.placement
         sticky = None
         if placement.affinity is not None:
-            declined_by = {one.worker for one in history.tried if one.why is Why.EMPTY}
-            sticky = rate_answer(placement.affinity, worker.slot, placement.pools, declined_by)
+            declined_by = {one.worker for one in history.tried if one.why is AttemptFailure.EMPTY}
+            sticky = rate_answer(placement.affinity, worker_id.slot, placement.pools, declined_by)
         self._core.actions.append(
             Answer(
                 request.id,
-                worker,
+                worker_id,
                 reply,
                 request.runs.attempts,
                 history.tried,
@@ -199,8 +197,8 @@ class Requests:
         is_overload: bool = False,
     ) -> None:
         """End the request with an error for its client. A worker that is busy with it continues."""
-        while request.phase is Phase.TRYING and request.runs.worker is not None:
-            self.record_failed_try(request, request.runs.worker, Why.TIMEOUT, now)
+        while request.phase is Phase.RUNNING and request.runs.worker is not None:
+            self.record_failed_attempt(request, request.runs.worker, AttemptFailure.TIMEOUT, now)
         if reason is Reason.DEADLINE:
             detail = explain_missed_deadline(request, self._core)
         elif request.history.overrun is not None:
@@ -233,20 +231,22 @@ class Requests:
 
     def _close(self, request: Request, step: Step) -> None:
         """Remove an ended request and its timers. A worker that still runs it stays busy."""
-        was_trying = request.phase is _TRYING
-        if not was_trying:
+        was_running = request.phase is Phase.RUNNING
+        if not was_running:
             if request.id in self.queue:
                 self.queue.remove(request)
             self.queue.end_aside(request)
-            self._core.timers.cancel(request.waits.queue_alarm)
-            self._core.timers.cancel(request.waits.grace_alarm)
+            self._core.timers.cancel(request.waits.queue_timer)
+            self._core.timers.cancel(request.waits.grace_timer)
             if request.placement.affinity is not None:
-                self._core.timers.cancel(request.placement.affinity.alarm)
+                self._core.timers.cancel(request.placement.affinity.timer)
         if request.runs.overdue:
             self.recall_overdue(request)
         request.move(step)
         arrival = request.arrival
-        if arrival.once and not (step is _ANSWERED or request.history.may_have_run or was_trying):
+        if arrival.once and not (
+            step is Step.ANSWERED or request.history.may_have_run or was_running
+        ):
             self.once_ids.forget(request)
         del self._core.open_requests[request.id]
         of_client = self._clients[arrival.client]
@@ -258,41 +258,47 @@ class Requests:
         """Stop waiting for late answers to this request, from all workers or from those of
         ``pools``. The end of their runs is then computed again."""
         left: list[WorkerId] = []
-        for worker in request.runs.overdue:
-            member = self._core.pools.find(worker)
-            if pools is not None and member is not None and member.pool.name not in pools:
-                left.append(worker)
+        for worker_id in request.runs.overdue:
+            worker = self._core.pools.find(worker_id)
+            if pools is not None and worker is not None and worker.pool.name not in pools:
+                left.append(worker_id)
                 continue
-            if member is not None and member.held is not None and member.try_alarm is not None:
-                self._core.timers.cancel(member.try_alarm)
-                due_at = member.held.instants.move_on_at  # that has passed
-                member.try_alarm = self._core.timers.set(due_at, TryTimedOut(worker))
+            if (
+                worker is not None
+                and worker.assignment is not None
+                and worker.attempt_timer is not None
+            ):
+                self._core.timers.cancel(worker.attempt_timer)
+                due_at = worker.assignment.instants.move_on_at  # that has passed
+                worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker_id))
         request.runs.overdue = tuple(left)
 
-    def record_failed_try(
+    def record_failed_attempt(
         self,
         request: Request,
-        worker: WorkerId,
-        why: Why,
+        worker_id: WorkerId,
+        failure: AttemptFailure,
         now: float,
         *,
         is_overdue: bool = False,
         is_silent: bool = False,
     ) -> None:
         """Record and report a request's failed attempt. The caller decides what happens next."""
-        request.runs.select_try(worker)
+        request.runs.select_attempt(worker_id)
         took_s = now - request.runs.started_at
-        record_failure(request, worker, why, took_s, is_overdue=is_overdue, is_silent=is_silent)
+        record_failure(
+            request, worker_id, failure, took_s, is_overdue=is_overdue, is_silent=is_silent
+        )
         self._core.actions.append(
-            TryFailed(
-                worker,
+            AttemptFailed(
+                worker_id,
                 request.id,
                 request.runs.attempts,
-                why,
+                failure,
                 took_s,
                 request.arrived_at,
                 is_overdue,
-                is_beside=request.runs.worker is not None,
+                has_other_attempt=request.runs.worker is not None,
             )
         )
 

@@ -1,7 +1,7 @@
 """Limit retries, so that failures do not cause more failures."""
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import Why
+from balancer.core.events import AttemptFailure
 from balancer.core.requests.failed_attempts import STRIKES
 from balancer.core.requests.request_lifecycle import Request
 
@@ -19,7 +19,7 @@ class RetryBudget:
         self._seconds: dict[int, list[int]] = {}
         """Second → [first attempts, retries]; holds at most the seconds of the window."""
 
-    def record_first_tries(self, now: float, count: int) -> None:
+    def record_first_attempts(self, now: float, count: int) -> None:
         (self._seconds.get(int(now)) or self._second(now))[0] += count
 
     def spend(self, now: float, workers: int) -> bool:
@@ -54,7 +54,7 @@ class RetryBudget:
             self._seconds = {n: s for n, s in self._seconds.items() if n > oldest}
 
 
-def costs_budget(request: Request, why: Why) -> bool:
+def costs_budget(request: Request, failure: AttemptFailure) -> bool:
     """Return True if a retry after this failure counts against the cluster's limit on retries.
     Timeouts count, and worker deaths except a request's first. A ``@task`` timeout is like a death.
 
@@ -63,6 +63,6 @@ def costs_budget(request: Request, why: Why) -> bool:
     """
     if request.runs.was_shared:
         return False
-    if why is Why.TIMEOUT and request.history.overrun is None:
+    if failure is AttemptFailure.TIMEOUT and request.history.overrun is None:
         return True
-    return why in STRIKES and request.suspicion.strikes > 1
+    return failure in STRIKES and request.suspicion.strikes > 1

@@ -8,16 +8,13 @@ from itertools import groupby
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import RequestArrived, RequestsArrived
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.batches import may_share
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.worker_choice import Choice, choose
-
-# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_IDLE = State.IDLE
 
 
 class Arrivals:
@@ -73,7 +70,7 @@ class Arrivals:
         request must be scheduled separately."""
         if isinstance(choice, Pool):
             return choice
-        if isinstance(choice, Member) and choice.state is _IDLE:
+        if isinstance(choice, Worker) and choice.state is State.IDLE:
             return choice.pool if may_share(requests, choice.pool) else None
         return None
 

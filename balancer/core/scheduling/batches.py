@@ -18,15 +18,11 @@ from math import inf
 from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, BatchWaitEnded
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 
-# Used for every batch. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_NONE = Batching.NONE
-_EACH = Batching.EACH
-_WHOLE = Batching.WHOLE
 _GROUP_MIN = 3
 """Only groups of this size share a worker while another is idle. Two requests are done sooner by
 two workers, with a processor each: measured, a fifth more requests."""
@@ -39,35 +35,37 @@ class Batches:
         self._core = core
         self._queue = queue
 
-    def may_wait(self, request: Request, member: Member) -> bool:
+    def may_wait(self, request: Request, worker: Worker) -> bool:
         """Return True if the request is to be queued for a batch, although this worker is idle."""
-        limits = member.pool.limits
+        limits = worker.pool.limits
         if not limits.batch_wait_s or limits.batch_max == 1:
             return False
-        is_whole = member.batching is _WHOLE and member.state is State.IDLE
+        is_whole = worker.batching is Batching.WHOLE and worker.state is State.IDLE
         return is_whole and not request.placement.must_run_alone
 
-    def next_for(self, member: Member, now: float) -> list[Request]:
+    def next_for(self, worker: Worker, now: float) -> list[Request]:
         """Return the requests whose turn it is at this worker, if any. They stay in the queue."""
-        limits = member.pool.limits
+        limits = worker.pool.limits
         queue = self._queue
         first = (
-            self._first_after_wait(member, now) if limits.batch_wait_s else queue.first_for(member)
+            self._first_after_wait(worker, now) if limits.batch_wait_s else queue.first_for(worker)
         )
         if first is None:
             return []
         if limits.batch_max == 1:
             return [first]
-        return [first, *_rest_of_batch(first, member, queue, limits, now)]
+        return [first, *_rest_of_batch(first, worker, queue, limits, now)]
 
-    def _first_after_wait(self, member: Member, now: float) -> Request | None:
+    def _first_after_wait(self, worker: Worker, now: float) -> Request | None:
         """Return the first request for this worker once a batch is full or a wait is over. Until
         then, return None and set the timer for that."""
-        limits = member.pool.limits
-        pool = member.pool
-        is_open = member.batching is _WHOLE and self._queue.count_in(pool) < limits.batch_max
+        limits = worker.pool.limits
+        pool = worker.pool
+        is_open = (
+            worker.batching is Batching.WHOLE and self._queue.count_in(pool) < limits.batch_max
+        )
         first: Request | None = None
-        for request in self._queue.all_for(member):
+        for request in self._queue.all_for(worker):
             first = first or request
             if request.placement.must_run_alone:
                 return request
@@ -79,10 +77,10 @@ class Batches:
     def set_timer(self, request: Request, pool: Pool) -> None:
         """Have the pool's queue checked when the request has waited long enough for a batch."""
         ends_at = _wait_ends_at(request, pool.limits)
-        alarm = pool.batch_wait_alarm
-        if alarm is None or not alarm.is_set or ends_at < alarm.when:
-            self._core.timers.cancel(alarm)
-            pool.batch_wait_alarm = self._core.timers.set(ends_at, BatchWaitEnded(pool.name))
+        timer = pool.batch_wait_timer
+        if timer is None or not timer.is_set or ends_at < timer.when:
+            self._core.timers.cancel(timer)
+            pool.batch_wait_timer = self._core.timers.set(ends_at, BatchWaitEnded(pool.name))
 
 
 def _wait_ends_at(request: Request, limits: Limits) -> float:
@@ -105,31 +103,31 @@ def may_share(requests: Sequence[Request], pool: Pool) -> bool:
 
 
 def _rest_of_batch(
-    first: Request, member: Member, queue: Queue, limits: Limits, now: float
+    first: Request, worker: Worker, queue: Queue, limits: Limits, now: float
 ) -> list[Request]:
     """Return the waiting requests that join ``first`` in one batch for a worker, in order.
 
     The queue is not searched. The batch ends before the first request that cannot join it, so no
     request overtakes another.
     """
-    if member.batching is _NONE or first.placement.must_run_alone:
+    if worker.batching is Batching.NONE or first.placement.must_run_alone:
         return []
-    if member.batching is _EACH and not member.pool.service.fits_two(limits.batch_budget_s):
+    if worker.batching is Batching.EACH and not worker.pool.service.fits_two(limits.batch_budget_s):
         return []
     # The limit of a task is for each call, and the balancer cannot see the calls of a batch.
-    has_tasks = member.batching is _EACH and member.task_timeouts_s is not None
-    if has_tasks and member.task_timeout_s(first.arrival.route) < inf:
+    has_tasks = worker.batching is Batching.EACH and worker.task_timeouts_s is not None
+    if has_tasks and worker.task_timeout_s(first.arrival.route) < inf:
         return []
     if first.is_too_late_to_try(now, limits):
         return []
-    most = _requests_max(member, queue.count_in(member.pool), limits)
+    most = _requests_max(worker, queue.count_in(worker.pool), limits)
     if most == 1:
         return []
     found: list[Request] = []
     size_bytes = first.arrival.size_bytes
     usual_s = limits.try_timeout_s
     try_timeout_s = first.arrival.try_timeout_s or usual_s
-    line = queue.all_for(member)
+    line = queue.all_for(worker)
     for other in line:
         if other is first:
             break
@@ -141,14 +139,14 @@ def _rest_of_batch(
             or other.placement.must_run_alone
             or (other.arrival.try_timeout_s or usual_s) != try_timeout_s
             or other.is_too_late_to_try(now, limits)
-            or (has_tasks and member.task_timeout_s(other.arrival.route) < inf)
+            or (has_tasks and worker.task_timeout_s(other.arrival.route) < inf)
         ):
             break
         found.append(other)
     return found
 
 
-def _requests_max(member: Member, waiting: int, limits: Limits) -> int:
+def _requests_max(worker: Worker, waiting: int, limits: Limits) -> int:
     """Return the largest batch that this worker may get.
 
     If the handler takes one request at a time, the waiting requests are divided among all workers
@@ -160,8 +158,8 @@ def _requests_max(member: Member, waiting: int, limits: Limits) -> int:
     because a busy one may take long. With ``batch_wait_s`` they are not divided: they have waited
     in order to share a batch.
     """
-    pool = member.pool
-    if member.batching is _WHOLE:
+    pool = worker.pool
+    if worker.batching is Batching.WHOLE:
         most = limits.batch_max if limits.batch_wait_s else _share(waiting, len(pool.idle))
     else:
         share = max(_share(waiting, pool.serving), pool.service.requests_per_dispatch())

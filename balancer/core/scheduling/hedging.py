@@ -6,10 +6,10 @@ least 1 ms.
 """
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import HedgeDue, Why
+from balancer.core.events import AttemptFailure, HedgeDue
 from balancer.core.pools.hedge_rules import HedgeRules
 from balancer.core.pools.policies import by_preference
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
@@ -30,7 +30,7 @@ class Hedging:
         limits = self._core.limits
         for pool in self._core.pools:
             if pool.hedge_rules is not None:
-                self._core.timers.cancel(pool.hedge_rules.alarm)
+                self._core.timers.cancel(pool.hedge_rules.timer)
                 pool.hedge_rules = None
             if limits.hedge_after is not None:
                 pool.hedge_rules = HedgeRules(limits.hedge_after, limits.tries_per_hedge)
@@ -44,30 +44,30 @@ class Hedging:
     def _look(self, pool: Pool, rules: HedgeRules, now: float) -> None:
         """Send each request that has run for too long to a second worker, the slowest first, and
         set the timer for the next check."""
-        rules.alarm = None
-        for member in sorted(pool.at_work(), key=_started_at):
-            request = self._hedgeable(member)
+        rules.timer = None
+        for worker in sorted(pool.at_work(), key=_started_at):
+            request = self._hedgeable(worker)
             if request is None:
                 continue
-            due_at = _started_at(member) + rules.after_s
+            due_at = _started_at(worker) + rules.after_s
             if due_at <= now:
-                if self._hedge(request, member, rules, now):
+                if self._hedge(request, worker, rules, now):
                     due_at = now + rules.after_s  # its second worker may be the only one by then
                 else:
-                    due_at = now + (now - _started_at(member))  # few timers for a long request
+                    due_at = now + (now - _started_at(worker))  # few timers for a long request
             rules.watch(due_at, pool.name, self._core.timers)
 
-    def _hedgeable(self, member: Member) -> Request | None:
+    def _hedgeable(self, worker: Worker) -> Request | None:
         """Return the request that this worker is busy with, if it may go to a second worker."""
-        held = member.held
-        if held is None or len(held.requests) > 1:
+        assignment = worker.assignment
+        if assignment is None or len(assignment.requests) > 1:
             return None
-        request = self._requests.find(held.requests[0])
-        if request is None or request.runs.worker != member.worker or not _may_be_hedged(request):
+        request = self._requests.find(assignment.requests[0])
+        if request is None or request.runs.worker != worker.id or not _may_be_hedged(request):
             return None
-        return request if member.pool.name not in request.placement.excluded_pools else None
+        return request if worker.pool.name not in request.placement.excluded_pools else None
 
-    def _hedge(self, request: Request, slow: Member, rules: HedgeRules, now: float) -> bool:
+    def _hedge(self, request: Request, slow: Worker, rules: HedgeRules, now: float) -> bool:
         """Send a slow request to a second, idle worker. Return False if that is not possible."""
         pool = slow.pool
         is_too_late = request.is_too_late_to_try(now, self._core.limits)
@@ -89,12 +89,14 @@ def _may_be_hedged(request: Request) -> bool:
     history = request.history
     arrival = request.arrival
     placement = request.placement
-    is_first = not request.runs.overdue and all(one.why is not Why.HEDGED for one in history.tried)
+    is_first = not request.runs.overdue and all(
+        one.why is not AttemptFailure.HEDGED for one in history.tried
+    )
     is_risky = request.suspicion.is_suspect or request.suspicion.strikes > 0
     is_harmless = not (is_risky or arrival.once or arrival.exclusive)
     return is_first and is_harmless and placement.affinity is None and len(placement.pools) > 0
 
 
-def _started_at(member: Member) -> float:
-    assert member.held is not None
-    return member.held.terms.started_at
+def _started_at(worker: Worker) -> float:
+    assert worker.assignment is not None
+    return worker.assignment.limits.started_at

@@ -35,10 +35,10 @@ def _has_busy_worker(item: Request) -> bool:
     placement = item.placement
     for pool in placement.pools:
         if pool.name not in placement.excluded_pools:
-            for member in pool.members.values():
-                is_replaced = member.state is State.OVERDUE and member.can_be_killed
-                if (member.state in IN_ROTATION or is_replaced) and (
-                    member.slot not in placement.excluded
+            for worker in pool.workers.values():
+                is_replaced = worker.state is State.OVERDUE and worker.can_be_killed
+                if (worker.state in IN_ROTATION or is_replaced) and (
+                    worker.slot not in placement.excluded
                 ):
                     return True
     return False

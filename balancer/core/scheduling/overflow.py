@@ -7,7 +7,7 @@ served first.
 
 from balancer.core.core_state import CoreState
 from balancer.core.pools.policies import by_preference
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.session_affinity import idle_by_key
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
@@ -31,21 +31,21 @@ class Overflow:
 
     def _serve_full(self, full: Pool, other: Pool, now: float) -> None:
         while other.idle and (found := self._next_of(full)) is not None:
-            request, member = found
+            request, worker = found
             self._queue.take(request, full)
-            self._attempts.start(request, member, now)
+            self._attempts.start(request, worker, now)
 
-    def _next_of(self, full: Pool) -> tuple[Request, Member] | None:
+    def _next_of(self, full: Pool) -> tuple[Request, Worker] | None:
         """Return a busy pool's first request that its fallback pool can take, and the worker."""
         for request in self._queue.all_in(full):
-            member = idle_elsewhere(request, full)
+            worker = idle_elsewhere(request, full)
             # A request may also wait to share a batch, although a worker of its pool is idle.
-            if member is not None and choose(request) is full:
-                return request, member
+            if worker is not None and choose(request) is full:
+                return request, worker
         return None
 
 
-def idle_elsewhere(request: Request, full: Pool) -> Member | None:
+def idle_elsewhere(request: Request, full: Pool) -> Worker | None:
     """Return an idle worker for the request from a busy pool's fallback pool, or None."""
     pool = full.overflow
     affinity = request.placement.affinity
@@ -55,7 +55,7 @@ def idle_elsewhere(request: Request, full: Pool) -> Member | None:
         idle = other_hosts_first(by_preference(pool), request)
     else:
         idle = idle_by_key(affinity, pool)
-    return next((member for member in idle if member.slot not in request.placement.excluded), None)
+    return next((worker for worker in idle if worker.slot not in request.placement.excluded), None)
 
 
 def may_overflow(request: Request, pool: Pool) -> bool:

@@ -32,15 +32,15 @@ from balancer.core.requests.requests import Requests
 
 def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now: float) -> None:
     """Mark a pool as behind if its worker began this request too late to finish it."""
-    member = core.pools.find(request.runs.worker) if request.runs.worker is not None else None
-    if member is None or request.history.may_have_run or request.arrival.is_item:
+    worker = core.pools.find(request.runs.worker) if request.runs.worker is not None else None
+    if worker is None or request.history.may_have_run or request.arrival.is_item:
         return
-    if Spare.STARTING in member.pool.spares.values():
+    if Spare.STARTING in worker.pool.spares.values():
         return  # the pool grows before it sheds
-    backlog = member.pool.backlog or Backlog()
+    backlog = worker.pool.backlog or Backlog()
     if backlog.record_miss(request.runs.started_at - request.arrived_at, request.timeout_s):
-        member.pool.backlog = backlog
-    end_backlog_if_idle(member.pool, queue, core.limits)
+        worker.pool.backlog = backlog
+    end_backlog_if_idle(worker.pool, queue, core.limits)
 
 
 def end_backlog_if_idle(pool: Pool, queue: Queue, limits: Limits) -> None:

@@ -21,7 +21,7 @@ from collections.abc import Iterable, Sequence
 from balancer.core.core_state import CoreState
 from balancer.core.events import Reason
 from balancer.core.pools.policies import by_preference
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.session_affinity import await_preferred
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.request_lifecycle import Request
@@ -33,12 +33,9 @@ from balancer.core.scheduling.overload import end_backlog_if_idle, sheds
 from balancer.core.scheduling.wait_timers import set_wait_timers
 from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
 
-# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_IDLE = State.IDLE
-
 
 class Scheduler:
-    """Sends requests to workers, or queues them. A ``Member`` is the record of one worker."""
+    """Sends requests to workers, or queues them. A ``Worker`` is the record of one worker."""
 
     def __init__(self, core: CoreState, requests: Requests, attempts: Attempts) -> None:
         self._core = core
@@ -55,7 +52,7 @@ class Scheduler:
         choice = choose(request)
         if isinstance(choice, GiveUp):
             self._requests.give_up(request, now)
-        elif isinstance(choice, Member) and not self._batches.may_wait(request, choice):
+        elif isinstance(choice, Worker) and not self._batches.may_wait(request, choice):
             self._attempts.start(request, choice, now)
         elif not (has_room or self._queue.has_room_for(request, self._core)):
             self._divert_or_refuse(request, choice, now)
@@ -80,14 +77,14 @@ class Scheduler:
             set_wait_timers(self._core, request, pool, now)
 
     def _divert_or_refuse(
-        self, request: Request, choice: Member | Pool | AwaitWorker, now: float
+        self, request: Request, choice: Worker | Pool | AwaitWorker, now: float
     ) -> None:
         """Refuse a request because the queue is full, unless a worker can take it at once: without
         a batch, in a fallback pool, or although its session key prefers another."""
         affinity = request.placement.affinity
-        member = idle_elsewhere(request, choice) if isinstance(choice, Pool) else choice
-        if isinstance(member, Member):
-            self._attempts.start(request, member, now)
+        worker = idle_elsewhere(request, choice) if isinstance(choice, Pool) else choice
+        if isinstance(worker, Worker):
+            self._attempts.start(request, worker, now)
         elif affinity is None or not affinity.may_wait or self._core.limits.sticky_wait_s is None:
             self._requests.refuse(request, Reason.QUEUE_FULL, now)
         else:
@@ -96,31 +93,31 @@ class Scheduler:
 
     # --- 2. a worker needs a request --------------------------------------------------------------
 
-    def serve(self, member: Member, now: float) -> None:
+    def serve(self, worker: Worker, now: float) -> None:
         """Send waiting requests to this idle worker. If one is refused instead, take the next."""
         queue = self._queue
-        pool = member.pool
-        while queue.places and member.state is _IDLE:
-            batch = self._batches.next_for(member, now)
+        pool = worker.pool
+        while queue.places and worker.state is State.IDLE:
+            batch = self._batches.next_for(worker, now)
             if not batch:
                 break
-            if pool.backlog and sheds(batch[0], pool, queue.all_for(member), self._requests, now):
+            if pool.backlog and sheds(batch[0], pool, queue.all_for(worker), self._requests, now):
                 continue
             if len(batch) == 1:
                 queue.take(batch[0], pool)
-                self._attempts.start(batch[0], member, now)
+                self._attempts.start(batch[0], worker, now)
             else:
                 queue.take_batch(batch, pool)
-                self._attempts.start_batch(batch, member, now)
-        if pool.backlog and member.state is _IDLE:
+                self._attempts.start_batch(batch, worker, now)
+        if pool.backlog and worker.state is State.IDLE:
             end_backlog_if_idle(pool, queue, self._core.limits)
 
     def serve_all(self, pool: Pool, now: float) -> None:
         """Serve the idle workers of the pool, for as long as requests wait for them."""
         while pool.idle and self._queue.count_in(pool):
-            member = next(iter(by_preference(pool)))
-            self.serve(member, now)
-            if member.state is _IDLE:
+            worker = next(iter(by_preference(pool)))
+            self.serve(worker, now)
+            if worker.state is State.IDLE:
                 break  # what waits is for none of the idle workers
 
     # --- 3. a worker has come or gone -------------------------------------------------------------
@@ -131,7 +128,7 @@ class Scheduler:
         for request in list(left):
             del left[request]
             choice = choose(request)
-            if not isinstance(choice, Member):
+            if not isinstance(choice, Worker):
                 self.schedule(request, now, has_room=True)
             elif not sheds(request, choice.pool, _going_to(choice, left), self._requests, now):
                 self.schedule(request, now, has_room=True)
@@ -145,6 +142,6 @@ class Scheduler:
             end_backlog_if_idle(pool, self._queue, self._core.limits)
 
 
-def _going_to(member: Member, requests: Iterable[Request]) -> Iterable[Request]:
+def _going_to(worker: Worker, requests: Iterable[Request]) -> Iterable[Request]:
     """Yield those of the requests for which ``choose`` picks this worker."""
-    return (request for request in requests if choose(request) is member)
+    return (request for request in requests if choose(request) is worker)

@@ -28,7 +28,7 @@ from typing import NamedTuple
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import Reason, SuspectsDue
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.requests.request_lifecycle import Phase, Request
 from balancer.core.requests.requests import Requests
 from balancer.core.requests.suspicion import SUSPECT_FROM
@@ -36,7 +36,7 @@ from balancer.core.scheduling.own_process import OwnProcess
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.wait_timers import awaited_limits, set_wait_timers
 from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
-from balancer.core.timers import Alarm
+from balancer.core.timers import Timer
 
 SHARE = 4
 """Suspects get a pool's workers or lanes divided by this number, but at least one."""
@@ -62,7 +62,7 @@ class Suspects:
         self._waiting: dict[Request, _Wait] = {}
         self._admitted: dict[Request, Pool] = {}
         """Those that have had their turn, and now wait in the queue or run within their time."""
-        self._alarm: Alarm | None = None
+        self._timer: Timer | None = None
         self.is_active = False
         """True if ``serve`` must be called after each event."""
 
@@ -126,12 +126,12 @@ class Suspects:
 
     def _is_under_way(self, request: Request) -> bool:
         """Return True until the suspect's attempt has ended or timed out."""
-        return request.phase is Phase.TRYING or request.id in self._requests.queue
+        return request.phase is Phase.RUNNING or request.id in self._requests.queue
 
     def _takes_share(self, request: Request, pool: Pool) -> bool:
         """Return True if the suspect counts towards the quarter. One that waits for busy workers
         must not keep another from an idle one."""
-        return request.phase is Phase.TRYING or (self._is_under_way(request) and not pool.idle)
+        return request.phase is Phase.RUNNING or (self._is_under_way(request) and not pool.idle)
 
     def _pool_for(self, request: Request, now: float) -> Pool | None:
         """Return the pool that would get the request now. If there is none, the request waits for a
@@ -143,7 +143,7 @@ class Suspects:
         set_wait_timers(self._core, request, choice, now)
         if isinstance(choice, AwaitWorker):
             return None
-        return choice.pool if isinstance(choice, Member) else choice
+        return choice.pool if isinstance(choice, Worker) else choice
 
     def _let_go(self, request: Request, now: float) -> None:
         self._end_wait(request)
@@ -156,9 +156,9 @@ class Suspects:
     def _set_timer(self, now: float) -> None:
         ends = [until for wait in self._waiting.values() for until in wait if until > now]
         due_at = min([*ends, self._own_process.needed_at])
-        self._core.timers.cancel(self._alarm)
+        self._core.timers.cancel(self._timer)
         if due_at < inf:
-            self._alarm = self._core.timers.set(due_at, SuspectsDue())
+            self._timer = self._core.timers.set(due_at, SuspectsDue())
 
 
 def _needs_own_process(request: Request, wait: _Wait, now: float) -> bool:
@@ -170,7 +170,7 @@ def _needs_own_process(request: Request, wait: _Wait, now: float) -> bool:
 
 def _has_turn(request: Request, pool: Pool, taken: int, wait: _Wait, now: float) -> bool:
     """Return True if a suspect may go to a pool in which ``taken`` others have their turn."""
-    has_share = taken < max(1, len(pool.members) * pool.concurrency // SHARE)
+    has_share = taken < max(1, len(pool.workers) * pool.concurrency // SHARE)
     if now >= wait.ends_at:
         return has_share or not request.runs.overdue
     kept = 1 if now < wait.leaves_last_idle_until else 0

@@ -12,7 +12,7 @@ from balancer.core.events import (
     Reason,
     StickyWaitEnded,
 )
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
@@ -29,32 +29,32 @@ def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: flo
     limits = core.limits
     waits = request.waits
     if not isinstance(awaited, AwaitWorker) or _waits_to_deadline(request, awaited, limits):
-        if waits.grace_alarm is not None:
-            core.timers.cancel(waits.grace_alarm)
-            request.waits = waits._replace(grace_alarm=None)
-    elif waits.grace_alarm is None:
-        alarm = core.timers.set(now + limits.grace_s, GraceEnded(request.id))
-        request.waits = waits._replace(grace_alarm=alarm)
+        if waits.grace_timer is not None:
+            core.timers.cancel(waits.grace_timer)
+            request.waits = waits._replace(grace_timer=None)
+    elif waits.grace_timer is None:
+        timer = core.timers.set(now + limits.grace_s, GraceEnded(request.id))
+        request.waits = waits._replace(grace_timer=timer)
 
     timeout_s = limits.queue_timeout_s
-    if timeout_s is not None and not request.runs.attempts and waits.queue_alarm is None:
-        alarm = core.timers.set(now + timeout_s, QueueTimedOut(request.id))
-        request.waits = request.waits._replace(queue_alarm=alarm)
+    if timeout_s is not None and not request.runs.attempts and waits.queue_timer is None:
+        timer = core.timers.set(now + timeout_s, QueueTimedOut(request.id))
+        request.waits = request.waits._replace(queue_timer=timer)
 
     affinity = request.placement.affinity
     if affinity is None or limits.sticky_wait_s is None:
         return
-    if affinity.may_wait and affinity.alarm is None:
+    if affinity.may_wait and affinity.timer is None:
         # The time in which it may wait for other requests of a batch does not count.
         batch_wait_s = awaited_limits(core, request, awaited).batch_wait_s
         ends_at = request.wait_ends_at(now, limits.sticky_wait_s + batch_wait_s)
-        affinity.alarm = core.timers.set(ends_at, StickyWaitEnded(request.id))
+        affinity.timer = core.timers.set(ends_at, StickyWaitEnded(request.id))
 
 
 def awaited_limits(core: CoreState, request: Request, awaited: Choice) -> Limits:
     """Return the limits of the pool for which a request waits. While none of its pools has a worker
     for it, that is the first of them."""
-    if isinstance(awaited, Member):
+    if isinstance(awaited, Worker):
         return awaited.pool.limits
     if isinstance(awaited, Pool):
         return awaited.limits
@@ -102,7 +102,7 @@ class WaitTimers:
         assert request.placement.affinity is not None
         request.placement.affinity.reset(may_wait=False)
         choice = choose(request)
-        if not isinstance(choice, Member):
+        if not isinstance(choice, Worker):
             return  # it keeps its place in the queue
         if choice.pool.limits.batch_wait_s:
             # Queued again by itself, it would lose its place among the waiting requests.

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Iterator, Set
 
 from balancer.core.fast_dataclass import record
 from balancer.core.pools.policies import by_preference
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.session_affinity import idle_by_key
 from balancer.core.pools.worker_states import IN_ROTATION, State
 from balancer.core.requests.request_lifecycle import Request
@@ -37,7 +37,7 @@ class GiveUp:
     """The decision that a request ends, because no worker is left to try."""
 
 
-Choice = Member | Pool | AwaitWorker | GiveUp
+Choice = Worker | Pool | AwaitWorker | GiveUp
 """The worker to ask now, the pool to wait for until a worker is idle there, or neither."""
 _GIVE_UP = GiveUp()
 _AWAITS_OVERDUE = AwaitWorker(is_alive=True)
@@ -54,21 +54,21 @@ def choose(request: Request) -> Choice:
     is_down = False
     is_alive = False
     is_starting = False
-    last_resort: Member | None = None
+    last_resort: Worker | None = None
     for pool in placement.pools:
         if pool.name in placement.excluded_pools:
             continue
         if pool.idle:
             # After a failed attempt any worker will do: that of the key may die again and again.
             if placement.affinity is not None and not request.runs.attempts:
-                idle: Iterable[Member] = idle_by_key(placement.affinity, pool)
+                idle: Iterable[Worker] = idle_by_key(placement.affinity, pool)
             else:
                 idle = by_preference(pool)
             if placement.lost_hosts:
                 idle = other_hosts_first(idle, request)
-            for member in idle:
-                if member.slot not in excluded:
-                    return member
+            for worker in idle:
+                if worker.slot not in excluded:
+                    return worker
         if pool.serving > len(excluded) or (pool.serving and _has_untried_serving(pool, excluded)):
             return pool
         if _may_provide_worker(request, pool):
@@ -76,7 +76,7 @@ def choose(request: Request) -> Choice:
         unavailable = pool.unavailable()
         is_down = is_down or _has_untried(unavailable.down, excluded)
         is_starting = is_starting or any(
-            member.is_ours for member in _untried(unavailable.down, excluded)
+            worker.is_ours for worker in _untried(unavailable.down, excluded)
         )
         is_alive = (
             is_alive
@@ -101,21 +101,21 @@ def _may_provide_worker(request: Request, pool: Pool) -> bool:
     return any(slot not in request.placement.excluded for slot in [*pool.spares, *asked])
 
 
-def other_hosts_first(members: Iterable[Member], request: Request) -> list[Member]:
+def other_hosts_first(workers: Iterable[Worker], request: Request) -> list[Worker]:
     """Sort workers for a retry: those on hosts where the request already lost a worker go last."""
-    return sorted(members, key=lambda member: member.host in request.placement.lost_hosts)
+    return sorted(workers, key=lambda worker: worker.host in request.placement.lost_hosts)
 
 
-def _untried(members: Iterable[Member], excluded: Set[str]) -> Iterator[Member]:
-    return (member for member in members if member.slot not in excluded)
+def _untried(workers: Iterable[Worker], excluded: Set[str]) -> Iterator[Worker]:
+    return (worker for worker in workers if worker.slot not in excluded)
 
 
-def _has_untried(members: Collection[Member], excluded: Set[str]) -> bool:
-    return len(members) > len(excluded) or next(_untried(members, excluded), None) is not None
+def _has_untried(workers: Collection[Worker], excluded: Set[str]) -> bool:
+    return len(workers) > len(excluded) or next(_untried(workers, excluded), None) is not None
 
 
 def _has_untried_serving(pool: Pool, excluded: Set[str]) -> bool:
-    return any(member.state in IN_ROTATION for member in _untried(pool.members.values(), excluded))
+    return any(worker.state in IN_ROTATION for worker in _untried(pool.workers.values(), excluded))
 
 
 def has_unasked_pool(request: Request) -> bool:
@@ -124,7 +124,7 @@ def has_unasked_pool(request: Request) -> bool:
     placement = request.placement
     left = [pool for pool in placement.pools if pool.name not in placement.excluded_pools]
     return any(
-        slots and not tried & slots for slots in [{*one.members, *one.spares} for one in left]
+        slots and not tried & slots for slots in [{*one.workers, *one.spares} for one in left]
     )
 
 

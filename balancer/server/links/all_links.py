@@ -158,7 +158,7 @@ class Links:
     ) -> None:
         """Send several requests to one worker in one message."""
         link = self.open.get(action.worker)
-        if link is None or not link.send_batch(names, action.tries, payloads, routes, traces):
+        if link is None or not link.send_batch(names, action.forwards, payloads, routes, traces):
             self._report_undelivered(action.worker, link)
 
     def ask_next(self, action: Forward, name: str) -> None:

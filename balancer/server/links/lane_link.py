@@ -224,9 +224,9 @@ class LaneLink(Link):
             self._blocker = 0
             return WorkerUnblocked(self.worker) if was_blocked else None
         elif notice.op in ("closing", "spoilt"):
-            is_spoilt = notice.op == "spoilt"
+            has_asked_for_replacement = notice.op == "spoilt"
             self._closing_cause = (
-                LossCause.ASKED_FOR_REPLACEMENT if is_spoilt else LossCause.STOPPED
+                LossCause.ASKED_FOR_REPLACEMENT if has_asked_for_replacement else LossCause.STOPPED
             )
             return WorkerClosing(self.worker)
         return None

@@ -22,8 +22,6 @@ from balancer.wire.unix_stream_frames import frame_of
 
 STREAMED_BYTES_MAX = LARGE_BYTES - 4096
 """A payload below this size fits into a message on the stream, together with its header."""
-# Used for every request. Until Python 3.12 an enum member's look-up costs ten times a name's.
-_ANSWER = Outcome.ANSWER
 
 
 class StreamLink(Link):
@@ -113,7 +111,7 @@ class StreamLink(Link):
                 if value and len(value) <= self._max_body_bytes:
                     self._expected_replies = 0
                     self._has_asked = False
-                    return ReplyArrived(self.worker, WorkerReply(_ANSWER, 200, value))
+                    return ReplyArrived(self.worker, WorkerReply(Outcome.ANSWER, 200, value))
             frames = stream.assemble(chunk)
         if frames is not None:
             return self._to_event(frames)

@@ -39,5 +39,5 @@ def _could_help(idle: Pool, busy: Pool, dispatcher: Dispatcher) -> bool:
     if is_chosen or busy.idle or busy.spares or not busy.serving:
         return False
     waiting = islice(dispatcher.queue.all_in(busy), REQUESTS_EXAMINED_MAX)
-    has_idle_endpoint = any(not member.is_ours for member in idle.idle.values())
+    has_idle_endpoint = any(not worker.is_ours for worker in idle.idle.values())
     return has_idle_endpoint and any(idle in request.placement.pools for request in waiting)

@@ -42,8 +42,13 @@ class InnerCalls:
         return any(firsts & outers for outers in self._deadlocked.values())
 
     def _hold_all_workers(self, outers: set[int], pool: Pool) -> bool:
-        at_work = [member.at_work() for member in pool.members.values()]
-        held = [one.held.requests for lanes in at_work for one in lanes if one.held is not None]
+        at_work = [worker.at_work() for worker in pool.workers.values()]
+        held = [
+            one.assignment.requests
+            for lanes in at_work
+            for one in lanes
+            if one.assignment is not None
+        ]
         are_all_busy = bool(at_work) and all(at_work)
         return are_all_busy and all(outers & {*map(self._first_of, ids)} for ids in held)
 

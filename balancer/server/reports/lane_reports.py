@@ -9,18 +9,18 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     Action,
     Answer,
+    AttemptFailed,
     ChunkAsked,
     CloseStream,
     Event,
     ReplyDropped,
     RequestId,
     StreamKept,
-    TryFailed,
     WorkerBlocked,
     WorkerId,
     WorkerUnblocked,
 )
-from balancer.core.pools.pool import Member
+from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import State
 from balancer.net.log_throttle import LogThrottle
 from balancer.server.reports import concurrency_messages
@@ -61,13 +61,13 @@ class LaneReports:
         for action in actions:
             if type(action) is Answer or type(action) is ReplyDropped:
                 self._count_busy_lane(action.worker, action.started_at, now)
-            elif type(action) is TryFailed:
+            elif type(action) is AttemptFailed:
                 self._count_busy_lane(action.worker, now - action.took_s, now)
             elif type(action) is CloseStream and isinstance(event, ChunkAsked | StreamKept):
                 # The client wants more, so the core has ended the stream for its worker's sake.
                 messages += self._record_ended_stream(action.worker, now)
         if type(event) is WorkerBlocked and (process := self._process_with_lanes(event.worker)):
-            held = [one.held for one in process.at_work() if one.worker.lane == event.lane]
+            held = [one.assignment for one in process.at_work() if one.id.lane == event.lane]
             blocker = self._names([id for one in held if one for id in one.requests])
             messages.append(concurrency_messages.blocked(event, blocker))
         elif type(event) is WorkerUnblocked and self._process_with_lanes(event.worker):
@@ -93,9 +93,9 @@ class LaneReports:
             started_at = min(started_at, self._activities.started_at(oldest))
         self._counters.worker(lane.slot).record_busy(started_at, now)
 
-    def _process_with_lanes(self, worker: WorkerId) -> Member | None:
+    def _process_with_lanes(self, worker: WorkerId) -> Worker | None:
         found = self._find_worker(worker)
-        if isinstance(found, Member) and found.process.lanes is not None:
+        if isinstance(found, Worker) and found.process.lanes is not None:
             return found.process
         return None
 

@@ -8,16 +8,16 @@ from balancer.core.events import (
     STATUS,
     Action,
     Answer,
+    AttemptFailed,
+    AttemptFailure,
     Ejected,
-    FailedTry,
+    FailedAttempt,
     Forward,
     ForwardBatch,
     Readmitted,
     Reason,
     Refuse,
-    Spoilt,
-    TryFailed,
-    Why,
+    WorkerFailing,
     WorkerReply,
 )
 from balancer.server.links.loss_causes import LossCause
@@ -29,12 +29,12 @@ from balancer.text.slow_requests import DEADLOCKED, OWN_POOL
 ERROR_CHARACTERS_MAX = 500
 HANDLER_ERROR, APP_ERROR = "handler_error", "app_error"
 _FAILURE_TEXT = {
-    Why.DIED: "lost {}, which died after",
-    Why.TIMEOUT: "got no reply from {} within",
-    Why.GARBLED: "got an invalid reply from {} after",
-    Why.UNDELIVERED: "did not reach {} after",
-    Why.RETRY: "was put off by {} after",
-    Why.EMPTY: "got an empty reply from {} after",
+    AttemptFailure.DIED: "lost {}, which died after",
+    AttemptFailure.TIMEOUT: "got no reply from {} within",
+    AttemptFailure.GARBLED: "got an invalid reply from {} after",
+    AttemptFailure.UNDELIVERED: "did not reach {} after",
+    AttemptFailure.RETRY: "was put off by {} after",
+    AttemptFailure.EMPTY: "got an empty reply from {} after",
 }
 
 
@@ -50,7 +50,7 @@ class LogMessage:
     """False if the message is for event subscribers only."""
 
 
-_NO_FAILURES = {Why.EMPTY, Why.HEDGED}
+_NO_FAILURES = {AttemptFailure.EMPTY, AttemptFailure.HEDGED}
 LINES_PER_SECOND = 50
 LINES_BURST = 200
 UNLOGGED_REFUSALS = {Reason.MALFORMED, Reason.TOO_LARGE, Reason.CLIENT_LIMIT, Reason.QUEUE_FULL}
@@ -93,7 +93,7 @@ class Throttle:
 
 
 def failed_try(
-    name: str, action: TryFailed, following: Sequence[Action], *, is_logged: bool
+    name: str, action: AttemptFailed, following: Sequence[Action], *, is_logged: bool
 ) -> LogMessage:
     """Return the log message for a worker's attempt at a request that ended without a reply.
     ``following`` is what the balancer does next, such as a retry."""
@@ -110,11 +110,13 @@ def failed_try(
             isinstance(a, Refuse | Answer) and a.request == action.request for a in following
         ):
             waits = (
-                "; another worker still has it" if action.is_beside else "; waiting for a worker"
+                "; another worker still has it"
+                if action.has_other_attempt
+                else "; waiting for a worker"
             )
             text += "" if action.is_overdue else waits
     fields = {"event": "try_failed", "request": name, "worker": slot, "why": why.value}
-    level = "info" if why is Why.EMPTY else "warning"
+    level = "info" if why is AttemptFailure.EMPTY else "warning"
     return LogMessage(level, text, {**fields, "ms": ms(action.took_s)}, is_logged)
 
 
@@ -130,7 +132,7 @@ def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> Lo
     fields["tried"] = _tried(action.tried)
     if action.tried:
         text += f", attempt {action.attempts} after {_format_attempts(action.tried)}"
-        is_hedge = all(one.why is Why.HEDGED for one in action.tried)
+        is_hedge = all(one.why is AttemptFailure.HEDGED for one in action.tried)
         fields = {"event": "hedged" if is_hedge else "failed_over", **fields}
     if not reason:
         return LogMessage("info", text, fields, is_logged)
@@ -201,14 +203,14 @@ def overloaded() -> LogMessage:
     return LogMessage("warning", text, {"event": "overloaded"})
 
 
-def failures_of(action: Spoilt) -> str:
+def failures_of(action: WorkerFailing) -> str:
     """Return what a worker that is to be replaced has done, as the predicate of a sentence."""
     if action.has_hung:
         return f"hung in {action.errors} requests in a row"
     return f"failed {action.errors} requests in a row while others succeeded or were busy"
 
 
-def spoilt(action: Spoilt) -> LogMessage:
+def failing(action: WorkerFailing) -> LogMessage:
     slot = action.worker.slot
     text = f"worker {slot} {failures_of(action)}: "
     if action.is_repeat:
@@ -276,14 +278,14 @@ def ms(duration_s: float) -> float:
 def _forwards_in(actions: Sequence[Action]) -> Iterator[Forward]:
     for action in actions:
         if isinstance(action, ForwardBatch):
-            yield from action.tries
+            yield from action.forwards
         elif isinstance(action, Forward):
             yield action
 
 
-def _format_attempts(tried: Sequence[FailedTry]) -> str:
+def _format_attempts(tried: Sequence[FailedAttempt]) -> str:
     return ", ".join(f"{t.worker} {t.why.value}" for t in tried)
 
 
-def _tried(tried: Sequence[FailedTry]) -> list[dict[str, Any]]:
+def _tried(tried: Sequence[FailedAttempt]) -> list[dict[str, Any]]:
     return [{"worker": t.worker, "why": t.why.value, "ms": ms(t.took_s)} for t in tried]

@@ -14,13 +14,13 @@ from typing import Any, NamedTuple
 from balancer.core.events import (
     Action,
     Answer,
+    AttemptFailed,
+    AttemptFailure,
     Event,
     Forget,
     Forward,
     Refuse,
     RequestId,
-    TryFailed,
-    Why,
     WorkerId,
 )
 from balancer.server.clients.open_requests import ClientRequest
@@ -35,7 +35,7 @@ from balancer.wire.trace_context import (
 
 WAITING_MAX = 10_000
 """Beyond this number of lost attempts, the oldest are dropped."""
-_RECORDED_BY_WORKER = {Why.EMPTY, Why.RETRY}
+_RECORDED_BY_WORKER = {AttemptFailure.EMPTY, AttemptFailure.RETRY}
 
 Waiting = tuple[RequestId, LostAttempt]
 
@@ -75,12 +75,12 @@ class LostAttempts:
             self._carried.pop(request, None)
         self._ended.clear()
         for action in self._streams.join(now, event, actions):
-            if isinstance(action, TryFailed):
+            if isinstance(action, AttemptFailed):
                 self._on_failed(action)
             elif isinstance(action, Answer | Refuse | Forget):
                 self._ended.append(action.request)
 
-    def _on_failed(self, failed: TryFailed) -> None:
+    def _on_failed(self, failed: AttemptFailed) -> None:
         carried = self._carried.pop(failed.request, [])
         if failed.why in _RECORDED_BY_WORKER:
             return

@@ -19,6 +19,7 @@ from balancer.core.events import (
     STATUS,
     Action,
     Answer,
+    AttemptFailed,
     BatchReplied,
     ChunkArrived,
     ChunkAsked,
@@ -38,7 +39,6 @@ from balancer.core.events import (
     RequestUnreadable,
     SlotAdded,
     SlotSpare,
-    TryFailed,
     WorkerId,
     WorkerReady,
 )
@@ -150,7 +150,7 @@ class Monitoring:
             elif type(action) is Forward and action.attempt == 1:
                 self._counters.first_tries += 1
             elif type(action) is ForwardBatch:
-                self._count_batch(action.tries)
+                self._count_batch(action.forwards)
             else:
                 messages += self._record_action(now, action, actions[number + 1 :])
         if len(uncounted) >= UNCOUNTED_MAX:
@@ -203,7 +203,7 @@ class Monitoring:
         match action:
             case Answer():
                 self._count_reply(now, action)
-            case TryFailed():
+            case AttemptFailed():
                 self._attempts.add_failure(now, action)
                 is_follower = self._attempts.is_follower(action.request)
                 self._count()
@@ -277,8 +277,8 @@ class Monitoring:
 
     def _current_work(self, dispatcher: Dispatcher, slot: str, now: float) -> WorkerActivity:
         """Describe what a worker is doing now, for the status. Empty for a removed worker."""
-        member = dispatcher.pools.current(slot)
-        return {} if member is None else self._activities.describe(member, now)
+        worker = dispatcher.pools.current(slot)
+        return {} if worker is None else self._activities.describe(worker, now)
 
     def advice(self, dispatcher: Dispatcher, now: float) -> list[LogMessage]:
         """Return a message for each pool whose requests wait only for streams or for each other,
@@ -323,12 +323,16 @@ class Monitoring:
                 tries = [*self._attempts.failed(request.id)]
                 running = (
                     AttemptTrace(
-                        member.slot, len(tries) + 1, member.held.terms.started_at, None, "running"
+                        worker.slot,
+                        len(tries) + 1,
+                        worker.assignment.limits.started_at,
+                        None,
+                        "running",
                     )
-                    for process in dispatcher.pools.members()
-                    for member in process.at_work()
-                    if member.held is not None
-                    and request.id in member.held.requests
-                    and member.state not in (State.OVERDUE, State.CANCELLED)
+                    for process in dispatcher.pools.workers()
+                    for worker in process.at_work()
+                    if worker.assignment is not None
+                    and request.id in worker.assignment.requests
+                    and worker.state not in (State.OVERDUE, State.CANCELLED)
                 )
                 yield RequestTrace(request.id, "open", request.arrived_at, None, (*tries, *running))

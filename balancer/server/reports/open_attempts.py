@@ -7,10 +7,10 @@ counts once for the worker, and their log messages are marked as repetitions.
 
 from collections.abc import Sequence
 
-from balancer.core.events import Action, Hedge, RequestId, TryFailed, Why
+from balancer.core.events import Action, AttemptFailed, AttemptFailure, Hedge, RequestId
 from balancer.server.reports.traces import AttemptTrace, continued
 
-_OF_WHOLE_BATCH = {Why.DIED, Why.TIMEOUT, Why.UNDELIVERED}
+_OF_WHOLE_BATCH = {AttemptFailure.DIED, AttemptFailure.TIMEOUT, AttemptFailure.UNDELIVERED}
 """Failures that hit all requests of a worker at once."""
 
 
@@ -21,7 +21,7 @@ class OpenAttempts:
         self._failed: dict[RequestId, tuple[AttemptTrace, ...]] = {}
         """The failed attempts of open requests."""
         self._last_failed_at = 0.0
-        self._last_failures: set[tuple[str, int, Why]] = set()
+        self._last_failures: set[tuple[str, int, AttemptFailure]] = set()
         """The processes in which attempts have failed at that instant, and why."""
         self._followers: set[RequestId] = set()
         """Open requests whose latest attempt failed together with that of an earlier one."""
@@ -38,7 +38,7 @@ class OpenAttempts:
     def is_lane_follower(self, request: RequestId) -> bool:
         return request in self._lane_followers
 
-    def add_failure(self, now: float, action: TryFailed) -> None:
+    def add_failure(self, now: float, action: AttemptFailed) -> None:
         """Keep a failed attempt, and decide anew whether its request is a follower."""
         if now != self._last_failed_at:
             self._last_failed_at = now
@@ -62,7 +62,7 @@ class OpenAttempts:
         slot = action.slow_worker.slot
         forward = action.forward
         started_at = now - action.slow_s
-        slow = AttemptTrace(slot, forward.attempt - 1, started_at, now, Why.HEDGED.value)
+        slow = AttemptTrace(slot, forward.attempt - 1, started_at, now, AttemptFailure.HEDGED.value)
         self._failed[forward.request] = (*self.failed(forward.request), slow)
 
     def add_ended_stream(self, request: RequestId) -> None:
@@ -75,9 +75,9 @@ class OpenAttempts:
         self._failed.pop(request, None)
 
 
-def count_neighbours(failed: TryFailed, following: Sequence[Action]) -> int:
+def count_neighbours(failed: AttemptFailed, following: Sequence[Action]) -> int:
     """Return how many other lanes of the process fail at once, and for the same reason."""
     if not failed.worker.lane or failed.why not in _OF_WHOLE_BATCH:
         return 0
-    alike = [one for one in following if type(one) is TryFailed and one.why is failed.why]
+    alike = [one for one in following if type(one) is AttemptFailed and one.why is failed.why]
     return [one.worker[:2] for one in alike].count(failed.worker[:2])

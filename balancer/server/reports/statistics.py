@@ -7,14 +7,14 @@ from typing import Any
 
 from balancer.control.balancer_protocol import PoolFigures, WorkerCounts
 from balancer.control.histogram import Histogram, quantile_s
-from balancer.core.events import Answer, Hedge, RequestId, TryFailed, Why, WorkerId
+from balancer.core.events import Answer, AttemptFailed, AttemptFailure, Hedge, RequestId, WorkerId
 from balancer.server.reports.app_statuses import AppReply, shown_status
 from balancer.server.reports.log_messages import reason_of
 
 UNSETTLED_MAX = 256
 NO_POOL = ""
 """The pool name for requests that ended without a worker."""
-_FAILURES = {why.value: 0 for why in Why}
+_FAILURES = {why.value: 0 for why in AttemptFailure}
 _TOTALS = (
     "failovers",
     "hedged",
@@ -76,13 +76,13 @@ class WorkerCounters:
         return {
             "served": counts.total(),
             "errors": self.errors,
-            "undelivered": self.failures[Why.UNDELIVERED],
-            "empty": self.failures[Why.EMPTY],
-            "garbled": self.failures[Why.GARBLED],
-            "timeout": self.failures[Why.TIMEOUT],
-            "died": self.failures[Why.DIED],
-            "retry": self.failures[Why.RETRY],
-            "hedged": self.failures[Why.HEDGED],
+            "undelivered": self.failures[AttemptFailure.UNDELIVERED],
+            "empty": self.failures[AttemptFailure.EMPTY],
+            "garbled": self.failures[AttemptFailure.GARBLED],
+            "timeout": self.failures[AttemptFailure.TIMEOUT],
+            "died": self.failures[AttemptFailure.DIED],
+            "retry": self.failures[AttemptFailure.RETRY],
+            "hedged": self.failures[AttemptFailure.HEDGED],
             "busy_ms": round(self.busy_s * 1000, 1),
             "p50_ms": _in_ms(quantile_s(counts, 0.5)),
             "p99_ms": _in_ms(quantile_s(counts, 0.99)),
@@ -160,12 +160,14 @@ class Counters:
             worker.errors += shown_status(reply) >= 500
         self._settle_if_many(1)
 
-    def count_failed_try(self, failed: TryFailed, ended_at: float, *, is_follower: bool) -> None:
+    def count_failed_try(
+        self, failed: AttemptFailed, ended_at: float, *, is_follower: bool
+    ) -> None:
         """Count a worker's failed attempt at a request. ``is_follower`` is True for all requests of
         a process but the first: the pool counts each attempt, the worker each death once."""
         worker = self.worker(failed.worker.slot)
         why = failed.why.value
-        if not (is_follower and failed.why is Why.DIED):
+        if not (is_follower and failed.why is AttemptFailure.DIED):
             worker.failures[why] += 1
         worker.pool.failures[why] += 1
         started_at = ended_at - failed.took_s
@@ -179,8 +181,8 @@ class Counters:
         self.totals["hedged"] += 1
         worker = self.worker(hedge.slow_worker.slot)
         started_at = now - hedge.slow_s
-        worker.failures[Why.HEDGED.value] += 1
-        worker.pool.failures[Why.HEDGED.value] += 1
+        worker.failures[AttemptFailure.HEDGED.value] += 1
+        worker.pool.failures[AttemptFailure.HEDGED.value] += 1
         if hedge.forward.attempt == 2:
             worker.pool.queue_time.record(started_at - hedge.arrived_at)
         self._settle_if_many(1)

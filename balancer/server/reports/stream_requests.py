@@ -12,6 +12,8 @@ from balancer.core.events import (
     END_STATUS,
     Action,
     Answer,
+    AttemptFailed,
+    AttemptFailure,
     ChunkAsked,
     ClientGone,
     CloseStream,
@@ -25,8 +27,6 @@ from balancer.core.events import (
     RequestId,
     SlotRemoved,
     StreamClosed,
-    TryFailed,
-    Why,
     WorkerConnected,
     WorkerId,
     WorkerLost,
@@ -48,11 +48,13 @@ class OpenStream:
         """False while the worker is busy with a chunk."""
         self.tried = first.tried
 
-    def failure(self, why: Why, now: float, *, is_overdue: bool = False) -> TryFailed:
+    def failure(
+        self, why: AttemptFailure, now: float, *, is_overdue: bool = False
+    ) -> AttemptFailed:
         """Return a record that marks the worker's attempt at this streamed request as failed."""
         first = self.first
         took_s = now - first.started_at
-        return TryFailed(
+        return AttemptFailed(
             first.worker, first.request, first.attempts, why, took_s, first.arrived_at, is_overdue
         )
 
@@ -113,14 +115,14 @@ class StreamRequests:
             return None
         if isinstance(action, CloseStream):
             return self._on_closed(action.worker, event)
-        if not isinstance(action, TryFailed | Refuse | Forget):
+        if not isinstance(action, AttemptFailed | Refuse | Forget):
             return action
         stream = self._by_latest.get(action.request)
         if stream is None:
             # A chunk is refused if its stream has ended, and that end has been counted.
             is_chunk = isinstance(event, ChunkAsked) and event.arrival.request == action.request
             return None if is_chunk else action
-        if isinstance(action, TryFailed):
+        if isinstance(action, AttemptFailed):
             return stream.failure(action.why, now, is_overdue=action.is_overdue)
         self._remove(stream)
         if isinstance(action, Forget):
@@ -168,7 +170,7 @@ class StreamRequests:
             is_reported = isinstance(event, WorkerLost) and event.worker == worker
             if stream.awaits_client and (is_reported or self._find_worker(worker) is None):
                 self._remove(stream)
-                yield stream.failure(Why.DIED, now)
+                yield stream.failure(AttemptFailure.DIED, now)
                 yield stream.refusal(Reason.STREAM_OVER)
 
     def _remove(self, stream: OpenStream) -> None:

@@ -14,6 +14,8 @@ from balancer.config.cluster import Config
 from balancer.core.events import (
     Action,
     Answer,
+    AttemptFailed,
+    AttemptFailure,
     Cancel,
     Ejected,
     Forget,
@@ -22,9 +24,7 @@ from balancer.core.events import (
     Refuse,
     Replace,
     RequestId,
-    Spoilt,
-    TryFailed,
-    Why,
+    WorkerFailing,
 )
 from balancer.net.log_throttle import LogThrottle
 from balancer.server.reports import concurrency_messages, log_messages
@@ -104,7 +104,7 @@ class ActionLog:
         match action:
             case Answer():
                 return self._about_answer(now, action)
-            case TryFailed():
+            case AttemptFailed():
                 return self._about_failed_try(action, following)
             case Refuse():
                 return self._about_refusal(now, action)
@@ -120,8 +120,8 @@ class ActionLog:
                 return [concurrency_messages.cancelled(action, name, is_deadlocked, option)]
             case Replace():
                 return [self._replacement_message(action)]
-            case Spoilt():
-                return [log_messages.spoilt(action)]
+            case WorkerFailing():
+                return [log_messages.failing(action)]
             case Ejected(after_errors=False):
                 return [log_messages.ejected(action)]
             case Readmitted(after_errors=False):
@@ -144,8 +144,10 @@ class ActionLog:
         is_error = log_messages.reason_of(action.reply) in (HANDLER_ERROR, APP_ERROR)
         return is_error and self.config.on is None and self.is_endpoint(action.worker.slot)
 
-    def _about_failed_try(self, action: TryFailed, following: Sequence[Action]) -> list[LogMessage]:
-        is_logged = action.why is not Why.EMPTY
+    def _about_failed_try(
+        self, action: AttemptFailed, following: Sequence[Action]
+    ) -> list[LogMessage]:
+        is_logged = action.why is not AttemptFailure.EMPTY
         if not (is_logged or self.is_watched) or self._attempts.is_lane_follower(action.request):
             return []
         name = self._request_name(action.request)

@@ -6,7 +6,7 @@ from balancer.control.balancer_protocol import WorkerActivity
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import RequestId, WorkerId
 from balancer.core.pools.lanes import Lanes
-from balancer.core.pools.pool import Member, Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import IN_ROTATION, State
 from balancer.server.reports.log_messages import ms
 from balancer.server.reports.stream_requests import OpenStream
@@ -26,27 +26,27 @@ class Activities:
         self._streams = streams
         self._names = names
 
-    def describe(self, member: Member, now: float) -> WorkerActivity:
+    def describe(self, worker: Worker, now: float) -> WorkerActivity:
         """Return what a worker process is doing now, for the status."""
-        activity: WorkerActivity = {"state": member.state.value}
-        if member.state is State.LAST_RESORT:
+        activity: WorkerActivity = {"state": worker.state.value}
+        if worker.state is State.LAST_RESORT:
             activity["state"] = "busy"
-        if member.state is State.ASKED:
+        if worker.state is State.ASKED:
             activity["state"] = "idle"
-        if member.state is State.EJECTED and member.alarm is not None:
-            activity["back_in_s"] = round(member.alarm.when - now, 1)
-        if member.held is not None:
-            activity["overdue_s"] = round(now - member.held.instants.move_on_at, 1)
-        if holders := member.at_work():
+        if worker.state is State.EJECTED and worker.timer is not None:
+            activity["back_in_s"] = round(worker.timer.when - now, 1)
+        if worker.assignment is not None:
+            activity["overdue_s"] = round(now - worker.assignment.instants.move_on_at, 1)
+        if holders := worker.at_work():
             activity["request"] = self._names_in(holders)
             activity["request_age_ms"] = ms(now - self.started_at(holders[0]))
-        if member.lanes is not None:
-            activity.update(self._describe_lanes(member, member.lanes))
+        if worker.lanes is not None:
+            activity.update(self._describe_lanes(worker, worker.lanes))
         return activity
 
-    def _describe_lanes(self, member: Member, lanes: Lanes[Member]) -> WorkerActivity:
-        activity: WorkerActivity = {"running": member.load, "concurrency": lanes.limit}
-        if member.state in IN_ROTATION:
+    def _describe_lanes(self, worker: Worker, lanes: Lanes[Worker]) -> WorkerActivity:
+        activity: WorkerActivity = {"running": worker.load, "concurrency": lanes.limit}
+        if worker.state in IN_ROTATION:
             # The core calls a process idle while it has room.
             activity["state"] = "busy" if lanes.running else "idle"
         if lanes.is_blocked:
@@ -59,16 +59,18 @@ class Activities:
             activity["why"] = "is kept for requests that may have killed workers; each runs alone"
         return activity
 
-    def _names_in(self, holders: Sequence[Member]) -> str | None:
-        return self._names([id for one in holders if one.held for id in one.held.requests])
+    def _names_in(self, holders: Sequence[Worker]) -> str | None:
+        return self._names(
+            [id for one in holders if one.assignment for id in one.assignment.requests]
+        )
 
-    def started_at(self, holder: Member) -> float:
+    def started_at(self, holder: Worker) -> float:
         """Return when a busy worker or lane began its request."""
-        stream = self._streams.get(holder.worker)
+        stream = self._streams.get(holder.id)
         if stream is not None:
             return stream.first.started_at
-        assert holder.held is not None
-        return holder.held.terms.started_at
+        assert holder.assignment is not None
+        return holder.assignment.limits.started_at
 
     def pools_held_by_streams(self, dispatcher: Dispatcher, now: float) -> Iterator[Pool]:
         """Yield the pools in which requests wait because long streams take up all workers. A pool
@@ -79,5 +81,5 @@ class Activities:
                 if holders and all(self._has_long_stream(one, now) for one in holders):
                     yield pool
 
-    def _has_long_stream(self, holder: Member, now: float) -> bool:
-        return holder.worker in self._streams and now - self.started_at(holder) >= LONG_STREAM_S
+    def _has_long_stream(self, holder: Worker, now: float) -> bool:
+        return holder.id in self._streams and now - self.started_at(holder) >= LONG_STREAM_S

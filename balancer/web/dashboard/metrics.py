@@ -18,7 +18,7 @@ from prometheus_client.metrics_core import (
 from prometheus_client.registry import Collector
 
 from balancer.control.histogram import LIMITS_S, from_json
-from balancer.core.events import STATUS, Why
+from balancer.core.events import STATUS, AttemptFailure
 
 BUCKETS = tuple(
     number
@@ -41,7 +41,7 @@ STATES = (
     *("starting", "connecting", "idle", "busy", "overdue", "ejected", "draining", "drained"),
     *("stopping", "down", "failed", "unknown"),
 )
-OUTCOMES = ("answer", *(why.value for why in Why))
+OUTCOMES = ("answer", *(why.value for why in AttemptFailure))
 CAUSES = ("signal", "exit", "hung", "memory", "unresponsive", "startup", "by_hand", "recycled")
 REASONS = {
     "malformed": 400,

@@ -43,12 +43,12 @@ class Lane:
         self._on_tick = on_tick
         self._other_message: Sequence[Blob] | None = None
         self._is_for_balancer = True
-        self._is_spoilt = False
+        self._has_asked_for_replacement = False
 
     @property
     def is_stopped(self) -> bool:
         """True if the worker is to take no further request."""
-        return self._stop.is_given or self._is_spoilt
+        return self._stop.is_given or self._has_asked_for_replacement
 
     @property
     def has_lost_balancer(self) -> bool:
@@ -58,7 +58,7 @@ class Lane:
 
     def begin_exchange(self, timeout_ms: int) -> Exchange | None:
         """Return the exchange of the next HTTP request, or None if none has come."""
-        while not (self._stop.is_given or self._is_spoilt):
+        while not (self._stop.is_given or self._has_asked_for_replacement):
             message = self._other_message or self._inbox.receive(timeout_ms)
             self._other_message = None
             task = whole_task_of(message) if isinstance(message, bytes) else None
@@ -114,8 +114,8 @@ class Lane:
         """End the open exchange, and send its last reply. ``reply`` is None if nobody waits for
         one."""
         self.exchange = None
-        self._is_spoilt = current_request.spoilt_because is not None
-        if reply is not None and self._is_spoilt:
+        self._has_asked_for_replacement = current_request.replacement_reason is not None
+        if reply is not None and self._has_asked_for_replacement:
             reply = last_reply(reply, is_for_balancer=self._is_for_balancer)
         if reply is not None:
             self.send(reply)

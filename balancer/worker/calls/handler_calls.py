@@ -38,7 +38,7 @@ _NOT_BEGUN_REPLY = worker_messages.encode_retry("its worker is being replaced", 
 ``replace_worker``. It tells the balancer to try the request again."""
 
 
-class _SpoiltBatch(Exception):
+class _ReplacementAsked(Exception):
     """Raised if a handler's ``batch()`` has failed and has asked for its worker to be replaced."""
 
 
@@ -76,7 +76,7 @@ def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> lis
         task = worker_messages.decode_task(frames)
     except encoding.WireError as error:
         return worker_messages.encode_error(400, str(error))
-    except _SpoiltBatch:
+    except _ReplacementAsked:
         # Send one empty reply for the whole batch, so that none of its requests is answered. The
         # balancer then sends each of them alone to another worker, as it does after a worker's
         # death.
@@ -131,7 +131,7 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
     spans = current_request.spans
     respond = _respond if spans is None else partial(traced_calls.answer_in_span, spans, _respond)
     for task in batch:
-        if current_request.spoilt_because is None:
+        if current_request.replacement_reason is None:
             replies.append(respond(task, handler, max_body_bytes))
         else:
             replies.append(_NOT_BEGUN_REPLY)
@@ -217,8 +217,8 @@ def _call_batch(
             _reply_to_part(task, result, handler, max_body_bytes, logged)
             for task, result in zip(batch, results, strict=True)
         ]
-    if current_request.spoilt_because is not None:
-        raise _SpoiltBatch
+    if current_request.replacement_reason is not None:
+        raise _ReplacementAsked
     # ``batch()`` has raised, so call it again for each request alone. Do that outside the
     # ``except`` block: there the exception would keep the objects of user code alive, and would
     # become the context of the next exception.
@@ -276,7 +276,7 @@ def _log_batch_error(batch: list[Task], error: BaseException) -> str:
     _let_child_exit(error)
     if isinstance(error, Decline | Retry) or _is_bad_request(error) or is_from_unwinding(error):
         return ""
-    if current_request.spoilt_because is not None:
+    if current_request.replacement_reason is not None:
         log_in_request(batch[0], _failure_of(batch), error)
         return ""
     what = f"{_failure_of(batch)}, retrying each request alone"
@@ -298,7 +298,7 @@ def _respond_one_by_one(
     for task in batch:
         handler_forks.exit_if_forked()
         current_request.remove_temp_dir()
-        if current_request.spoilt_because is not None:
+        if current_request.replacement_reason is not None:
             replies.append(_NOT_BEGUN_REPLY)
             continue
         # This decodes the payload again, because the failed call may have changed the decoded

@@ -263,7 +263,7 @@ class Router:
     def finish(self, lane: Lane, reply: list[bytes] | None) -> None:
         del self.lanes[lane.address]
         lane.close()
-        if current_request.spoilt_because is not None:
+        if current_request.replacement_reason is not None:
             # The handler has asked for its replacement. Tell the balancer before the reply goes
             # out, because it would answer the reply with the next request.
             self._follow_signals()
@@ -346,7 +346,7 @@ class Router:
         balancer ends it.
         """
         setup = self._setup
-        reason = current_request.spoilt_because
+        reason = current_request.replacement_reason
         if reason is not None and self._streams_end_at is None:
             self._streams_end_at = monotonic() + setup.stop_grace_s
             self._notify(Notice("spoilt"))

@@ -2,7 +2,7 @@
 
 EXIT_BAD_ARGUMENTS = EXIT_UNKNOWN_HANDLER = 2
 EXIT_BOOT_ERROR = 3
-EXIT_SPOILT = 4
+EXIT_ASKED_FOR_REPLACEMENT = 4
 """The handler has called ``replace_worker``. The code is not 0, so that a service manager restarts
 the worker."""
 EXIT_UNWOUND = 5

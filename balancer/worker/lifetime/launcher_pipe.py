@@ -36,7 +36,7 @@ class LauncherPipe:
         with contextlib.suppress(OSError):
             self.report("worn", f"worn: {why}", why=why, **fields)
 
-    def report_spoilt(self, why: str) -> None:
+    def report_asking_for_replacement(self, why: str) -> None:
         """Report that this process ends now at its handler's request, and needs a replacement."""
         # Print the reason, too. The supervisor of a remote worker and the Dask engine log only the
         # worker's output, and not its reports.

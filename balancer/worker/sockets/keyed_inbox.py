@@ -160,7 +160,7 @@ class KeyedInbox:
         # objects only late in its exit, after the modules that they use.
         current_request.set_task_timer = set_alarm
         self._request.clear()
-        if current_request.spoilt_because is not None:
+        if current_request.replacement_reason is not None:
             # The handler has asked for its replacement, and the worker is about to exit. If the
             # exit hangs, the supervisor ends the process at this deadline.
             self._request.deadline = monotonic() + CLEANUP_TIMEOUT_S

@@ -1,6 +1,6 @@
 """Decide what happens to a request when an attempt has failed, or its handler raised ``Retry``.
 
-Three events lead to ``fail_try``: an empty or invalid reply (``replies.py``), a timeout
+Three events lead to ``fail_attempt``: an empty or invalid reply (``replies.py``), a timeout
 (``timeouts.py``) and the death of the worker (``workers.py``). The failure is recorded in the
 request, with the workers that it must now avoid (``requests/failed_attempts.py``).
 
@@ -12,8 +12,8 @@ from collections.abc import Set
 from dataclasses import replace
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import Reason, RetryDue, RetryLater, Why, WorkerId
-from balancer.core.pools.pool import Member
+from balancer.core.events import AttemptFailure, Reason, RetryDue, RetryLater, WorkerId
+from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.failed_attempts import (
     MAY_HAVE_RUN,
@@ -39,11 +39,11 @@ class Failover:
         self._requests = requests
         self._suspects = suspects
 
-    def fail_try(
+    def fail_attempt(
         self,
         request: Request,
-        member: Member,
-        why: Why,
+        worker: Worker,
+        failure: AttemptFailure,
         now: float,
         *,
         is_overdue: bool = False,
@@ -57,23 +57,23 @@ class Failover:
         lost, which costs the request nothing.
         """
         limits = self._core.limits
-        if member.is_lane and not is_silent:
-            self._share_out_blame(request, member, why)
-        self._requests.record_failed_try(
-            request, member.worker, why, now, is_overdue=is_overdue, is_silent=is_silent
+        if worker.is_lane and not is_silent:
+            self._share_out_blame(request, worker, failure)
+        self._requests.record_failed_attempt(
+            request, worker.id, failure, now, is_overdue=is_overdue, is_silent=is_silent
         )
         self._limit_late_runs(request)
-        if member.is_lane:
-            _avoid_running_lane(request, member, is_overdue=is_overdue)
+        if worker.is_lane:
+            _avoid_running_lane(request, worker, is_overdue=is_overdue)
         if request.runs.worker is None:
-            request.move(Step.TRY_FAILED)
-        if why in MAY_HAVE_RUN and member.pool.name not in request.placement.excluded_pools:
+            request.move(Step.ATTEMPT_FAILED)
+        if failure in MAY_HAVE_RUN and worker.pool.name not in request.placement.excluded_pools:
             # Another handler has failed, not another copy of the one whose work is done.
             request.history = replace(request.history, done=None)
-        if why is Why.EMPTY and member.pool.settings.is_left_after_empty(limits):
-            request.placement.excluded_pools |= {member.pool.name}
+        if failure is AttemptFailure.EMPTY and worker.pool.settings.is_left_after_empty(limits):
+            request.placement.excluded_pools |= {worker.pool.name}
         if request.runs.worker is None:
-            self._fail_over(request, why, now, is_silent)
+            self._fail_over(request, failure, now, is_silent)
 
     def _limit_late_runs(self, request: Request) -> None:
         """Let no more workers run a request than it has strikes left. Each run may become one."""
@@ -81,13 +81,13 @@ class Failover:
             left = max(1, self._core.limits.strikes - strikes)
             request.runs.limit = min(request.runs.limit, left)
 
-    def _share_out_blame(self, request: Request, lane: Member, why: Why) -> None:
+    def _share_out_blame(self, request: Request, lane: Worker, failure: AttemptFailure) -> None:
         """Note whether another request may be the cause of this failure in a lane. A death concerns
         all lanes, and so does a timeout while the event loop is blocked."""
         lanes = lane.process.lanes
         assert lanes is not None
-        is_blocked = why is Why.TIMEOUT and lanes.is_blocked
-        concerns_all = why is Why.DIED or is_blocked
+        is_blocked = failure is AttemptFailure.TIMEOUT and lanes.is_blocked
+        concerns_all = failure is AttemptFailure.DIED or is_blocked
         is_shared = concerns_all and len(lanes.running) > 1 and lane is not lanes.blocker
         request.runs.was_shared = is_shared
         if is_blocked and is_shared:
@@ -99,10 +99,12 @@ class Failover:
         if is_blocked and lanes.blocker in (None, lane):
             request.suspicion = replace(suspicion, may_have_blocked=True)
 
-    def _fail_over(self, request: Request, why: Why, now: float, is_silent: bool) -> None:
+    def _fail_over(
+        self, request: Request, failure: AttemptFailure, now: float, is_silent: bool
+    ) -> None:
         """Schedule a request for its next attempt. End it instead if no worker is left, if it has
         killed too many, or if too many attempts have failed lately."""
-        is_free = is_silent or request.awaits_overdue or not costs_budget(request, why)
+        is_free = is_silent or request.awaits_overdue or not costs_budget(request, failure)
         if isinstance(choose(request), GiveUp):
             self._requests.give_up(request, now)
         elif request.suspicion.strikes >= self._core.limits.strikes:
@@ -119,8 +121,8 @@ class Failover:
         """Answer a request with None after a handler that never returns a value has run it. Return
         False instead if a pool other than ``pools`` may still give a result."""
         self._requests.recall_overdue(request, pools)
-        worker = request.runs.worker
-        holder = self._core.pools.find(worker) if worker is not None else None
+        worker_id = request.runs.worker
+        holder = self._core.pools.find(worker_id) if worker_id is not None else None
         if holder is not None and holder.pool.name not in pools:
             return False
         if not isinstance(choose(request), GiveUp):
@@ -129,24 +131,30 @@ class Failover:
         return True
 
     def end_overdue(
-        self, request: Request, worker: WorkerId, why: Why, now: float, *, is_alone: bool
+        self,
+        request: Request,
+        worker_id: WorkerId,
+        failure: AttemptFailure,
+        now: float,
+        *,
+        is_alone: bool,
     ) -> None:
         """Record that a worker whose attempt had timed out will not answer the request any more."""
         self._core.pools.must_reschedule = True
-        record_overdue_ended(request, worker, why, is_alone=is_alone)
+        record_overdue_ended(request, worker_id, failure, is_alone=is_alone)
         self._limit_late_runs(request)
-        is_strike = is_late_strike(request.history, why)
+        is_strike = is_late_strike(request.history, failure)
         is_queued = request.phase is Phase.QUEUED
         if is_strike and is_queued and request.suspicion.strikes >= self._core.limits.strikes:
             self._requests.refuse(request, Reason.POISONED, now)
 
-    def retry_later(self, request: Request, member: Member, reply: RetryLater, now: float) -> None:
+    def retry_later(self, request: Request, worker: Worker, reply: RetryLater, now: float) -> None:
         """End an attempt whose handler raised ``Retry``, and set the time of the next one. The
         request waits outside the queue. Refuse it if that is too late, or it must not run twice."""
-        self._requests.record_failed_try(request, member.worker, Why.RETRY, now)
+        self._requests.record_failed_attempt(request, worker.id, AttemptFailure.RETRY, now)
         if request.runs.worker is not None:
             return  # it was hedged, and the other attempt goes on
-        request.move(Step.TRY_FAILED)
+        request.move(Step.ATTEMPT_FAILED)
         due_at = now + (reply.delay_s or _delay_s(request))
         if (
             request.placement.is_final
@@ -155,17 +163,17 @@ class Failover:
             detail = f"the handler asked for a later attempt: {reply.error}"
             self._requests.refuse(request, Reason.EXHAUSTED, now, detail)
         else:
-            alarm = self._core.timers.set(due_at, RetryDue(request.id))
-            request.waits = request.waits._replace(grace_alarm=alarm)
+            timer = self._core.timers.set(due_at, RetryDue(request.id))
+            request.waits = request.waits._replace(grace_timer=timer)
 
     def on_retry_due(self, event: RetryDue, now: float) -> None:
         """Schedule a request again when the delay after its handler's ``Retry`` is over."""
         request = self._requests[event.request]
-        request.waits = request.waits._replace(grace_alarm=None)
+        request.waits = request.waits._replace(grace_timer=None)
         self._suspects.schedule(request, now)
 
 
-def _avoid_running_lane(request: Request, lane: Member, *, is_overdue: bool) -> None:
+def _avoid_running_lane(request: Request, lane: Worker, *, is_overdue: bool) -> None:
     """Keep a retry away from a run that may go on. Unlike a busy worker, the process of such a lane
     still takes requests. Unlike a killed worker, a cancelled thread does not stop."""
     if is_overdue and lane.process.state is not State.DRAINING:
@@ -175,5 +183,5 @@ def _avoid_running_lane(request: Request, lane: Member, *, is_overdue: bool) -> 
 
 
 def _delay_s(request: Request) -> float:
-    times = [tried.why for tried in request.history.tried].count(Why.RETRY)
+    times = [tried.why for tried in request.history.tried].count(AttemptFailure.RETRY)
     return float(min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(times - 1, 10)))
