@@ -2,7 +2,8 @@
 
 from typing import Any
 
-from balancer.values.registry import NOT_PLAIN, new_packer
+from balancer.values import registry
+from balancer.values.registry import NOT_PLAIN
 from balancer.wire import typed_payload
 from balancer.wire.encoding import Blob, WireError, decode_payload
 
@@ -11,7 +12,7 @@ def pack_value(value: Any) -> bytes:
     """Serialise a value: as plain msgpack if possible, else with a description of its types. Raise
     Unsendable if neither works."""
     try:
-        packed: bytes = new_packer[0]().pack(value)
+        packed: bytes = registry.new_packer().pack(value)
     except NOT_PLAIN:
         if _is_plain(value):
             # The value can be packed after all, so the error came from a signal handler that ran
@@ -24,7 +25,7 @@ def pack_value(value: Any) -> bytes:
 
 def _is_plain(value: Any) -> bool:
     try:
-        new_packer[0]().pack(value)
+        registry.new_packer().pack(value)
     except NOT_PLAIN:
         return False
     return True

@@ -24,12 +24,12 @@ class Registered(NamedTuple):
 
 by_class: dict[type, Registered] = {}
 by_name: dict[str, Registered] = {}
-new_packer: list[Callable[[], Any]] = [Packer]
-"""A list whose only item is the function that creates a msgpack packer.
+new_packer: Callable[[], Any] = Packer
+"""The function that creates a msgpack packer.
 
 The packer must refuse objects of registered classes, so that they are sent with their type. When a
-subclass of a type such as dict is registered, ``register_type`` puts a stricter packer here.
-Through the list, modules that have imported this name see that change.
+subclass of a type such as dict is registered, ``register_type`` replaces this by a stricter packer.
+So always read it as ``registry.new_packer``: a copy imported by name would miss that change.
 """
 
 
@@ -66,7 +66,8 @@ def register_type(
         )
     by_class[cls] = by_name[entry.name] = entry
     if issubclass(cls, PACKED_BY_MSGPACK):
-        new_packer[0] = partial(Packer, strict_types=True)
+        global new_packer
+        new_packer = partial(Packer, strict_types=True)
     return cls
 
 
@@ -76,7 +77,7 @@ def has_default_form(cls: type) -> bool:
     return is_named_tuple or issubclass(cls, Enum) or hasattr(cls, "__dataclass_fields__")
 
 
-def is_same_definition(one: type, other: type) -> bool:
+def is_same_definition(cls: type, other: type) -> bool:
     """Return True if two classes come from the same definition, as when a module loads twice."""
-    modules = {one.__module__, other.__module__} - {"__main__", "__mp_main__"}
-    return one.__qualname__ == other.__qualname__ and len(modules) <= 1
+    modules = {cls.__module__, other.__module__} - {"__main__", "__mp_main__"}
+    return cls.__qualname__ == other.__qualname__ and len(modules) <= 1

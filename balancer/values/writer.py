@@ -61,7 +61,7 @@ class _Writer:
         self.packed = bytearray()
         self._packer = Packer()
         self._pack_exact = Packer(strict_types=True).pack
-        self._pack_whole = registry.new_packer[0]().pack
+        self._pack_whole = registry.new_packer().pack
         """The function that packs a part in one step. It raises an exception if the part needs a
         type description."""
         self._open: set[int] = set()

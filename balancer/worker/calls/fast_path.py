@@ -12,7 +12,8 @@ compare them.
 import time
 from functools import partial
 
-from balancer.values.registry import NOT_PLAIN, new_packer
+from balancer.values import registry
+from balancer.values.registry import NOT_PLAIN
 from balancer.wire.binary_task import (
     BEGINS_STREAM,
     FIXED,
@@ -86,7 +87,7 @@ def answer_single(
     if result is None or (isinstance(result, TEXTS) and not 0 < len(result) < LARGE_BYTES):
         return encode_reply(task_of(message), result, chosen, max_body_bytes)
     try:
-        packed = new_packer[0]().pack(result)
+        packed = registry.new_packer().pack(result)
     except NOT_PLAIN:
         packed = None
     except BaseException as error:

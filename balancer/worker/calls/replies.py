@@ -9,8 +9,9 @@ from types import CoroutineType, GeneratorType
 from typing import Any
 
 from balancer.text.printable_text import printable_line
+from balancer.values import registry
 from balancer.values.payloads import pack_typed
-from balancer.values.registry import NOT_PLAIN, new_packer
+from balancer.values.registry import NOT_PLAIN
 from balancer.values.unsendable import Unsendable
 from balancer.wire import typed_payload, worker_messages
 from balancer.wire.binary_task import Task
@@ -174,7 +175,7 @@ def log_in_request(
 def pack_result(task: Task, result: Any) -> list[bytes]:
     """Serialise a handler's result. Raise Unsendable, or what a user's encoder raises."""
     try:
-        return encode_value(result, new_packer[0])
+        return encode_value(result, registry.new_packer)
     except NOT_PLAIN:
         pass
     packed = pack_typed(result)
