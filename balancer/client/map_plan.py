@@ -37,7 +37,11 @@ class MapPlan:
         PackedRequest.pack(None, **options)
         if window < 1:
             raise ValueError(f"window must be 1 or more, not {window}")
-        self._options, self._keeps_going, self._is_ordered = options, return_exceptions, ordered
+        self._options, self._returns_exceptions, self._is_ordered = (
+            options,
+            return_exceptions,
+            ordered,
+        )
         self._name = os.urandom(8)
         self.extra: dict[str, Any] | None = None
         """Further header fields of each request, such as those of a trace."""
@@ -80,7 +84,7 @@ class MapPlan:
         try:
             request = _MapRequest.pack(payload, **self._options)
         except (TypeError, ValueError, OverflowError) as error:
-            if not self._keeps_going:
+            if not self._returns_exceptions:
                 raise
             self._answers[self._added] = error
         else:
@@ -104,14 +108,14 @@ class MapPlan:
         if self.window.is_final(number, call, reply, now):
             del self._requests[number]
             self._answers[number] = reply
-            self._is_complete |= reply.status != 200 and not self._keeps_going
+            self._is_complete |= reply.status != 200 and not self._returns_exceptions
 
     def results(self) -> Iterator[Any]:
         """Yield what the map may hand out now. Raise the exception of a failed item."""
         while self._has_answer():
             number = self._taken if self._is_ordered else next(iter(self._answers))
             self._taken += 1
-            result = outcome(self._answers.pop(number), self._keeps_going)
+            result = outcome(self._answers.pop(number), self._returns_exceptions)
             yield result if self._is_ordered else (self._payloads.pop(number), result)
 
     def _has_answer(self) -> bool:

@@ -67,7 +67,7 @@ class SubmittedCalls:
         """Protects the window and ``_has_thread``."""
         self._window: SubmitWindow[Waiter] = SubmitWindow()
         self._has_thread = False
-        self._followed_at = 0.0
+        self._woke_at = 0.0
         """When the thread last woke up to complete futures and send waiting calls."""
         self._is_idle = False
         """True while the thread waits for another call to be submitted."""
@@ -145,7 +145,9 @@ class SubmittedCalls:
             self._window.remove(waiter)
         return is_unsent
 
-    def _follow(self, call: Call[Waiter] | None, reply: Reply) -> list[tuple[Waiter, Reply]]:
+    def _end_and_send_next(
+        self, call: Call[Waiter] | None, reply: Reply
+    ) -> list[tuple[Waiter, Reply]]:
         """Record the end of ``call``, unless it is None, and send the waiting calls that have room.
 
         Return each waiter whose future can be set now, with its reply. If the client is closed,
@@ -183,7 +185,7 @@ class SubmittedCalls:
     def _next_ended(self) -> Call[Waiter] | None:
         """Return the next call that has ended. Return None at the end of a pause in sending, or
         after a second without calls in flight."""
-        until = self._window.wakes_at(self._followed_at)
+        until = self._window.wakes_at(self._woke_at)
         if self._window.in_flight:
             return self._waiter.take() or self._connection.wait(self._waiter, until)
         self._is_idle = True
@@ -194,8 +196,8 @@ class SubmittedCalls:
     def _settle(self, call: Call[Waiter] | None) -> bool:
         """Record the end of ``call``, unless it is None, and set the futures that have their final
         reply. Return True if a call had ended."""
-        self._followed_at = monotonic()
+        self._woke_at = monotonic()
         reply = UNSENT if call is None else call.reply()
-        for waiter, final in self._lock.run(self._follow, call, reply):
+        for waiter, final in self._lock.run(self._end_and_send_next, call, reply):
             self._set(waiter, final)
         return call is not None

@@ -57,8 +57,8 @@ class LocalHandlers:
         self._traceback: TracebackType | None = None
         """The traceback of the latest call of a handler, if it failed."""
         for handler in self._handlers.values():
-            for one in (handler, *handler.methods.values()):
-                self._watch(one)
+            for handler_or_method in (handler, *handler.methods.values()):
+                self._watch(handler_or_method)
         reported = {name: handler.routes for name, handler in self._handlers.items()}
         settings = {pool.name: pool.settings for pool in with_reported_routes(pools, reported)}
         self._routes = Routes(Pools(settings, settings).order)

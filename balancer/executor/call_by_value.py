@@ -109,7 +109,7 @@ class CallPickler(ValuePickler):
         data |= dict.fromkeys(self._offers.deleted(id(kind), vars(kind), self._names), Missing)
         new = {name: one for name, one in data.items() if (kind, name) not in self._sent}
         self._sent |= {(kind, name) for name in new}
-        if new := {name: value for name, value in new.items() if _travels(value, kind)}:
+        if new := {name: value for name, value in new.items() if _should_send(value, kind)}:
             return Deferred(_fill_class, kind, (None, None, *self._offer_attributes(kind, new)))
         return None
 
@@ -149,7 +149,7 @@ def _check_that_names_are_found() -> None:
         check(used <= state[1]["__globals__"].keys())
 
 
-def _travels(value: Any, kind: type) -> bool:
+def _should_send(value: Any, kind: type) -> bool:
     """Return True if ``value``, an attribute of the imported class ``kind``, should be sent.
 
     It must be possible to pickle all of it. Objects that a library's metaclass keeps on the class

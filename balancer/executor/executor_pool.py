@@ -167,13 +167,17 @@ class ExecutorPool:
     def room_of(self, worker: Worker) -> int:
         """Return how many calls the worker should get now. Its share of the waiting calls shrinks
         with their number, so that all workers end at about the same time."""
-        held = len(worker.calls)
-        if worker.state is not WorkerStage.SERVING or worker.is_behind or held > self._window // 2:
+        calls_held = len(worker.calls)
+        if (
+            worker.state is not WorkerStage.SERVING
+            or worker.is_behind
+            or calls_held > self._window // 2
+        ):
             return 0
         share = len(self.waiting) // (2 * self._workers_max)
-        if held == 0:
+        if calls_held == 0:
             share += 1
-        return int(min(share, self._window - held, worker.calls_left - held))
+        return int(min(share, self._window - calls_held, worker.calls_left - calls_held))
 
     def on_sent(
         self, worker: Worker, calls: list[SubmittedCall], now: float, is_large: bool
@@ -227,8 +231,14 @@ class ExecutorPool:
     def next_deadline(self, open_calls: int) -> float:
         """Return when the next timeout or other timer of the pool is due."""
         at = self._start_at if self.needs_worker(open_calls) else inf
-        for one in self.workers:
-            at = min(at, one.kill_at, one.overdue_at, self.withdraw_at(one), self.retire_at(one))
+        for worker in self.workers:
+            at = min(
+                at,
+                worker.kill_at,
+                worker.overdue_at,
+                self.withdraw_at(worker),
+                self.retire_at(worker),
+            )
         return at
 
     def on_pause(self, paused_s: float) -> None:

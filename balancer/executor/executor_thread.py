@@ -494,18 +494,18 @@ def end_with_program(manager: Manager) -> None:
         _finalizers[:] = [Finalize(None, _end_all, exitpriority=_BEFORE_QUEUES_CLOSE)]
 
 
-def _end_all(may_be_needed: bool = False) -> None:
+def _end_all(keeps_open: bool = False) -> None:
     """End all Executors at exit. Their open calls still run, except after Ctrl-C.
 
-    With ``may_be_needed``, other threads still run and may submit more calls. Then only wait for
+    With ``keeps_open``, other threads still run and may submit more calls. Then only wait for
     the open calls, and leave the Executors open.
     """
     managers = [manager for manager in list(_managers) if not manager.is_foreign]
     with suppress(KeyboardInterrupt):
         if type(getattr(sys, _UNHANDLED_EXCEPTION, None)) is not KeyboardInterrupt:
             for manager in managers:
-                wait(list(manager.open)) if may_be_needed else manager.close()
-            for manager in [] if may_be_needed else managers:
+                wait(list(manager.open)) if keeps_open else manager.close()
+            for manager in [] if keeps_open else managers:
                 manager.wait()
             return
     for manager in managers:
@@ -518,5 +518,5 @@ with assumption("threading has no _register_atexit"), suppress(RuntimeError):
     # This hook runs before ``atexit`` functions, and before Python waits for the other threads.
     # Those threads may still submit calls.
     threading._register_atexit(  # type: ignore[attr-defined]
-        lambda: _end_all(may_be_needed=sum(not one.daemon for one in threading.enumerate()) > 1)
+        lambda: _end_all(keeps_open=sum(not one.daemon for one in threading.enumerate()) > 1)
     )

@@ -59,7 +59,7 @@ class Address(Generic[Owner]):
         if self._host and self._lookup is None and not is_connected:
             self._lookup = Lookup(self._host, self._known)
 
-    def follow_lookup(self, now: float) -> bool:
+    def apply_lookup(self, now: float) -> bool:
         """Apply the result of a finished look-up of the host name: connect to new IP addresses, and
         close unused connections to old ones. Return False if no look-up has finished."""
         if self._lookup is None or self._lookup.is_alive():

@@ -36,7 +36,7 @@ class CallQueue(Generic[Owner]):
         self.unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
         """Calls that can be sent now. An OrderedDict, because finding the first key of a plain dict
         scans all removed entries."""
-        self.held: dict[bytes, Call[Owner]] = {}
+        self.awaiting_welcome: dict[bytes, Call[Owner]] = {}
         """Calls that wait for the balancer's answer to the hello."""
         self.cancelled: deque[Call[Owner]] = deque()
         """Calls that were sent and then cancelled. Their balancer must still be told."""
@@ -48,25 +48,28 @@ class CallQueue(Generic[Owner]):
         then held back, too, so that the calls are sent in their order."""
 
     def __bool__(self) -> bool:
-        return bool(self.unsent or self.held)
+        return bool(self.unsent or self.awaiting_welcome)
 
     def wants_to_send(self) -> bool:
         """Return True if there is a message to send as soon as the socket has room."""
-        return bool(self.unsent or self.cancelled or (self.held and not self._is_hello_sent))
+        return bool(
+            self.unsent or self.cancelled or (self.awaiting_welcome and not self._is_hello_sent)
+        )
 
     def add(self, call: Call[Owner]) -> None:
         """Queue a call."""
         request = call.request
         lacks_deadline = self.welcome is None and _needs_only_deadline(request)
-        self._holds_all = lacks_deadline or (self._holds_all and bool(self.held))
-        (self.held if self._holds_all or request.needs_welcome else self.unsent)[call.id] = call
+        self._holds_all = lacks_deadline or (self._holds_all and bool(self.awaiting_welcome))
+        must_wait = self._holds_all or request.needs_welcome
+        (self.awaiting_welcome if must_wait else self.unsent)[call.id] = call
 
     def for_streams(self, dealer: Dealer) -> "CallQueue[Owner]":
         """Return a new queue for ``dealer``, a socket that is being replaced but keeps its streams.
         The queue has the same welcome, and the waiting calls that only this socket may send."""
         queue: CallQueue[Owner] = CallQueue()
         queue.welcome = self.welcome
-        for call in (*self.unsent.values(), *self.held.values()):
+        for call in (*self.unsent.values(), *self.awaiting_welcome.values()):
             if call.request.only_dealer is dealer:
                 queue.unsent[call.id] = call
         return queue
@@ -74,16 +77,17 @@ class CallQueue(Generic[Owner]):
     def reset(self, calls: Iterable[Call[Owner]]) -> None:
         """Rebuild the queue for a new connection. Of ``calls``, queue each one that is neither in
         flight nor tied to the socket of a stream."""
-        held: dict[bytes, Call[Owner]] = {}
+        awaiting_welcome: dict[bytes, Call[Owner]] = {}
         unsent: OrderedDict[bytes, Call[Owner]] = OrderedDict()
         holds_all = False
         for call in calls:
             if call.dealer is None and call.request.only_dealer is None:
                 holds_all = holds_all or _needs_only_deadline(call.request)
-                (held if holds_all or call.request.needs_welcome else unsent)[call.id] = call
+                must_wait = holds_all or call.request.needs_welcome
+                (awaiting_welcome if must_wait else unsent)[call.id] = call
         # Assign the new queues only when they are complete, so that no call is lost if a signal
         # handler raises an exception in the loop above.
-        self.held, self.unsent, self._holds_all = held, unsent, holds_all
+        self.awaiting_welcome, self.unsent, self._holds_all = awaiting_welcome, unsent, holds_all
         self.welcome, self._is_hello_sent = None, False
 
     def set_welcome(self, welcome: Welcome | None) -> None:
@@ -101,7 +105,7 @@ class CallQueue(Generic[Owner]):
         if self.welcome is None:
             return
         cluster_run_id, max_body = self.welcome.cluster_run_id, self.welcome.max_body
-        for call in list(self.held.values()):
+        for call in list(self.awaiting_welcome.values()):
             if max_body is not None and len(call.request.payload) > max_body:
                 yield call, too_large_reply(call.may_have_run, len(call.request.payload), max_body)
             elif call.request.once and call.may_have_run and call.cluster_run_id != cluster_run_id:
@@ -109,7 +113,7 @@ class CallQueue(Generic[Owner]):
             else:
                 call.cluster_run_id = cluster_run_id
                 self.unsent[call.id] = call
-                self.held.pop(call.id, None)
+                self.awaiting_welcome.pop(call.id, None)
 
     def greet(self, dealer: Dealer, now: float, again: bool = False, recall: bool = False) -> None:
         """Send a hello if this connection has sent none yet, or if ``again`` is set. With

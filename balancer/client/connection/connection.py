@@ -177,11 +177,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         """Return the time of the next timeout, reconnect or heartbeat, or infinity if none."""
         if not self._calls:
             return math.inf
-        end_at = self._deadlines.next_at()
-        if end_at < self._caught_up_at:
-            end_at = self._caught_up_at
-        if self._check_silence_at < end_at:
-            end_at = self._check_silence_at
+        expires_at = max(self._deadlines.next_at(), self._caught_up_at)
+        end_at = min(expires_at, self._check_silence_at)
         if self._dealer is None and self._queue:
             return min(end_at, self._reconnect.next_at)
         if self._dealer is not None and not self._dealer.is_ready:
@@ -218,7 +215,7 @@ class Connection(OfOneProcess, Generic[Owner]):
         """Return the calls that wait for a new socket."""
         if not self._queue or self.is_ready:
             return []
-        return [*self._queue.unsent.values(), *self._queue.held.values()]
+        return [*self._queue.unsent.values(), *self._queue.awaiting_welcome.values()]
 
     # --- calls and progress ---------------------------------------------------------------------
 
@@ -258,7 +255,7 @@ class Connection(OfOneProcess, Generic[Owner]):
                 retired.queue.unsent.pop(call.id, None)
         self._calls.pop(call.id, None)
         self._queue.unsent.pop(call.id, None)
-        self._queue.held.pop(call.id, None)
+        self._queue.awaiting_welcome.pop(call.id, None)
 
     def calls_of(self, owner: Owner) -> list[Call[Owner]]:
         """Return the unanswered calls that ``owner``, such as a thread's mailbox, waits for."""
@@ -293,7 +290,7 @@ class Connection(OfOneProcess, Generic[Owner]):
         dealer, queue = self._dealer, self._queue
         if dealer is not None:
             if dealer.is_ready and not dealer.is_half_sent:
-                if queue.held:
+                if queue.awaiting_welcome:
                     for call, reply in queue.release(dealer, now):
                         self._end(call, reply)
                 if queue.unsent:
@@ -311,7 +308,9 @@ class Connection(OfOneProcess, Generic[Owner]):
         if type(dealer) is not PlainDealer or dealer.is_broken or now >= self._check_silence_at:
             return False
         self._write(now)
-        is_left = queue.unsent or queue.held or self.ended or self.blocked or self._retired
+        is_left = (
+            queue.unsent or queue.awaiting_welcome or self.ended or self.blocked or self._retired
+        )
         return not (is_left or dealer.is_broken)
 
     def _expire(self, now: float) -> None:

@@ -133,7 +133,7 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
 
     @property
     def generation(self) -> int:
-        return self._earlier_generations + sum([one.generation for one in self._connections])
+        return self._earlier_generations + sum(one.generation for one in self._connections)
 
     def filenos(self) -> tuple[int, ...]:
         return tuple(fileno for one in self._connections for fileno in one.filenos())
@@ -252,7 +252,7 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
         """Report an ended call to its owner. If the cluster has refused it and another address may
         take it, make it wait for an address again instead."""
         answer = call.answer
-        reason = _why_unrun(answer) if isinstance(answer, bytes) else ""
+        reason = _reason_not_run(answer) if isinstance(answer, bytes) else ""
         is_passed_on = reason in _PASSED_ON or answer is call.refusal
         if isinstance(answer, bytes) and (reason or is_passed_on):
             self._asked_last_until[connection] = now + ASKED_LAST_S
@@ -281,8 +281,13 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
         for call in self._deadlines.due(now):
             self._end(call, _final_refusal(call) or call.refusal or self._unreachable(call))
         states: list[object] = [
-            (one.is_ready, one.is_cluster_ready, one.dialer.is_first, one.dialer.failed_at)
-            for one in self._connections
+            (
+                connection.is_ready,
+                connection.is_cluster_ready,
+                connection.dialer.is_first,
+                connection.dialer.failed_at,
+            )
+            for connection in self._connections
         ]
         if now < self._place_at and states == self._states:
             return
@@ -351,7 +356,7 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
         if is_due:
             self._reconnect_at = now + RECONNECT_S
         for address in self._addresses:
-            if address.follow_lookup(now):
+            if address.apply_lookup(now):
                 self._list_connections()
             elif is_due:
                 address.look_up_again()
@@ -360,10 +365,10 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
 
     def _key_refusals(self) -> dict[str, str]:
         return {
-            address.text: one.dialer.refusal
+            address.text: connection.dialer.refusal
             for address in self._addresses
-            for one in address.connections.values()
-            if one.dialer.refusal and not one.is_ready
+            for connection in address.connections.values()
+            if connection.dialer.refusal and not connection.is_ready
         }
 
     def _have_all_refused_key(self) -> bool:
@@ -388,7 +393,7 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
         return unreachable_reply(call.may_have_run, addresses, self._key_refusals())
 
 
-def _why_unrun(answer: bytes) -> str:
+def _reason_not_run(answer: bytes) -> str:
     """Return the reason of a 503 or 504 that shows that the cluster had no worker for the call and
     did not run it. Return an empty text for other answers.
 

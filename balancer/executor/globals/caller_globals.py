@@ -34,9 +34,9 @@ class _Record:
         self.links: frozenset[Key] | None = None
         """The globals whose object is this value, or is held directly by this value. None until the
         variable is sent."""
-        self.ids = self.ids_beside_links = NOTHING
+        self.ids = self.unlinked_ids = NOTHING
         """The ids of the mutable objects in the value. ``ids`` has all of them;
-        ``ids_beside_links`` has those that can be reached without going through a global in
+        ``unlinked_ids`` has those that can be reached without going through a global in
         ``links``.
         """
         self.deeper: frozenset[Key] = NOTHING
@@ -127,12 +127,12 @@ class CallerGlobals:
             if links or record.ids or type(value) not in ATOMS:
                 self._relations.clear()
             record.links = links
-            record.ids = record.ids_beside_links = ids_within(value)
+            record.ids = record.unlinked_ids = ids_within(value)
             if linked:
                 others = [one for one in parts if id(one) not in names]
                 others += value if isinstance(value, dict) else ()
-                record.ids_beside_links = (ids_within(others) | {id(value)}) & record.ids
-            deeper = (names.keys() & record.ids_beside_links) - {id(value)}
+                record.unlinked_ids = (ids_within(others) | {id(value)}) & record.ids
+            deeper = (names.keys() & record.unlinked_ids) - {id(value)}
             record.deeper = frozenset((module, names[one]) for one in deeper)
         return linked
 
@@ -156,7 +156,7 @@ class CallerGlobals:
             is_linked = is_holder or bool(record.links)
             is_alias = is_linked and other.snapshot.identity == record.snapshot.identity
             outer, inner = (other, record) if is_holder else (record, other)
-            if not is_alias and not outer.ids_beside_links.isdisjoint(inner.ids):
+            if not is_alias and not outer.unlinked_ids.isdisjoint(inner.ids):
                 sharers.add(other_key)
         return tuple(holders), tuple(sharers)
 

@@ -219,17 +219,19 @@ class Variable:
         stored is in doubt, and is reset if the program's change is new to this worker.
         """
         is_changed = any(version.of_item(a.name).changes > a._seen.changes for a in attributes)
-        others = (one for one in attributes if not one.is_stored)
-        if not is_changed and all(one.equals(theirs.get(one.name, Missing)) for one in others):
+        others = (attribute for attribute in attributes if not attribute.is_stored)
+        if not is_changed and all(
+            attribute.equals(theirs.get(attribute.name, Missing)) for attribute in others
+        ):
             return
-        for one in attributes:
-            is_cache = isinstance(getattr(type(self.value), one.name, None), cached_property)
-            is_replaced = version.of_item(one.name).changes > one._seen.changes
-            if one.is_stored and not is_replaced and (is_cache or not one._is_initial):
+        for attribute in attributes:
+            is_cache = isinstance(getattr(type(self.value), attribute.name, None), cached_property)
+            is_replaced = version.of_item(attribute.name).changes > attribute._seen.changes
+            if attribute.is_stored and not is_replaced and (is_cache or not attribute._is_initial):
                 self.is_in_doubt |= not is_cache
                 if is_cache or is_changed:
-                    one.take(theirs.get(one.name, Missing))
-                    one.is_stored = False
+                    attribute.take(theirs.get(attribute.name, Missing))
+                    attribute.is_stored = False
 
     def _has_items(self) -> bool:
         return self.base.items is not None and self.is_same_object

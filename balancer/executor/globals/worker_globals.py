@@ -205,9 +205,12 @@ def _globals_of_script(main: dict[str, Any]) -> dict[str, Any]:
     own = (value for name, value in main.items() if not name.startswith("__"))
     if main["__name__"] == "__mp_main__" and any(map(_may_hold_a_function, own)):
         for find_objects in (main.values, gc.get_objects):
-            for one in find_objects():
-                if type(one) is FunctionType and one.__globals__.get("__name__") == "__mp_main__":
-                    return one.__globals__
+            for candidate in find_objects():
+                if (
+                    type(candidate) is FunctionType
+                    and candidate.__globals__.get("__name__") == "__mp_main__"
+                ):
+                    return candidate.__globals__
     return main
 
 
@@ -239,18 +242,18 @@ def _decide() -> None:
             variable.put(own)
     _state.is_decided = True
     stored = {one for one, offer in offers.items() if one.stays(offer.value, offer.version)}
-    kept = _that_stay(offers, stored)
+    kept = _unstored_that_stay(offers, stored)
     own_by_id = {id(offers[one].value): one.value for one in stored | kept if one.is_same_object}
     for value in [*_state.functions, *(one.value for one in offers.values())] if own_by_id else ():
         replace_parts(value, own_by_id)
-    for one, offer in offers.items():
-        if one in stored:
-            one.merge(offer.value, offer.version)
-        elif one not in kept:
-            one.take(own_by_id.get(id(offer.value), offer.value))
+    for variable, offer in offers.items():
+        if variable in stored:
+            variable.merge(offer.value, offer.version)
+        elif variable not in kept:
+            variable.take(own_by_id.get(id(offer.value), offer.value))
 
 
-def _that_stay(offers: dict[Variable, Offer], stored: set[Variable]) -> set[Variable]:
+def _unstored_that_stay(offers: dict[Variable, Offer], stored: set[Variable]) -> set[Variable]:
     """Return the variables that keep the worker's object although the worker has stored nothing in
     them.
 
@@ -260,15 +263,18 @@ def _that_stay(offers: dict[Variable, Offer], stored: set[Variable]) -> set[Vari
     """
     kept: set[Variable] = set()
     equal: set[Variable] = set()
-    for one in offers.keys() - stored:
-        offer, is_imported = offers[one], one.is_imported and one.value is not Missing
+    for variable in offers.keys() - stored:
+        offer, is_imported = (
+            offers[variable],
+            variable.is_imported and variable.value is not Missing,
+        )
         shares_changed = _is_any_changed(offer.sharers)
-        if is_imported and one.is_unchanged_by(offer.value):
-            (kept if shares_changed else equal).add(one)
-        elif not is_imported and one.is_current and _is_any_changed(offer.holders):
-            kept.add(one)
+        if is_imported and variable.is_unchanged_by(offer.value):
+            (kept if shares_changed else equal).add(variable)
+        elif not is_imported and variable.is_current and _is_any_changed(offer.holders):
+            kept.add(variable)
         else:
-            one.is_in_doubt |= shares_changed
+            variable.is_in_doubt |= shares_changed
     # Variables that share an object must all take the caller's copies, or none of them. So if one
     # takes its copy, the others leave the set ``equal``.
     pairs = [{one, other} for one in offers for other in _find(offers[one].sharers)]
