@@ -149,7 +149,7 @@ class Executor(futures.Executor):
         if cancel_futures:
             calls = list(self._manager.open)
             waiting = [future for future in calls if not future.running()]
-            # Spare one call for each worker. It counts as begun, although its worker may still be
+            # Leave one call for each worker. It counts as begun, although its worker may still be
             # starting, and only the calls behind these are cancelled.
             for future in waiting[max(0, self._max_workers - len(calls) + len(waiting)) :]:
                 future.cancel()

@@ -215,9 +215,11 @@ def attributes_of(value: Any) -> dict[str, Any] | None:
 
 
 def _standing_for(*content: Any) -> Any:
-    # Return a reduce value that makes pickle write ``content`` in place of an object. The content
-    # is passed as the state and not as arguments, because only a state may refer back to the
-    # object.
+    """Return a reduce value that makes pickle write ``content`` in place of an object.
+
+    The content is passed as the state and not as arguments, because only a state may refer back to
+    the object.
+    """
     return object, (), content
 
 
