@@ -6,7 +6,7 @@ import pytest
 
 from balancer.config.cluster import load
 from balancer.core.default_limits import Limits
-from balancer.core.time_limits import Terms, instants
+from balancer.core.time_limits import AttemptLimits, instants
 from tests.docs.pages import page
 
 SECTION = page("balancer/docs/reference/time-limits.md").text.split("## All kinds of attempts")[1]
@@ -33,7 +33,7 @@ def test_a_row_has_the_instants_of_its_attempt(row: tuple[str, ...]) -> None:
     limits = limits_of(options)
     timeout_s = number_after("`timeout=", attempt) or limits.deadline_s
     is_awaited = "answer" not in attempt
-    terms = Terms(
+    terms = AttemptLimits(
         limits,
         started_at=0.0,
         deadline=timeout_s,
