@@ -105,14 +105,14 @@ def main() -> int:
     atexit.register(ignore_handled_signals)
     atexit.register(end_forked_worker if options.fork_workers else end_fresh_worker)
     keep_freed_memory()
-    _look_first_in(options.import_path or [os.getcwd()])
+    _put_first_on_path(options.import_path or [os.getcwd()])
     # User code may parse the command line when it is imported. It must not find our options there.
     sys.argv = [options.handler.partition(":")[0]]
     built = None
     if options.fork_workers:
         options, built = _fork_from_template(options)
     _tie_to_launcher(options.launcher_fd, options.launcher_pid)
-    _follow_handover()
+    _apply_handover()
     launcher = LauncherPipe(options.launcher_fd)
     try:
         if options.check:
@@ -151,7 +151,7 @@ def main() -> int:
         return _run_handler(handler, context, options, launcher)
 
 
-def _follow_handover() -> None:
+def _apply_handover() -> None:
     """Do what the supervisor needs in order to clean up after this worker.
 
     Mark this process, so that the programs that it starts can be found. Use the supervisor's prefix
@@ -159,7 +159,7 @@ def _follow_handover() -> None:
     """
     if (handover := take_handover()) is not None:
         mark_this_process(handover.mark)
-        temp_dir.supervised_prefix.append(handover.temp_prefix)
+        temp_dir.supervised_prefix = handover.temp_prefix
     if stack_output.take_stack_pipe():
         unwind_on_signal(stack_output.descriptor, handover.mark if handover else NO_MARK)
 
@@ -277,7 +277,7 @@ def _run_handler(
 ) -> int:
     """Answer requests until the worker ends. Return the exit code."""
     has_alarm = handler.has_try_timeout and options.key is None and options.concurrency == 1
-    poll = _prepare_for(handler, has_alarm=has_alarm)
+    poll = _prepare_stacks_and_poll(handler, has_alarm=has_alarm)
     try:
         if options.concurrency > 1:
             from balancer.worker.async_handlers import process_loop  # asyncio is slow to import
@@ -338,7 +338,7 @@ def _report_end(launcher: LauncherPipe) -> int:
     return EXIT_ASKED_FOR_REPLACEMENT
 
 
-def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:
+def _prepare_stacks_and_poll(handler: Handler, has_alarm: bool) -> Poll | None:
     """Make the signals that kill the worker print its stack first.
 
     For an async handler, return a substitute for ``select.poll()`` that runs the event loop while
@@ -359,7 +359,7 @@ def _prepare_for(handler: Handler, has_alarm: bool) -> Poll | None:
     return poll
 
 
-def _look_first_in(folders: list[str]) -> None:
+def _put_first_on_path(folders: list[str]) -> None:
     """Put these folders first on ``sys.path``, so that the handler is found. Call this only after
     this package was imported, because a folder may hold another package called ``balancer``."""
     install()

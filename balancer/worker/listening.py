@@ -135,8 +135,8 @@ def _listen_with_key(
     except (KeyFileError, Unprotected, zmq.ZMQError) as error:
         launcher.report("boot_error", str(error), error=str(error), traceback=str(error))
         raise CannotListen from error
-    for one in (handler, *handler.methods.values()) if handler else ():
-        one.has_key = True
+    for keyed_handler in (handler, *handler.methods.values()) if handler else ():
+        keyed_handler.has_key = True
 
 
 def _recycle_limits(options: argparse.Namespace, launcher: LauncherPipe) -> RecycleLimits | None:

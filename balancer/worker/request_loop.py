@@ -7,23 +7,22 @@ request to another worker.
 
 Each turn of ``serve`` has four steps:
 
-- **Receive.** The *inbox* waits on the worker's sockets. From the REP socket it returns a list of
-  frames. A worker that the launcher started also has a Unix stream, a cheaper connection for small
-  requests. From that stream the inbox may return raw bytes, which ``assemble`` splits into frames.
-- **Answer.** ``answer`` calls the handler and encodes the result. An exception of the handler
-  becomes an error reply. ``answer`` also replies to the other kinds of message: a batch of
-  requests, a call for the next chunk of a streamed result, and a ping. Raw bytes first go to
-  ``answer_single``, a faster way to the same reply, which a first reading can skip.
-- **Send.** The inbox sends the reply on the socket that the message came from.
-- **Count.** When the worker has reached ``max_requests`` or ``max_rss``, it asks the launcher for a
-  replacement. It goes on serving until the launcher stops it.
+1. **Receive.** The *inbox* waits on the worker's sockets. From the REP socket it returns a list of
+   frames. A worker that the launcher started also has a Unix stream, a cheaper connection for small
+   requests. From that stream the inbox may return raw bytes, which ``assemble`` splits into frames.
+2. **Answer.** ``answer`` calls the handler and encodes the result. An exception of the handler
+   becomes an error reply. ``answer`` also replies to the other kinds of message: a batch of
+   requests, a call for the next chunk of a streamed result, and a ping. Raw bytes first go to
+   ``answer_single``, a faster way to the same reply, which a first reading can skip.
+3. **Send.** The inbox sends the reply on the socket that the message came from.
+4. **Count.** When the worker has reached ``max_requests`` or ``max_rss``, it asks the launcher for
+   a replacement. It goes on serving until the launcher stops it.
 
 The loop ends at the stop signal, or after the handler has called ``replace_worker``. In both cases
 a request that has begun is still answered. A web application has its own loop in ``app/``, and a
 worker with ``--concurrency`` has its own in ``lanes/``.
 """
 
-import os
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, NamedTuple, cast
@@ -34,7 +33,7 @@ from balancer.wire.worker_messages import holds_ping
 from balancer.worker.calls.fast_path import answer_single
 from balancer.worker.calls.handler_calls import answer, last_reply
 from balancer.worker.handler import Handler, current_request
-from balancer.worker.lifetime import handler_forks
+from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.lifetime.recycling import RecycleLimits, requests_in
 from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.inbox import Inbox, Poll
@@ -61,16 +60,17 @@ the object with which to wait for messages, or None for ``select.poll()``."""
 def serve(setup: WorkerSetup, handler: Handler) -> None:
     """Answer messages until the stop signal, or until the handler has called ``replace_worker``."""
     inbox, _, max_body_bytes, recycle_limits = setup
-    receive = inbox.receive
-    has_fast_path = current_request.spans is None
-    while (message := receive()) is not None:
+    has_fast_path = current_request.spans is None  # answer_single records no tracing spans
+
+    # Step 1: receive a message. After the stop signal, the inbox returns None.
+    while (message := inbox.receive()) is not None:
+        # Step 2: call the handler, and encode its result as the reply.
         reply: bytes | list[bytes] | None = None
         request_count = 1
         is_ping = False
         if has_fast_path and isinstance(message, bytes):
             reply = answer_single(message, handler, max_body_bytes)
-        # The message came as frames, or it is not a single ordinary request, or tracing is on.
-        if reply is None:
+        if reply is None:  # the fast path has not answered the message, so take the general way
             frames = cast(Inbox, inbox).assemble(message) if isinstance(message, bytes) else message
             if frames is None:
                 continue  # the rest of the message has not arrived yet
@@ -78,19 +78,20 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
             is_ping = holds_ping(frames)
             reply = answer(frames, handler, max_body_bytes)
 
-        if not handler_forks.is_original[0]:
-            # The handler has forked, and has returned in the child process, too. A request must get
-            # only one reply, and the parent sends it.
-            os._exit(0)
-        if current_request.temp_dir_owner is not None:
-            current_request.remove_temp_dir()
+        # Step 3: send the reply. A handler that forks may return in the child process, too, and
+        # only the parent may reply.
+        exit_if_forked()
+        current_request.remove_temp_dir()
         if current_request.replacement_reason is not None:
+            # This process must take no further request. Either the handler has asked for its
+            # replacement, or the supervisor has ended the attempt, which then gets no reply.
             exit_if_unwinding()
             if (last := _as_last_reply(reply, message)) is not None:
                 inbox.send(last)
                 return
         inbox.send(reply)
 
+        # Step 4: count the requests, and ask for a replacement if the worker is at a limit.
         if recycle_limits is not None and not is_ping:
             recycle_limits.record_requests(request_count)
 

@@ -10,9 +10,9 @@ from balancer.worker.lifetime import handler_forks
 if TYPE_CHECKING:
     from pathlib import Path
 
-supervised_prefix: list[str] = []
-"""The path prefix that the supervisor has chosen for this worker's temporary directories, as the
-only item. The supervisor removes them after a crash. The list is empty without a supervisor."""
+supervised_prefix: str | None = None
+"""The path prefix that the supervisor has chosen for this worker's temporary directories, so that
+it can remove them after a crash. None without a supervisor."""
 making_lock = allocate_lock()
 """Held while a directory is made, because several threads of one request may ask for it at once."""
 
@@ -40,12 +40,12 @@ class TempDirOwner:
             if self._has_removed_temp_dir:
                 raise RuntimeError("temp_dir can only be used until its attempt has ended")
             if self._temp_dir is None:
-                if supervised_prefix and not handler_forks.is_original[0]:
+                if supervised_prefix and handler_forks.is_forked_child():
                     raise RuntimeError(
                         "a forked child cannot make temp_dir: use current().temp_dir in the "
                         "handler before the fork"
                     )
-                prefix = supervised_prefix[0] if supervised_prefix else new_prefix(os.environ)
+                prefix = supervised_prefix or new_prefix(os.environ)
                 parent, beginning = os.path.split(prefix)
                 self._temp_dir = Path(tempfile.mkdtemp(prefix=beginning, dir=parent))
                 self._temp_dir_pid = os.getpid()

@@ -92,7 +92,7 @@ class AsgiLane:
         self._context = copy_context()
         """The context variables as they were at the start. Each call runs in a copy of them, so
         that no call sees the variables of another."""
-        self._lane = Lane(setup, partial(self._loop.call_soon_threadsafe, self._look))
+        self._lane = Lane(setup, partial(self._loop.call_soon_threadsafe, self._handle_messages))
         self._descriptor = descriptor
         self._is_reading = False
         self._call: AsgiCall | None = None
@@ -115,18 +115,18 @@ class AsgiLane:
         self._timer = self._loop.call_later(SILENCE_S, self._tick)
         if self._call is not None:
             self._call.break_silence()
-        self._look()
+        self._handle_messages()
 
     def _on_readable(self) -> None:
         exchange = self._lane.exchange
         if exchange is None or exchange.awaits_balancer:
-            self._look()
+            self._handle_messages()
         else:
             # It is the worker's turn to reply, and it reads no message before it has done so. Stop
             # watching the descriptor, which would stay readable and keep the loop spinning.
             self._set_reading(False)
 
-    def _look(self) -> None:
+    def _handle_messages(self) -> None:
         """Handle the messages that have arrived, and start the next request if the lane is free. If
         the sockets raise an exception, ``serve`` raises it, which ends the worker."""
         if self._stopped.done():
@@ -155,7 +155,7 @@ class AsgiLane:
             self._set_reading(True)
 
     def _start(self, exchange: Exchange) -> None:
-        self._call = AsgiCall(exchange, self._look)
+        self._call = AsgiCall(exchange, self._handle_messages)
         current_request.make_current = exchange.current
         run = self._call.run(self._app, self._state)
         process_loop().request_task = task = self._loop.create_task(

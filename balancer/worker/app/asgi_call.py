@@ -43,11 +43,11 @@ class AsgiCall:
     _changed: asyncio.Event | None = None
     _loop_hold: LoopHold | None = None
 
-    def __init__(self, exchange: Exchange, look: Callable[[], None]) -> None:
-        """Prepare the call. ``look`` makes the worker handle the messages that have arrived from
-        the balancer. It must be called after each reply that is sent."""
+    def __init__(self, exchange: Exchange, handle_messages: Callable[[], None]) -> None:
+        """Prepare the call. ``handle_messages`` makes the worker handle what has arrived from the
+        balancer. It must be called after each reply that is sent."""
         self._exchange = exchange
-        self._look = look
+        self._handle_messages = handle_messages
         self._unread_bytes = body_bytes_of(exchange.request)
         is_small = self._unread_bytes <= ONE_MESSAGE_BYTES_MAX
         self._read_bytes = self._unread_bytes if is_small else CHUNK_BYTES_MAX
@@ -146,10 +146,10 @@ class AsgiCall:
     async def _write(self, part: bytes) -> None:
         exchange = self._exchange
         with exchange.lock:
-            has_looked = exchange.write(part)
-        if has_looked:
-            self._look()
-        if has_looked or exchange.is_full:
+            has_used_sockets = exchange.write(part)
+        if has_used_sockets:
+            self._handle_messages()
+        if has_used_sockets or exchange.is_full:
             await self._pause(len(part))
 
     async def _pause(self, size_bytes: int) -> None:
@@ -160,7 +160,7 @@ class AsgiCall:
         if exchange.client_has_left:
             if hold.exceeds_limits_with(size_bytes):
                 await asyncio.sleep(0)
-        elif hold.is_held or exchange.is_full:
+        elif hold.is_loop_held or exchange.is_full:
             await asyncio.sleep(0)
             while exchange.is_full:
                 await self._wait()
@@ -169,7 +169,7 @@ class AsgiCall:
     def _end(self) -> None:
         with self._exchange.lock:
             self._exchange.end()
-        self._look()
+        self._handle_messages()
         self._wake()
 
     async def _wait(self) -> None:

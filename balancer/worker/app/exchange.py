@@ -79,7 +79,7 @@ are unsent."""
 DROPPED_BYTES_MAX = 1024**3
 HOLD_S = TICK_S
 SILENCE_S = 0.25
-LOOK_INTERVAL_S = 0.001
+RECEIVE_INTERVAL_S = 0.001
 """While the worker waits for the balancer's answer to a chunk, the application may write many small
 parts. ``write`` checks the sockets for that answer at most this often."""
 STOP_WAIT_S = 1.0
@@ -140,17 +140,6 @@ BODY_TRANSITIONS: dict[Body, dict[BodySignal, Body]] = {
     Body.STREAMING: {BodySignal.LAST_CHUNK: Body.END_TOLD},
 }
 
-# In Python 3.11, looking up a member of an enum takes ten times as long as a name of the module.
-_WORKER = Turn.WORKER
-_BALANCER = Turn.BALANCER
-_OVER = Turn.OVER
-_SENT = TurnSignal.SENT
-_ANSWERED = TurnSignal.ANSWERED
-_FINISHED = TurnSignal.FINISHED
-_EMPTY = Body.EMPTY
-_HELD = Body.HELD
-_END_TOLD = Body.END_TOLD
-_WRITTEN = BodySignal.WRITTEN
 _IN_STREAM = {Body.STREAMING, Body.END_TOLD}
 
 
@@ -191,8 +180,8 @@ class Exchange(TempDirOwner):
     """
 
     _has_logged_no_reader = False
-    _held_until = inf
-    _look_at = 0.0
+    _body_held_until = inf
+    _next_receive_at = 0.0
     _drop_until = inf
     _dropped_bytes = 0
 
@@ -216,14 +205,14 @@ class Exchange(TempDirOwner):
         self._lane = lane
         self.task = task
         self._may_stream = task.stream is not None
-        self._turn = _WORKER
-        self._body = _EMPTY
+        self._turn = Turn.WORKER
+        self._body = Body.EMPTY
         self._chunk_file: ResponseFile | None = None
         self.turn_changed_at = self._began_at = now
 
     @property
     def is_over(self) -> bool:
-        return self._turn is _OVER
+        return self._turn is Turn.OVER
 
     @property
     def is_stream(self) -> bool:
@@ -254,14 +243,19 @@ class Exchange(TempDirOwner):
             self._drop(part, now)
         else:
             response.add(part)
-        if self._body is _EMPTY:
-            self._body, self._held_until = BODY_TRANSITIONS[self._body][_WRITTEN], now + HOLD_S
-        is_held = self._body is _HELD and response.is_complete and now < self._held_until
-        is_due = not is_held and (
-            self._turn is not _BALANCER or now >= self._look_at or self.is_full
+        if self._body is Body.EMPTY:
+            self._body, self._body_held_until = (
+                BODY_TRANSITIONS[self._body][BodySignal.WRITTEN],
+                now + HOLD_S,
+            )
+        is_body_held = (
+            self._body is Body.HELD and response.is_complete and now < self._body_held_until
+        )
+        is_due = not is_body_held and (
+            self._turn is not Turn.BALANCER or now >= self._next_receive_at or self.is_full
         )
         if is_due:
-            self._look_at = now + LOOK_INTERVAL_S
+            self._next_receive_at = now + RECEIVE_INTERVAL_S
             self.advance()
         self._lane.ticker.start()
         return is_due
@@ -299,16 +293,16 @@ class Exchange(TempDirOwner):
     def _send_and_wait(self, chunk: list[bytes]) -> None:
         if not self.client_has_left:
             self._send(chunk)
-        while self._turn is _BALANCER:
+        while self._turn is Turn.BALANCER:
             self._receive(POLL_TIMEOUT_MS)
 
     def hold(self) -> None:
         """Note that the body is complete although the application goes on. Send it after HOLD_S,
         unless the application ends before then, so that the whole response goes out in one reply.
         """
-        if self._body is _EMPTY:
-            self._body = BODY_TRANSITIONS[self._body][_WRITTEN]
-            self._held_until = monotonic() + HOLD_S
+        if self._body is Body.EMPTY:
+            self._body = BODY_TRANSITIONS[self._body][BodySignal.WRITTEN]
+            self._body_held_until = monotonic() + HOLD_S
         elif self._body in _IN_STREAM:
             self.advance()
         self._lane.ticker.start()
@@ -329,7 +323,7 @@ class Exchange(TempDirOwner):
         """Note that the application has finished with this request, and send what can be sent."""
         self.is_ended = True
         self.advance()
-        if self._turn is not _OVER:
+        if self._turn is not Turn.OVER:
             self._lane.ticker.start()
 
     @property
@@ -341,14 +335,16 @@ class Exchange(TempDirOwner):
     def has_news(self) -> bool:
         """True if the worker has something to send, as soon as it has the turn or HOLD_S is
         over."""
-        if self._turn is _OVER or self.client_has_left:
+        if self._turn is Turn.OVER or self.client_has_left:
             return False
-        is_held = self._body is _HELD
-        return is_held or self.is_ended or self.response.unsent_bytes > 0 or self._must_tell_end()
+        is_body_held = self._body is Body.HELD
+        return (
+            is_body_held or self.is_ended or self.response.unsent_bytes > 0 or self._must_tell_end()
+        )
 
     @property
     def awaits_balancer(self) -> bool:
-        return self._turn is _BALANCER
+        return self._turn is Turn.BALANCER
 
     # --- messages to and from the balancer
     # ------------------------------------------------------------
@@ -356,9 +352,11 @@ class Exchange(TempDirOwner):
     def advance(self, timeout_ms: int = 0) -> None:
         """Exchange messages with the balancer until the worker has nothing to send, or the balancer
         has not answered yet. Only the first receive waits, for at most ``timeout_ms``."""
-        while self._turn is _WORKER or (self._turn is _BALANCER and self._receive(timeout_ms)):
+        while self._turn is Turn.WORKER or (
+            self._turn is Turn.BALANCER and self._receive(timeout_ms)
+        ):
             if (last := self._last_reply()) is not None:
-                self._finish(_FINISHED, last)
+                self._finish(TurnSignal.FINISHED, last)
                 return
             if (chunk := self._next_chunk()) is None:
                 return
@@ -373,7 +371,7 @@ class Exchange(TempDirOwner):
         begun, ``may_begin`` allows it to begin with its head. Failing that, ``may_ask`` allows a
         question whether the client still waits, which does not restart the time limit.
         """
-        is_silent = self._turn is _WORKER and monotonic() >= self.turn_changed_at + SILENCE_S
+        is_silent = self._turn is Turn.WORKER and monotonic() >= self.turn_changed_at + SILENCE_S
         if not is_silent or self.client_has_left or not self._may_stream:
             return False
         if self.is_stream or may_begin:
@@ -393,17 +391,20 @@ class Exchange(TempDirOwner):
         After the loss of the balancer its client counts as gone, but the request keeps its lane
         until the application ends.
         """
-        if self._turn is not _WORKER or self.client_has_left:
+        if self._turn is not Turn.WORKER or self.client_has_left:
             return
         if self.is_stream and (self._lane.is_stopped or self._lane.has_lost_balancer):
-            self._leave()
+            self._note_client_left()
             # Do not send END_REPLY: the client would take the unfinished response for complete.
-            self._finish(_FINISHED, worker_messages.RETURNED_NONE_REPLY)
+            self._finish(TurnSignal.FINISHED, worker_messages.RETURNED_NONE_REPLY)
         elif self._lane.has_lost_balancer:
-            self._leave()
+            self._note_client_left()
 
     def _send(self, reply: list[bytes]) -> None:
-        self._turn, self.turn_changed_at = TURN_TRANSITIONS[self._turn][_SENT], monotonic()
+        self._turn, self.turn_changed_at = (
+            TURN_TRANSITIONS[self._turn][TurnSignal.SENT],
+            monotonic(),
+        )
         self._lane.send(reply)
 
     def _finish(self, signal: TurnSignal, reply: list[bytes] | None) -> None:
@@ -421,17 +422,17 @@ class Exchange(TempDirOwner):
         if task is None:
             has_waited = self._body in _IN_STREAM or now > self.turn_changed_at + STOP_WAIT_S
             if self._lane.has_lost_balancer or (self._lane.is_stopped and has_waited):
-                self._leave()
+                self._note_client_left()
                 self._finish(TurnSignal.ABANDONED, None)
             return False
-        self._turn, self.turn_changed_at = TURN_TRANSITIONS[self._turn][_ANSWERED], now
+        self._turn, self.turn_changed_at = TURN_TRANSITIONS[self._turn][TurnSignal.ANSWERED], now
         if task.stream == worker_messages.CLOSE:
-            self._leave()
+            self._note_client_left()
         elif task.stream == worker_messages.NEXT:
             self.task, self._began_at = self.task._replace(remaining_s=task.remaining_s), now
         return True
 
-    def _leave(self) -> None:
+    def _note_client_left(self) -> None:
         self.client_has_left = True
         self.response.take(self.response.unsent_bytes)
 
@@ -458,9 +459,11 @@ class Exchange(TempDirOwner):
         if self.client_has_left or not self._may_stream:
             return None
         if self._body not in _IN_STREAM:
-            is_held = self.response.is_complete and monotonic() < self._held_until and self._fits()
-            has_begun = self.is_ended or (self._body is _HELD and self.error_reply is None)
-            return self._chunk() if has_begun and not is_held else None
+            is_body_held = (
+                self.response.is_complete and monotonic() < self._body_held_until and self._fits()
+            )
+            has_begun = self.is_ended or (self._body is Body.HELD and self.error_reply is None)
+            return self._chunk() if has_begun and not is_body_held else None
         if self.response.unsent_bytes:
             return self._chunk()
         if self._must_tell_end():
@@ -469,7 +472,9 @@ class Exchange(TempDirOwner):
         return None
 
     def _must_tell_end(self) -> bool:
-        return self.tells_end_of_body and self.response.is_complete and self._body is not _END_TOLD
+        return (
+            self.tells_end_of_body and self.response.is_complete and self._body is not Body.END_TOLD
+        )
 
     def _fits(self) -> bool:
         return self.response.head_bytes + self.response.unsent_bytes <= self._lane.max_body_bytes
@@ -498,7 +503,7 @@ class Exchange(TempDirOwner):
     def _with_head(self, body: bytes | FileRange) -> list[object]:
         response = self.response
         value = [response.status, response.headers, body]
-        if self._body is _END_TOLD:
+        if self._body is Body.END_TOLD:
             return [*value, response.status_text, True]
         if self.may_be_silent and self.is_stream and not response.has_known_length:
             return [*value, response.status_text, False]

@@ -165,24 +165,26 @@ class LaneCall:
         self._lane = lane
         self._exchange = exchange
         self._silence_s = silence_s
-        self._is_told = exchange.request.get("version", 1) >= TELLS_VERSION
-        exchange.may_be_silent = self._is_told
-        self.asgi = AsgiCall(exchange, self._look)
-        lane.on_message = self._look
+        self._is_told_of_departures = exchange.request.get("version", 1) >= TELLS_VERSION
+        exchange.may_be_silent = self._is_told_of_departures
+        self.asgi = AsgiCall(exchange, self._handle_messages)
+        lane.on_message = self._handle_messages
         lane.on_silence = self._break_silence
         lane.silent_at = lane.began_at + SILENCE_S
-        sockets.on_advanced = self._look
+        sockets.on_advanced = self._handle_messages
 
-    def _look(self) -> None:
+    def _handle_messages(self) -> None:
         self.asgi.is_cancelled = self._lane.is_cancelled
         self.asgi.advance()
         lane, exchange = self._lane, self._exchange
-        if exchange.is_stream or not self._is_told:
+        if exchange.is_stream or not self._is_told_of_departures:
             pause_s = (lane.ends_at - lane.began_at) / 3
-            if not self._is_told or exchange.response.has_known_length:
+            if not self._is_told_of_departures or exchange.response.has_known_length:
                 pause_s = min(pause_s, self._silence_s())
             lane.silent_at = exchange.turn_changed_at + max(SILENCE_S, pause_s)
 
     def _break_silence(self, may_have_ended: bool) -> None:
-        if self.asgi.break_silence(may_ask=not self._is_told, must_ask=may_have_ended):
-            self._look()
+        if self.asgi.break_silence(
+            may_ask=not self._is_told_of_departures, must_ask=may_have_ended
+        ):
+            self._handle_messages()

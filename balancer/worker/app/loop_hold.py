@@ -23,7 +23,7 @@ class LoopHold:
     only item. The list is empty if none has. All requests share it."""
 
     def __init__(self) -> None:
-        self.is_held = False
+        self.is_loop_held = False
         """True if the loop has not run since ``begin``."""
         self._loop = asyncio.get_running_loop()
         self._dropped_bytes = 0
@@ -32,17 +32,17 @@ class LoopHold:
     def begin(self) -> None:
         """Note that a ``send()`` returns to the application. The hold lasts until the loop's next
         turn."""
-        if not self.is_held:
-            self.is_held, self._dropped_bytes = True, 0
+        if not self.is_loop_held:
+            self.is_loop_held, self._dropped_bytes = True, 0
             self._loop.call_soon(self._end)
 
     def _end(self) -> None:
-        self.is_held = False
+        self.is_loop_held = False
 
     def exceeds_limits_with(self, size_bytes: int) -> bool:
         """Count a part that is dropped because the client has left. Return True if the application
         has exceeded HOLD_S_MAX or HOLD_BYTES_MAX, now or earlier in this request."""
-        if self.is_held:
+        if self.is_loop_held:
             if not (since := self._dropping_since):
                 since.append(monotonic())
                 self._loop.call_soon(since.clear)

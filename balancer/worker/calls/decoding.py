@@ -24,9 +24,9 @@ def request_of(task: Task) -> tuple[Any, float]:
     try:
         request = encoding.unpack(task.payload, strict_map_key=False)
     except Exception:
-        # The payload is invalid, or it holds typed values such as dates. ``unpack_value`` handles
-        # both, and plain values, too. Plain msgpack is tried first because it is the usual case,
-        # and saves two function calls.
+        # The payload is not plain msgpack, or a signal handler of user code has raised meanwhile.
+        # Decode it again in the general way, which reads typed values such as dates, and reports an
+        # invalid payload as WireError.
         try:
             request = unpack_value(task.payload)
         except encoding.WireError as error:

@@ -54,8 +54,13 @@ def answer_single(
         return None
     count, header_bytes, payload_bytes, kind, flags, _, _, expires_at = unpack_head(message)
     payload_at = HEADER_AT + header_bytes
-    is_one = count == 2 and payload_at + payload_bytes == len(message)
-    if not is_one or kind != FIXED or flags & WANTS_TIME or header_bytes < FIXED_BYTES:
+    is_one_whole_request = count == 2 and payload_at + payload_bytes == len(message)
+    if (
+        not is_one_whole_request
+        or kind != FIXED
+        or flags & WANTS_TIME
+        or header_bytes < FIXED_BYTES
+    ):
         return None
     try:
         request = unpack(message[payload_at:], strict_map_key=False)

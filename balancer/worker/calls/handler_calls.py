@@ -5,7 +5,6 @@ several requests in one message. An ordinary handler is called once for each of 
 class with a method ``batch()`` gets them all in one call.
 """
 
-import os
 import sys
 import time
 from collections.abc import Mapping, Sequence, Set, Sized
@@ -19,10 +18,10 @@ from balancer.wire.encoding import Blob
 from balancer.worker.calls import streams, traced_calls
 from balancer.worker.calls.decoding import TaskRefused, request_of
 from balancer.worker.calls.replies import (
-    _is_bad_request,
-    _let_child_exit,
     current_for,
     encode_reply,
+    is_bad_request,
+    let_child_exit,
     log_in_request,
     reply_to_error,
 )
@@ -135,12 +134,9 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
             replies.append(respond(task, handler, max_body_bytes))
         else:
             replies.append(_NOT_BEGUN_REPLY)
-        if not handler_forks.is_original[0]:
-            # The handler has forked, and has returned in the child, too. Only the parent may run
-            # the rest of the batch.
-            os._exit(0)
-        if current_request.temp_dir_owner is not None:
-            current_request.remove_temp_dir()
+        # If the handler has forked, only the parent may run the rest of the batch.
+        handler_forks.exit_if_forked()
+        current_request.remove_temp_dir()
     return replies
 
 
@@ -273,8 +269,8 @@ def _log_batch_error(batch: list[Task], error: BaseException) -> str:
     Those calls normally raise the same exception, and log it for the request that causes it. If
     none does, the caller logs the returned traceback. Return "" if nothing is left to log.
     """
-    _let_child_exit(error)
-    if isinstance(error, Decline | Retry) or _is_bad_request(error) or is_from_unwinding(error):
+    let_child_exit(error)
+    if isinstance(error, Decline | Retry) or is_bad_request(error) or is_from_unwinding(error):
         return ""
     if current_request.replacement_reason is not None:
         log_in_request(batch[0], _failure_of(batch), error)
@@ -327,13 +323,13 @@ def _current_for_batch(batch: list[Task], began_at: float) -> Current:
 if sys.platform == "linux":
     from resource import RUSAGE_THREAD, getrusage
 
-    def _waits() -> int:
+    def _count_waits() -> int:
         """Return how often this thread has waited voluntarily (``ru_nvcsw`` in getrusage(2))."""
         return getrusage(RUSAGE_THREAD).ru_nvcsw
 
 else:
 
-    def _waits() -> int:
+    def _count_waits() -> int:
         """Return a new value each time. The waits of a thread cannot be counted on this system, so
         ``Stopwatch`` assumes that it has waited."""
         return time.monotonic_ns()
@@ -345,7 +341,7 @@ class Stopwatch:
     __slots__ = ("_began_at", "_cpu_s", "_waits")
 
     def __init__(self) -> None:
-        self._waits = _waits()
+        self._waits = _count_waits()
         self._cpu_s = time.thread_time()
         self._began_at = time.monotonic()
 
@@ -357,6 +353,6 @@ class Stopwatch:
         balancer uses the result to decide how many requests share a batch. If other processes
         counted, a busy machine would get smaller batches, which would make it even busier.
         """
-        if self._waits != _waits():
+        if self._waits != _count_waits():
             return time.monotonic() - self._began_at
         return time.thread_time() - self._cpu_s

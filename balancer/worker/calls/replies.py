@@ -74,7 +74,7 @@ def encode_reply(task: Task, result: Any, handler: Handler, max_body_bytes: int)
 
 def reply_to_unpackable(task: Task, result: Any, error: BaseException) -> list[bytes]:
     """Log that a handler's result could not be serialised, and return the error reply."""
-    _let_child_exit(error)
+    let_child_exit(error)
     problem = packing_problem(result, error)
     cause = error.__cause__ if isinstance(error, Unsendable) else error
     if cause is not None and comes_from_user_code(cause):
@@ -101,10 +101,10 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
     """
     if isinstance(error, Decline) or is_from_unwinding(error):
         return worker_messages.EMPTY_REPLY
-    _let_child_exit(error)
+    let_child_exit(error)
     if isinstance(error, Retry):
         return worker_messages.encode_retry(describe(error), error.after)
-    if _is_bad_request(error):
+    if is_bad_request(error):
         return worker_messages.encode_error(400, message_of(error) or describe(error))
     text = describe(error)
     error_type, stack = _class_and_traceback(error)
@@ -127,15 +127,15 @@ def _class_and_traceback(error: BaseException) -> tuple[str, str]:
         return "", ""
 
 
-def _is_bad_request(error: BaseException) -> bool:
+def is_bad_request(error: BaseException) -> bool:
     """Return True if the handler raised BadRequest about its own request, and did not just pass on
     that error from another cluster that it called."""
     return isinstance(error, BadRequest) and not hasattr(error, "reply")
 
 
-def _let_child_exit(error: BaseException) -> None:
+def let_child_exit(error: BaseException) -> None:
     """Raise SystemExit again if this is a child that the handler forked. The child then exits."""
-    if isinstance(error, SystemExit) and not handler_forks.is_original[0]:
+    if isinstance(error, SystemExit) and handler_forks.is_forked_child():
         raise error
 
 

@@ -20,7 +20,7 @@ from balancer.worker.lanes.lane import Lane, own_lane
 from balancer.worker.lanes.stacks import log_stack, stack_of
 
 TICK_S = 0.25
-LOOKS_MAX = 5
+CHECKS_MAX = 5
 """The loop counts as blocked once the watchdog has found it inside a task this many times, without
 a call of ``note_turn`` in between."""
 
@@ -58,17 +58,17 @@ class Watchdog:
             if turns != self._turns:
                 turns = self._turns
                 tasks.clear()
-            elif len(tasks) < LOOKS_MAX:
-                self._look(tasks)
+            elif len(tasks) < CHECKS_MAX:
+                self._check_running_task(tasks)
 
-    def _look(self, tasks: list[int]) -> None:
+    def _check_running_task(self, tasks: list[int]) -> None:
         task = asyncio.current_task(self._loop)
         if task is None:
             # No task blocks the loop. It runs its own code, and is only late because other threads
             # leave it little time.
             return
         tasks.append(id(task))
-        if len(tasks) == LOOKS_MAX:
+        if len(tasks) == CHECKS_MAX:
             self._on_blocked(task, is_only_task=len(set(tasks)) == 1)
 
     def _on_blocked(self, task: "asyncio.Task[object]", *, is_only_task: bool) -> None:
@@ -82,7 +82,7 @@ class Watchdog:
             self._report(lane)
         who = "a task" if lane is None else f"request {lane.task.id!r}"
         who += " has" if is_only_task else " and others have"
-        problem = f"blocked the event loop for {LOOKS_MAX * TICK_S:g} s"
+        problem = f"blocked the event loop for {CHECKS_MAX * TICK_S:g} s"
         fix = "all requests of this worker wait: move this call to asyncio.to_thread"
         log_stack(f"{who} {problem}, so {fix}", stack_of(frame), lane.task.id if lane else None)
 

@@ -171,7 +171,7 @@ class Router:
             return
         self._will_read = True
         try:
-            self._follow_signals()
+            self._close_if_asked()
             for _ in range(MESSAGES_PER_TURN):
                 with self._lock:
                     message = self._setup.sockets.receive()
@@ -266,7 +266,7 @@ class Router:
         if current_request.replacement_reason is not None:
             # The handler has asked for its replacement. Tell the balancer before the reply goes
             # out, because it would answer the reply with the next request.
-            self._follow_signals()
+            self._close_if_asked()
         if reply is None and lane.is_cancelled:
             reply = worker_messages.END_REPLY
         if reply is None and (unread := lane.unread_message()) is not None:
@@ -327,7 +327,7 @@ class Router:
         # supervisor to kill this process. Take no requests from the new balancer until that request
         # has ended.
         may_be_killed = sockets.has_supervisor and any(
-            one.is_cancelled for one in self.lanes.values()
+            lane.is_cancelled for lane in self.lanes.values()
         )
         if address is not None and has_room and not may_be_killed and self._streams_end_at is None:
             self._pinged_by = None
@@ -337,7 +337,7 @@ class Router:
                 self._pulsed_at[address] = monotonic()
             self.send(address, [self._pong])
 
-    def _follow_signals(self) -> None:
+    def _close_if_asked(self) -> None:
         """Begin to close the worker after the stop signal or ``replace_worker``, and end it once it
         has no request left.
 

@@ -101,7 +101,7 @@ class KeyedLaneSockets(LaneSockets):
     ) -> None:
         super().__init__(stop)
         self._keyed = KeyedSockets(
-            context, directory, max_body_bytes, self._descriptors, _hold_all_messages
+            context, directory, max_body_bytes, self._descriptors, _raise_high_water_mark
         )
         self._routers = self._keyed.by_secret.values()
         self._receive = self._keyed.receive
@@ -127,7 +127,7 @@ class KeyedLaneSockets(LaneSockets):
         That happens if the event loop is blocked, so that this method is no longer called, or if a
         request of an earlier balancer hangs in a thread.
         """
-        self._keyed.follow_key_file(REMOVED_KEY_STREAM_GRACE_S if lanes else REMOVED_KEY_GRACE_S)
+        self._keyed.apply_key_file(REMOVED_KEY_STREAM_GRACE_S if lanes else REMOVED_KEY_GRACE_S)
         abandoned = [lane.ends_at for lane in lanes if lane.is_abandoned]
         ends_at = max([lane.ends_at for lane in lanes if lane.ends_at < math.inf], default=0.0)
         if not abandoned:
@@ -142,11 +142,11 @@ class KeyedLaneSockets(LaneSockets):
         self._shared.close()
 
 
-def _hold_all_messages(socket: zmq.Socket[bytes]) -> None:
+def _raise_high_water_mark(socket: zmq.Socket[bytes]) -> None:
     # Raise the high-water mark, because a ROUTER socket silently drops replies beyond it.
     socket.hwm = lane_messages.MESSAGES_MAX
 
 
 def _announce_lanes(socket: zmq.Socket[bytes]) -> None:
-    _hold_all_messages(socket)
+    _raise_high_water_mark(socket)
     socket.routing_id = lane_messages.IDENTITY

@@ -40,24 +40,24 @@ def remember_files() -> None:
 def end_fresh_worker() -> None:
     # A child that the handler has forked shares its parent's descriptors, so it must not flush or
     # close the parent's files.
-    if handler_forks.is_original[0]:
+    if not handler_forks.is_forked_child():
         gc.unfreeze()
 
 
 def end_forked_worker() -> None:
-    if not handler_forks.is_original[0]:
+    if handler_forks.is_forked_child():
         return
     own = gc.get_objects()
-    for one in own:
-        if isinstance(getattr(type(one), "__del__", None), FunctionType):
+    for created in own:
+        if isinstance(getattr(type(created), "__del__", None), FunctionType):
             # Run the object's __del__ through Python's C API, which marks the object as finalized.
             # After a direct call of __del__, Python would call it a second time when it frees the
             # object.
-            ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(one))
-    for file in sorted([*_template_files, *_files_among(own)], key=_layer):
+            ctypes.pythonapi.PyObject_CallFinalizer(ctypes.py_object(created))
+    for file in sorted([*_template_files, *_files_among(own)], key=_flush_rank):
         # The file may be closed, or may be in memory and have no descriptor.
         with suppress(Exception):
-            if _layer(file) != 1:
+            if _flush_rank(file) != 1:
                 file.flush()
             elif file.writable() and file.fileno() > 2:
                 # This is a compressed file, which all workers may append to. Close it without a
@@ -73,7 +73,7 @@ def _files_among(objects: list[Any]) -> list[Any]:
     return [one for one in objects if type(one) in kinds]
 
 
-def _layer(file: Any) -> int:
+def _flush_rank(file: Any) -> int:
     """Return the rank at which a file is flushed: 0 for text, 1 for any other wrapper, such as
     compression, and 2 for plain bytes. So each file is flushed before the file that it writes to.
     """

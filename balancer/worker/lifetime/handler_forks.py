@@ -42,8 +42,18 @@ is_original = _make_page()
 """``is_original[0]`` is 1 in the worker process and 0 in a child forked from it."""
 
 
+def mark_as_worker() -> None:
+    """Declare that this process is a worker, although it was forked from a preloaded template."""
+    is_original[0] = 1
+
+
+def is_forked_child() -> bool:
+    """Return True if this process is not the worker, but a child that user code has forked."""
+    return not is_original[0]
+
+
 def exit_if_forked() -> None:
-    """End this process if user code has returned in a child that it forked. Only the parent
-    replies. Loops that run for each request read ``is_original`` themselves, to save the call."""
-    if not is_original[0]:
+    """End this process if it is a child that user code has forked. Call this when user code has
+    returned, because only the parent may reply."""
+    if is_forked_child():
         os._exit(0)

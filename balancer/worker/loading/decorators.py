@@ -39,7 +39,9 @@ def _names_of_wrapped(wrapper: Any, function: FunctionType) -> list[str]:
     variables of its closure, and attributes such as ``self.function``."""
     code = function.__code__
     values = {
-        f"{own}.{name}": one for own in code.co_varnames[:1] for name, one in vars(wrapper).items()
+        f"{own}.{name}": value
+        for own in code.co_varnames[:1]
+        for name, value in vars(wrapper).items()
     }
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
         with suppress(ValueError):  # the closure variable has no value yet

@@ -114,8 +114,8 @@ def _parameters_schema(parameters: Parameters, call: Any) -> Json:
         "type": "object",
         "description": f"Parameters, by name or in a list: {parameters}.",
         "properties": {
-            name: _argument_schema(one, call) | _default_schema(one.default)
-            for name, one in parameters.named.items()
+            name: _argument_schema(parameter, call) | _default_schema(parameter.default)
+            for name, parameter in parameters.named.items()
         },
         "required": parameters.required,
         "additionalProperties": parameters.takes_other_names,

@@ -46,7 +46,9 @@ class Parameters:
         self.takes_more_items = Parameter.VAR_POSITIONAL in kinds
         self.takes_other_names = Parameter.VAR_KEYWORD in kinds
         self.named = {
-            one.name: one for one in every if one.kind not in (one.VAR_POSITIONAL, one.VAR_KEYWORD)
+            parameter.name: parameter
+            for parameter in every
+            if parameter.kind not in (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
         }
         self.required = [name for name, one in self.named.items() if one.default is one.empty]
         self._positional_only = [one for one in every if one.kind is one.POSITIONAL_ONLY]

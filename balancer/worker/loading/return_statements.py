@@ -55,8 +55,8 @@ def _returns(call: Any, layers: int) -> Iterator[bool]:
         # the function inside, so that function does not matter.
         yield False
     elif inner:
-        for one in inner:
-            yield from _returns(one, layers - 1)
+        for wrapped in inner:
+            yield from _returns(wrapped, layers - 1)
     elif isinstance(call, FunctionType):
         yield from own
     else:

@@ -92,8 +92,8 @@ def request_validator(batch: Any) -> Callable[[Any], Any]:
     kind, items = get_origin(first.annotation), get_args(first.annotation)
     if not (isinstance(kind, type) and issubclass(list, kind) and len(items) == 1):
         raise _unusable(batch, f"needs the type of one request: write {first.name}: list[Request]")
-    one = Parameter("request", Parameter.POSITIONAL_ONLY, annotation=items[0])
-    validate = _validator(batch, Signature([one]), names_parameter=False)
+    parameter = Parameter("request", Parameter.POSITIONAL_ONLY, annotation=items[0])
+    validate = _validator(batch, Signature([parameter]), names_parameter=False)
     return lambda request: next(iter(validate(request)[0]))
 
 

@@ -106,7 +106,7 @@ class NativeThreads:
             install = how_to_install("threadpoolctl")
             self.problem = f"the threads of its libraries need threadpoolctl; run {install}"
 
-    def follow_environment(self) -> None:
+    def set_from_environment(self) -> None:
         """Set each library to as many threads as variables such as OMP_NUM_THREADS say. If the
         handler has already set a library to more than one thread, leave that library as it is."""
         torch, numexpr = sys.modules.get("torch"), sys.modules.get("numexpr")

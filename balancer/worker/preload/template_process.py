@@ -144,7 +144,7 @@ class Template:
         os.close(descriptors.pid)
         os.set_inheritable(descriptors.output_reader, False)
         self._working_directory.follow()
-        handler_forks.is_original[0] = 1
+        handler_forks.mark_as_worker()
         for name, value in message["environment"].items():
             if name in self._record.assigned_variables:
                 continue
@@ -161,7 +161,7 @@ class Template:
         make_private(shared, shared & self._connections)
         for lock, address in self._locks:
             named_locks.name_on_demand(lock, address)
-        self._threads.follow_environment()
+        self._threads.set_from_environment()
 
 
 def serve_as_template(build: Callable[[], Any], launcher_fd: int) -> tuple[Any, list[str], int]:

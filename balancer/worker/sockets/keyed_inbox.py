@@ -68,8 +68,8 @@ class KeyedInbox:
         self._runs_between_messages = False
         self._limit_s = math.inf
         self._is_final = False
-        """True if the time limit of the current request is also its deadline, so that no other
-        worker will run it afterwards. Only then may the handler unwind."""
+        """True if no other worker will run the current request after its time limit. Only then may
+        the handler unwind."""
         self._main_thread = get_ident()
         self._poll: Poll = select.poll() if poll is None else poll
         self._request = SharedRequest(directory)
@@ -104,9 +104,7 @@ class KeyedInbox:
         while True:
             if monotonic() >= keyed.check_at:
                 is_open = self._awaits_balancer
-                keyed.follow_key_file(
-                    REMOVED_KEY_STREAM_GRACE_S if is_open else REMOVED_KEY_GRACE_S
-                )
+                keyed.apply_key_file(REMOVED_KEY_STREAM_GRACE_S if is_open else REMOVED_KEY_GRACE_S)
             has_more = False
             for secret, rep in keyed.by_secret.items():
                 if (frames := keyed.receive(rep)) is None:

@@ -43,7 +43,7 @@ class KeyedSockets:
         self.removed_at: dict[bytes, float] = {}
         """When each secret that still has a socket was removed from the key file."""
         self.check_at = 0.0
-        """The time at which the owner must call ``follow_key_file`` again."""
+        """The time at which the owner must call ``apply_key_file`` again."""
         self._context = context
         self._directory = directory
         self._max_body_bytes = max_body_bytes
@@ -59,9 +59,9 @@ class KeyedSockets:
         self._keys = KeyFile(key_path)
         self._secrets = self._keys.secrets()
         prove_protection(self._context, self.authenticator, self._secrets[0])
-        self.follow_key_file(REMOVED_KEY_GRACE_S)
+        self.apply_key_file(REMOVED_KEY_GRACE_S)
 
-    def follow_key_file(self, grace_s: float) -> None:
+    def apply_key_file(self, grace_s: float) -> None:
         """Bind a socket for each secret added to the key file, and close those of secrets that were
         removed ``grace_s`` ago."""
         now = monotonic()
