@@ -2,9 +2,9 @@
 
 What counts is resident memory that belongs to no named file: the heap, stacks, and anonymous shared
 mappings. After a fork, processes share such pages, which must not count several times. So a program
-and its forks form a *family*. The private pages of all its members count, but only the shared pages
-of the member that has the most. A preloaded worker is forked from a template process, and the size
-of the pages that it has inherited is subtracted.
+and its forks form a *family*. The private pages of all its processes count, but only the shared
+pages of the one that has the most. A preloaded worker is forked from a template process, and the
+size of the pages that it has inherited is subtracted.
 
 To tell private pages from shared ones, the kernel visits each page, which takes 10 to 25 ms for
 each GiB. So this exact measurement is made only if two cheap upper bounds are both above the limit.

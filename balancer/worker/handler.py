@@ -409,10 +409,8 @@ def _awaited(
     """
     if not is_async(call):
         return through or call
-    from balancer.worker.async_handlers import (
-        # It takes a worker 50 ms to import asyncio.
-        run_async,
-    )
+    # Imported here, because it takes a worker 50 ms to import asyncio.
+    from balancer.worker.async_handlers import run_async
 
     return run_async(through or call)
 
@@ -488,8 +486,7 @@ def iterator_of(generator: Any) -> Iterator[Any]:
     """Return an iterator over what a generator or an async generator yields."""
     if isinstance(generator, GeneratorType):
         return generator
-    from balancer.worker.async_handlers import (
-        chunks_of,  # It takes a worker 50 ms to import asyncio.
-    )
+    # Imported here, because it takes a worker 50 ms to import asyncio.
+    from balancer.worker.async_handlers import chunks_of
 
     return chunks_of(generator)

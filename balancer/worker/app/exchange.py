@@ -229,8 +229,7 @@ class Exchange(TempDirOwner):
         """Describe the request for ``balancer.current()``. Each chunk has its own deadline."""
         return owned_by(self, current_for(self.task, self._began_at))
 
-    # --- called for the application
-    # -------------------------------------------------------------------
+    # --- called for the application ---------------------------------------------------------------
 
     def write(self, part: bytes) -> bool:
         """Add a part to the body, and send what can be sent.
@@ -346,8 +345,7 @@ class Exchange(TempDirOwner):
     def awaits_balancer(self) -> bool:
         return self._turn is Turn.BALANCER
 
-    # --- messages to and from the balancer
-    # ------------------------------------------------------------
+    # --- messages to and from the balancer --------------------------------------------------------
 
     def advance(self, timeout_ms: int = 0) -> None:
         """Exchange messages with the balancer until the worker has nothing to send, or the balancer

@@ -15,7 +15,7 @@ Answerer = Callable[[Task, Handler, int], list[bytes]]
 
 def record_lost(ping: Task) -> None:
     """Record a span for each lost attempt that the balancer has listed in its ping. An attempt is
-    lost if its own worker could not record it, as after a crash."""
+    lost if it has ended without a reply, so that its own worker could not record it."""
     if current_request.spans is not None:
         current_request.spans.record_lost(ping)
 

@@ -242,8 +242,8 @@ class Router:
             return worker_messages.EXPIRED_REPLY
         if self._setup.sockets.has_removed_key(address.socket):
             return worker_messages.KEY_REMOVED_REPLY
-        # A single balancer never exceeds its lanes. This happens only if other peers send requests,
-        # too.
+        # Refuse the request if its lane is still in use, or if too many requests wait already. A
+        # balancer never sends more than the worker has lanes for, so this concerns other peers.
         if lane is not None or len(self._waiting) >= self._setup.concurrency:
             why = "the worker has no free lane: raise its --concurrency"
             return worker_messages.encode_retry(why, FULL_RETRY_S)
@@ -304,8 +304,7 @@ class Router:
                 notice = Notice("blocked", lane_messages.lane_of(lane.address.envelope[1]))
                 balancer.socket.send_to(balancer.envelope, lane_messages.encode_notice(notice))
 
-    # --- a new balancer, and the end of the worker
-    # ----------------------------------------------------
+    # --- a new balancer, and the end of the worker ------------------------------------------------
 
     def _on_ping(self, address: Address) -> None:
         """Handle the ping of a new balancer: end the streams of the earlier one, and answer the

@@ -34,7 +34,7 @@ class LauncherPipe:
     def request_recycling(self, why: str, **fields: str) -> None:
         # User code may have closed the descriptor to the launcher. The request is then lost.
         with contextlib.suppress(OSError):
-            self.report("worn", f"worn: {why}", why=why, **fields)
+            self.report("worn", f"the worker asks for its replacement: {why}", why=why, **fields)
 
     def report_asking_for_replacement(self, why: str) -> None:
         """Report that this process ends now at its handler's request, and needs a replacement."""

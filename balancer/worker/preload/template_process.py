@@ -170,9 +170,8 @@ def serve_as_template(build: Callable[[], Any], launcher_fd: int) -> tuple[Any, 
     launcher = socket.socket(fileno=launcher_fd)
     launcher.set_inheritable(False)
     # The import may take long. If the launcher ends or sends "stop" meanwhile, the kernel is to
-    # kill this process group, with all that the import has started. Any data on the socket triggers
-    # that kill.
-    # So first wait until the launcher's first message has arrived, which must not trigger it.
+    # kill this process group, with all that the import has started. Any new data on the socket
+    # triggers that kill. So first wait until the launcher's first message has arrived.
     launcher.recv(1, socket.MSG_PEEK)
     flags = fcntl.fcntl(launcher_fd, fcntl.F_GETFL)
     kill_group_on_hangup(launcher_fd)

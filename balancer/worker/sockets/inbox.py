@@ -138,8 +138,7 @@ class Inbox:
         self._sender = self._rep
         return frames
 
-    # --- the Unix stream
-    # ------------------------------------------------------------------------------
+    # --- the Unix stream --------------------------------------------------------------------------
 
     def _receive_from_stream(self, events: int) -> Sequence[Blob] | None:
         stream = self._stream
