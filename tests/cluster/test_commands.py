@@ -22,7 +22,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.system
 
-OPERATIONS = (PROJECT / "balancer" / "docs" / "guides" / "operations.md").read_text()
+COMMANDS_PAGE = (PROJECT / "balancer" / "docs" / "reference" / "commands.md").read_text()
 HANDLER = r"""
 import os, sys, threading, time
 
@@ -81,8 +81,8 @@ def client(cluster: Cluster) -> Iterator[PlainClient]:
 
 
 def documented_keys(part: str) -> set[str]:
-    """Return the keys that the operations page lists for this part of ``status --json``."""
-    table = OPERATIONS.partition("| in `status --json` |")[2].partition("\n\n")[0]
+    """Return the keys that the page on commands lists for this part of ``status --json``."""
+    table = COMMANDS_PAGE.partition("| in `status --json` |")[2].partition("\n\n")[0]
     [row] = re.findall(rf"^\| `{part}`(?:, each)? \| (.*) \|$", table, re.M)
     return set(re.findall(r"`(\w+)`", row))
 

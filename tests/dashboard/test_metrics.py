@@ -307,7 +307,7 @@ def test_the_exported_metrics_match_the_table_of_metrics() -> None:
 def test_the_monitoring_page_has_the_table() -> None:
     table = documentation_table()
     assert all(f"| `{row.name}` |" in table for row in METRICS)
-    assert table in (PROJECT / "balancer" / "docs" / "guides" / "monitoring.md").read_text()
+    assert table in (PROJECT / "balancer" / "docs" / "reference" / "monitoring.md").read_text()
 
 
 def documentation_table() -> str:
