@@ -18,15 +18,19 @@ EXIT_CANNOT_BIND = 3
 
 def main() -> int:
     launcher = attach_to_launcher()
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the launcher handles Ctrl-C
-    signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the launcher also stops the balancer
-    start = cast(Configure, read_first_message(launcher))  # mypy has checked its sender
+    # The launcher decides when the balancer stops, so the balancer ignores both Ctrl-C and SIGTERM.
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    # The launcher always sends ``Configure`` first. The message is not validated here, because mypy
+    # has checked the code that sends it.
+    start = cast(Configure, read_first_message(launcher))
     once_ids = map(bytes.fromhex, start["once_names"])
     keep_freed_memory()
     server = Server(
         from_json(start["config"]), launcher, cluster_run_id=start["life"], once_ids=once_ids
     )
-    # These objects live as long as the process. Exclude them from garbage collection.
+    # The objects created so far live as long as the process, so the garbage collector need not scan
+    # them.
     gc.freeze()
     try:
         server.run()

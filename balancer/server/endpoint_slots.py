@@ -1,4 +1,10 @@
-"""Add workers to their pools and remove them as the configured worker addresses change."""
+"""Add workers to their pools and remove them as the configured worker addresses change.
+
+An *endpoint* is the address of a worker that the launcher has not started itself. Either the user
+has started that worker, or an *engine* has: a system such as Dask, which runs workers on other
+machines for this cluster. A *slot* is the named place of one worker in its pool, and the *core* is
+the part of the balancer that schedules requests.
+"""
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
@@ -15,48 +21,57 @@ from balancer.server.transport import Transport
 
 
 class EndpointSlots:
-    """Tells the scheduling core which externally started workers each pool has, by address.
+    """Tells the core which slots each pool has for workers at endpoints.
 
-    The core refuses requests for a pool without slots. A pool whose list can change therefore has
-    a placeholder while none of its workers is connected: a slot that never gets a worker. Requests
-    wait for it as for a worker that is starting. So has a pool whose worker is restarted by its
-    supervisor, because the handler or the balancer has asked for that.
+    The core refuses the requests for a pool that has no slots. In two situations, such requests
+    should wait instead: the user can change the pool's list of endpoints at run time, or a worker
+    of the pool is being restarted by its supervisor. While such a pool has no ready worker, it gets
+    a *placeholder*: a slot that never gets a worker. Requests wait for the placeholder as they
+    would for a worker that is starting.
     """
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
         self.addresses: dict[str, str] = {}
-        """By slot. An address is empty while an engine starts the worker."""
+        """The configured address of each slot's worker. The address is empty while an engine has
+        not started a worker for the slot yet."""
         self.pools: dict[str, PoolConfig] = {}
-        """By slot."""
+        """The configuration of the pool that each slot belongs to."""
         self._changing_pools: set[str] = set()
+        """The names of the pools whose list of endpoints can change while the cluster runs."""
         self._pools_with_placeholder: set[str] = set()
         self._ready: dict[WorkerId, str] = {}
-        """The address of each worker that has got ready and is still connected."""
+        """The address of each worker that has become ready and is still connected."""
         self.restarting: dict[str, WorkerId] = {}
-        """By slot: the worker that its supervisor restarts, until the next one is ready."""
+        """The workers that their supervisors are restarting, by slot. An entry stays until the
+        slot's next worker is ready, or until ``startup_timeout`` has passed."""
         self.vacated: set[str] = set()
-        """The slots whose worker finishes its requests or restarts, at the balancer's order."""
+        """The slots whose worker gets no new requests because the balancer is restarting it. The
+        worker is either finishing its requests or starting again."""
         self.configs: dict[str, Config] = {}
-        """By slot: the options of its pool. The workers of an engine have no entry."""
+        """The options that apply to each slot's pool, by slot. Slots whose workers an engine starts
+        have no entry."""
         self.on_demand: set[str] = set()
-        """The slots for which the core has asked an engine, until their worker is ready."""
+        """The slots in which the core has asked for a new worker, which an engine is to start. A
+        slot is removed from this set when its worker is ready."""
         self._stopped: set[str] = set()
-        """The slots whose idle worker was stopped, until a configuration has no address for them.
-        One that the launcher has sent before it knew of the stop still has the address."""
+        """The slots whose worker the core has stopped because it was idle. The launcher may have
+        sent a configuration before it heard of the stop, with the stopped worker's address still in
+        it. So the address of such a slot is ignored until a configuration arrives that has none for
+        it."""
         transport.add_action_listener(StartWorker, self._on_start)
         transport.add_action_listener(StopWorker, self._on_stop)
 
     def follow(self, config: Config) -> None:
-        """Apply a configuration: connect to new addresses, and let the workers at removed ones
-        finish their requests."""
+        """Apply a configuration: connect to the addresses that are new, and let the workers at
+        removed addresses finish their requests."""
         before = self.addresses
         endpoints = self._transport.links.endpoints
         self.addresses = {}
         self.pools = {}
         self.configs = {}
-        # Add new workers first. If a pool had no worker in between, its waiting requests would be
-        # refused.
+        # Add the new slots before the old ones are removed. If a pool had no slot in between, the
+        # core would refuse its waiting requests.
         for pool in config.pools:
             if config.on is None:
                 self.configs |= dict.fromkeys(pool.endpoint_slots, config.for_pool(pool))
@@ -85,7 +100,8 @@ class EndpointSlots:
                 self._vacate(slot)
 
     def _vacate(self, slot: str) -> None:
-        """Give no more requests to a worker that an engine has taken out of its slot."""
+        """Tell the core to give no more requests to the newest worker of this slot, because the
+        configuration has no address for the slot any more. The slot itself stays."""
         if linked := [worker for worker in self._transport.links.open if worker.slot == slot]:
             self._transport.emit(SlotVacated(max(linked, key=lambda one: one.incarnation)))
 
@@ -94,7 +110,8 @@ class EndpointSlots:
             self.on_demand.add(action.slot)
 
     def _on_stop(self, action: StopWorker) -> None:
-        """Do not connect again to an idle worker that the core is about to release."""
+        """Stop reconnecting to an idle worker that the core has decided to stop. The core is about
+        to disconnect from the worker, and the balancer would otherwise connect again."""
         slot = action.worker.slot
         if self.addresses.get(slot):
             self.addresses[slot] = ""
@@ -110,7 +127,8 @@ class EndpointSlots:
         return list(self._ready.values())
 
     def ready_links(self) -> dict[str, Link]:
-        """Return the links of the ready workers at endpoints, by slot."""
+        """Return the connections to the ready workers at endpoints, by slot. Workers that an engine
+        has started are left out."""
         links = self._transport.links.open
         return {
             one.slot: links[one] for one in self._ready if one in links and one.slot in self.configs
@@ -126,7 +144,8 @@ class EndpointSlots:
 
     def await_restart(self, worker: WorkerId) -> None:
         """Let the pool's requests wait while a remote supervisor restarts this worker, at most for
-        startup_timeout. Call this before ``on_gone``."""
+        ``startup_timeout``. Call this before ``on_gone``, because it acts only on a worker that is
+        still recorded as ready."""
 
         def give_up() -> None:
             if self.restarting.get(worker.slot) == worker:
@@ -134,7 +153,8 @@ class EndpointSlots:
                 self._update_placeholders()
 
         config = self.configs.get(worker.slot)
-        # Only a worker with a key has a supervisor.
+        # A remote worker runs under a supervisor only if it was started with a key file
+        # (``--key``). Nothing would restart any other worker.
         if config is not None and config.key and worker in self._ready:
             self.restarting[worker.slot] = worker
             self._transport.after(config.startup_timeout_s, give_up)
@@ -144,14 +164,17 @@ class EndpointSlots:
         self._update_placeholders()
 
     def on_gone(self, worker: WorkerId) -> None:
-        """Forget a worker that was lost, killed or released."""
+        """Record that a worker is not ready any more: its connection was lost, it was killed, or
+        the core does not need it."""
         if self._ready.pop(worker, None) is not None:
             self._update_placeholders()
 
     def _update_placeholders(self) -> None:
+        """Add a placeholder slot to each pool that needs one, and remove it from all others."""
         ready = {one.slot for one in self._ready} - self.vacated
         served = {self.pools[slot].name for slot in ready if slot in self.pools}
-        # A pool with a range starts a local worker instead, and would count a placeholder as one.
+        # A pool with a range of workers, such as ``1..8``, gets no placeholder during a restart. It
+        # can start a local worker instead, but would count the placeholder as a worker.
         pools = (self.pools[one] for one in {*self.restarting, *self.vacated} if one in self.pools)
         restarting = {pool.name for pool in pools if pool.workers_min is None}
         before = self._pools_with_placeholder

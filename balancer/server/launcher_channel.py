@@ -11,13 +11,14 @@ from balancer.core.events import WorkerId
 from balancer.server.reports.log_messages import LogMessage
 
 PERSIST_ONCE_ID_TIMEOUT_S = 0.25
-"""How long to wait for the launcher to store the id of a ``once`` request. This is waited only
-once: if the launcher does not read, further such requests are refused immediately until it reads
-again."""
+"""How long the balancer waits for the launcher to take the id of a ``once`` request, which must run
+at most once. After one such wait has failed, the balancer does not wait again: it refuses further
+``once`` requests immediately, until the launcher reads its channel again."""
 
 
 class LauncherChannel:
-    """Sends reports to the launcher, answers its heartbeat, and passes on all its messages."""
+    """Sends the balancer's reports to the launcher, and passes each message of the launcher to
+    ``on_command``. It also answers the launcher's heartbeat, the ``pulse``."""
 
     def __init__(
         self,
@@ -29,13 +30,15 @@ class LauncherChannel:
         self._channel = Channel(connection, selector, self._receive, on_close)
         self._on_command = on_command
         self._is_blocked = False
-        """True if the launcher did not read the latest id of a ``once`` request."""
+        """True if the id of the latest ``once`` request could not be sent, because the launcher did
+        not read its channel."""
 
     def send(self, report: Report) -> None:
         self._channel.send(report)
 
     def log(self, messages: Iterable[LogMessage]) -> None:
-        """Send lines for the log. They are dropped and counted while the launcher is far behind."""
+        """Send messages to the launcher, which writes the log. While the launcher is far behind
+        with reading, the messages are dropped and only counted."""
         for message in messages:
             line: LogLine = {
                 "op": "log" if message.is_logged else "event",
@@ -49,7 +52,8 @@ class LauncherChannel:
         """Let the launcher store the hashed id of an at-most-once request, so that it survives a
         crash of the balancer. Return False if the launcher does not read."""
         timeout_s = 0.0 if self._is_blocked else PERSIST_ONCE_ID_TIMEOUT_S
-        # Do not queue more while the launcher does not read, because the backlog is limited.
+        # First send what is already queued. If the launcher does not read, the id is not added,
+        # because the channel's queue has a limited size.
         self._is_blocked = not self._channel.flush(timeout_s)
         if not self._is_blocked:
             self.send({"op": "once", "name": name.hex()})
@@ -57,11 +61,12 @@ class LauncherChannel:
         return not self._is_blocked
 
     def finish(self, timeout_s: float) -> None:
-        """Send what is queued, wait at most ``timeout_s``, then close."""
+        """Send the queued messages, waiting at most ``timeout_s``, and close the channel."""
         self._channel.finish(timeout_s)
 
     def _receive(self, decoded: Message) -> None:
-        message = cast(Command | Pulse, decoded)  # mypy has checked its sender
+        # The message is not validated, because mypy has checked the code that sends it.
+        message = cast(Command | Pulse, decoded)
         if message["op"] == "pulse":
             self._channel.send(message)
         self._on_command(message)

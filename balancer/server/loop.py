@@ -1,18 +1,25 @@
 """The balancer's main loop, and the launcher's commands to it.
 
-``_serve`` waits for events. Each passes four parts:
+The balancer has one thread. ``_serve`` waits for *events*, such as a client's request or a worker's
+reply, and each event goes through four steps:
 
-1. ``Transport`` reads the sockets of clients and workers, and makes the event.
-2. ``Dispatcher``, the core, decides what to do, and returns actions.
+1. ``Transport`` reads the sockets of clients and workers, and creates the event.
+2. ``Dispatcher``, the *core*, decides what to do. It does no I/O itself, but returns *actions*,
+   such as "forward this request to that worker" or "answer this client".
 3. ``Transport`` performs the actions.
-4. ``Monitoring`` counts them, and makes lines for the log.
+4. ``Monitoring`` counts the actions, and creates the lines for the log.
 
-``_handle`` takes steps 2 to 4. ``_expire`` takes them when a timer of the core is due.
+``_handle`` runs steps 2 to 4 for an event. ``_expire`` runs them when a timer of the core is due,
+such as the timeout of an attempt.
 
-The processes belong to the launcher (``control/balancer_protocol.py``). It sends commands, which
-``_on_command`` follows; most become events, too. ``WorkerChanges`` tells it which workers are
-ready, lost or to be killed. For workers at ``endpoints``, which no launcher starts,
-``EndpointSlots`` adds and removes the slots.
+The balancer starts and kills no process. Its parent, the *launcher*, does that, and the two
+exchange the messages of ``control/balancer_protocol.py``. ``_on_command`` carries out the
+launcher's commands, mostly by turning them into events for the core. In the other direction,
+``WorkerChanges`` tells the launcher which workers are ready, lost or to be killed.
+
+A *slot* is the named place of one worker in its pool. The launcher announces the slots of its own
+workers. For workers that run elsewhere, at configured addresses (*endpoints*), ``EndpointSlots``
+adds and removes the slots.
 """
 
 # mypy: enable-error-code="exhaustive-match"
@@ -55,12 +62,19 @@ from balancer.server.transport import Transport
 from balancer.server.worker_changes import WorkerChanges
 
 SOCKETS_MAX = 64 + 2 * 3 * WORKERS_MAX
-"""Most ZeroMQ sockets at a time. Each worker needs three: a REQ, its monitor, and the other end of
-the monitor. A reload links old and new workers at the same time. The number cannot be raised later,
-and an unused place costs eight bytes."""
+"""The most ZeroMQ sockets that the balancer can have open at once.
+
+Each worker needs three: the REQ socket for its requests, and the two ends of the monitor that
+reports when the REQ socket connects or disconnects. The number is doubled because during a reload
+the balancer is connected to the old and the new workers at the same time. It allows for the largest
+possible cluster, because libzmq cannot raise the limit later, and an unused place costs only eight
+bytes.
+"""
 
 _LINK_EVENTS = {WorkerConnected, WorkerReady, WorkerLost}
-"""The events that concern ``WorkerChanges``. For all others, one look-up is the whole cost."""
+"""The events that report a change of the connection (link) to a worker. ``WorkerChanges`` needs
+only these. They are in a set, so that the frequent events, requests and replies, cost just one
+look-up."""
 
 
 class LauncherGone(Exception):
@@ -68,8 +82,8 @@ class LauncherGone(Exception):
 
 
 class Server:
-    """The balancer's main loop: passes socket events to the scheduling core, carries out its
-    decisions, and follows the launcher's commands."""
+    """The balancer's main loop: passes socket events to the scheduling core, performs the actions
+    that the core decides on, and carries out the launcher's commands."""
 
     def __init__(
         self,
@@ -79,10 +93,16 @@ class Server:
         cluster_run_id: str = "",
         once_ids: Iterable[bytes] = (),
     ) -> None:
-        """Create the balancer. ``once_ids`` are the hashed ids of the at-most-once requests that
-        earlier balancer processes sent to workers."""
+        """Create the balancer. ``launcher`` is the socket that leads to the launcher process.
+
+        The launcher replaces a balancer that has died, and the last two arguments pass on what must
+        outlive that. ``cluster_run_id`` identifies this run of the cluster to clients. ``once_ids``
+        are the hashed ids of the at-most-once requests that earlier balancer processes have sent to
+        workers, and that must not run again.
+        """
         self._config = config
         slots = [(slot, pool) for pool in config.pools for slot in pool.slots]
+        # The id of this balancer process. The name of each request begins with it.
         boot = os.urandom(3).hex()
         self._transport = Transport(
             config.limits,
@@ -111,6 +131,8 @@ class Server:
         self._monitoring.ignored_routes.configure(settings)
         self._monitoring.log.config = config
         self._lost: LostAttempts | None = None
+        """With ``--otel``: keeps the attempts that ended without a reply, until a worker can record
+        them in a trace. Otherwise None."""
         if config.otel:
             self._lost = LostAttempts(
                 self._transport.frontend.open_requests,
@@ -135,13 +157,14 @@ class Server:
             self._transport.emit(SlotAdded(slot, pool_name))
 
     def run(self) -> None:
-        """Serve requests until the shutdown is complete. Raise CannotBind for an unusable
-        address."""
+        """Serve requests until the cluster has shut down. Raise CannotBind if the balancer cannot
+        listen on the address for clients."""
         self._bind()
         self._serve()
         self._shut_down()
 
     def _bind(self) -> None:
+        """Listen for clients and tell the launcher, then connect to the workers at endpoints."""
         try:
             self._transport.frontend.bind(self._config.bind, self._config.ipc_mode)
         except CannotBind as error:
@@ -151,21 +174,30 @@ class Server:
         self._endpoint_slots.follow(self._config)
 
     def _serve(self) -> None:
-        gc.freeze()  # what exists now lives as long as the process
+        """Handle events and timers, until a shutdown has begun and every request has ended."""
+        # The objects created so far live as long as the process, so the garbage collector need not
+        # scan them.
+        gc.freeze()
         transport = self._transport
         dispatcher = self._dispatcher
         clock = time.monotonic
         while not dispatcher.drained:
+            # Sleep until there is input, but no longer than until the core's next timer.
             due_at = dispatcher.next_deadline()
             for event in transport.poll(due_at, has_no_idle_worker=dispatcher.has_no_idle_worker):
                 self._handle(event)
+            # Timers come after the input. So a reply that has arrived in time is handled before the
+            # timeout of its attempt.
             if due_at is not None and due_at <= clock():
                 self._expire(clock())
 
     def _handle(self, event: Event) -> None:
+        """Pass one event to the core, perform the core's actions, and count and log them."""
         now = time.monotonic()
         is_link_event = type(event) in _LINK_EVENTS
         if is_link_event and isinstance(event, WorkerLost):
+            # The launcher is told which requests the lost worker had. The core forgets that in its
+            # step, so the report comes first.
             self._changes.before_loss(event)
         actions = self._dispatcher.step(event, now)
         if self._lost is not None:
@@ -180,6 +212,7 @@ class Server:
             self._readiness.on_worker_changed()
 
     def _expire(self, now: float) -> None:
+        """Fire the core's timers that are due, then perform, count and log the actions."""
         actions = self._dispatcher.expire(now)
         if self._lost is not None:
             self._lost.record(now, None, actions)
@@ -188,7 +221,9 @@ class Server:
             self._launcher.log(self._monitoring.record(now, None, actions))
 
     def _shut_down(self) -> None:
-        self._transport.flush()  # the last reply does not wait for the launcher
+        # Send the last replies first, because sending the last log lines may have to wait for the
+        # launcher.
+        self._transport.flush()
         self._launcher.log(self._monitoring.log.last_lines())
         self._launcher.finish(timeout_s=1.0)
         self._transport.close()
@@ -204,7 +239,8 @@ class Server:
     def _on_command(self, command: Command | Pulse) -> None:
         match command["op"]:
             case "pulse":
-                # It comes once a second, so this check costs requests nothing.
+                # The launcher's heartbeat comes once a second. That is a good time to look for
+                # problems that deserve a hint in the log, because it adds no work to each request.
                 self._launcher.log(self._monitoring.advice(self._dispatcher, time.monotonic()))
             case "reconfigure":
                 self._reconfigure(from_json(command["config"]))
@@ -243,6 +279,7 @@ class Server:
                 self._launcher.send({"op": "in_use", "round": command["round"], "addresses": used})
 
     def _dial(self, command: Dial) -> None:
+        """Connect to a worker process that the launcher has started."""
         target = Target(
             worker_of(command),
             command["endpoint"],
@@ -255,6 +292,7 @@ class Server:
         self._transport.links.dial(target)
 
     def _figures(self) -> Figures:
+        """Return the balancer's part of ``status --json``."""
         figures = self._monitoring.snapshot(self._dispatcher, time.monotonic())
         undelivered = self._transport.frontend.replies_undelivered
         figures["totals"] = {**figures["totals"], "replies_undelivered": undelivered}
@@ -268,8 +306,8 @@ class Server:
         return (self._dispatcher.limits if worker is None else worker.pool.limits).try_timeout_s
 
     def _reconfigure(self, config: Config) -> None:
-        """Apply new limits and pools. The launcher adds and removes its own workers by separate
-        commands."""
+        """Apply the limits and pools of a reloaded configuration. This adds and removes only
+        workers at endpoints. For its own workers, the launcher sends separate commands."""
         self._config = config
         self._monitoring.log.has_access_log = config.access_log
         self._monitoring.log.config = config

@@ -1,7 +1,9 @@
 """Tell clients whether the cluster is ready for requests.
 
-The rule is that of ``/readyz`` (``control/readiness.py``), which reads it from the status. A client
-asks too often for that.
+The cluster becomes ready when each pool has had a ready worker. After that, one usable worker in
+any pool is enough. The HTTP check ``/readyz`` has the same rule (``control/readiness.py``), but
+applies it to the cluster's full status. Clients ask too often to build a status each time, so this
+module reads the pools directly.
 """
 
 from balancer.core.pools.pool import Pool, Pools
@@ -10,12 +12,14 @@ from balancer.core.pools.worker_states import State
 
 
 class Readiness:
-    """Remembers which pools have had a ready worker, until all have had one."""
+    """Decides whether the cluster is ready. During the cluster's start, it remembers which pools
+    have had a ready worker."""
 
     def __init__(self, pools: Pools) -> None:
         self._pools = pools
         self._served: set[Pool] = set()
         self._is_start_over = False
+        """True once every pool has had a ready worker, which ends the cluster's start."""
 
     def on_worker_changed(self) -> None:
         if not self._is_start_over:
@@ -28,12 +32,14 @@ class Readiness:
         return any(pool.serving or _starts_on_demand(pool) for pool in self._pools)
 
     def _is_starting(self) -> bool:
+        """Return True if some pool still waits for its first ready worker."""
         new = [pool for pool in self._pools if pool.workers and pool not in self._served]
         return not all(map(_starts_on_demand, new))
 
 
 def _starts_on_demand(pool: Pool) -> bool:
-    """Return True if a pool with a range gets a worker for a request, and has no broken one."""
+    """Return True if the pool can start a worker when a request needs one, as with ``-w 0..8``. A
+    pool does not count while one of its existing workers is down or reconnecting."""
     others = [one for one in pool.workers.values() if pool.spares.get(one.slot) != Spare.STARTING]
     is_broken = any(one.state in (State.DOWN, State.CONNECTING) for one in others)
     return bool(pool.spares) and not is_broken

@@ -1,11 +1,18 @@
-"""Restart remote workers through their supervisors: on request, or at the limits of their pool.
+"""Restart workers on other machines, one at a time in each pool.
 
-In each pool, one worker at a time has its turn. A turn has three steps:
+A remote worker runs under a *supervisor*, a process on its machine that can restart it. The
+balancer sends *orders* for the supervisor over its connection (*link*) to the worker. There are two
+reasons for a restart. One is the *command*: the user has run ``restart`` or ``reload``, and the
+launcher has passed that on. The other is *recycling*: the worker has reached a limit of its pool,
+such as ``max_requests``.
 
-1. The supervisor tests the import of its code, while the worker serves.
-2. The core vacates the slot: the worker finishes its requests, and gets no new ones.
-3. The core releases the worker, and the last message on its link is the order to restart. The turn
-   ends when the next process is ready.
+The restart of one worker is called its *turn*, and has three steps:
+
+1. The supervisor tests whether the handler's code can be imported. The worker keeps serving.
+2. The balancer *vacates* the worker's slot, its place in the pool: the worker finishes its
+   requests, and gets no new ones.
+3. When the worker is idle, the balancer sends the order to restart, as the last message on the
+   link. The turn ends when the next process is ready.
 """
 
 import math
@@ -25,28 +32,36 @@ from balancer.wire.supervisor_messages import Order
 
 CHECK_INTERVAL_S = 0.1
 CONNECT_GRACE_S = 3.0
-"""A restart waits this long for workers that are not connected, as after ``endpoints``."""
+"""How long a restart command waits for workers that are not connected yet, for example because the
+``endpoints`` command has only just added them. After that, they are skipped."""
 RETRY_S = 10.0
-"""The pause after a recycling has failed, and how much longer than startup_timeout a restart waits
-for a worker that could not start before. Its supervisor tries again within 6 s."""
+"""How long a pool's recycling pauses after a restart has failed.
+
+This time is also added to ``startup_timeout`` when a restart command waits for a worker whose last
+start has failed, because the worker's supervisor may pause up to 6 s before the next start.
+"""
 
 
 @dataclass(slots=True)
 class Turn:
-    """The restart of one worker."""
+    """The state of one worker's restart."""
 
     slot: str
     why: str
+    """The reason for the restart, as a text for the log."""
     began_at: float
-    """As a text, this names the test of the import."""
+    """When the turn began. Converted to a text, this is also the id of the turn's import test."""
     vacated: Link | None = None
-    """The link of the old process, from step 2 on."""
+    """The link to the old worker process, once that process gets no new requests (step 2). None
+    while the import is being tested."""
     ends_at: float = math.inf
-    """The limit of step 3. The supervisor limits step 1, and requests have limits of their own."""
+    """The time by which the new process must be ready (step 3). The first two steps need no limit
+    here: the supervisor limits the import test, and requests have their own deadlines."""
 
 
 class RemoteRestarts:
-    """Tells supervisors the limits of their pools, and has their workers restarted in turn."""
+    """Tells the supervisors of remote workers the limits of their pools, and restarts the workers
+    one after another."""
 
     def __init__(
         self, transport: Transport, slots: EndpointSlots, launcher: LauncherChannel
@@ -55,22 +70,28 @@ class RemoteRestarts:
         self._slots = slots
         self._launcher = launcher
         self._turns: dict[str, Turn] = {}
-        """By pool."""
+        """The restart that is in progress in each pool, by the pool's name."""
         self._waits_since = 0.0
-        """Since when the command has waited for a worker that starts outside its turn."""
+        """Since when the restart command has been waiting for a worker that is starting for another
+        reason, such as a crash."""
         self._since = self._asked_at = 0.0
-        """When the launcher has got the latest command, and when it has passed it on."""
+        """``_since`` is when the launcher got the latest restart command, and identifies that
+        command. ``_asked_at`` is when the command reached this balancer."""
         self._due: list[str] = []
-        """The slots that the command must still restart."""
+        """The slots whose workers the current restart command has yet to restart."""
         self._left_out: dict[str, str] = {}
+        """The slots that the current restart command has skipped, each with the reason."""
         self._recycle_at: dict[str, float] = {}
-        """By pool: when to try again, after a recycling has failed."""
+        """For each pool in which a restart has failed: the earliest time for its next recycling."""
         self._unlimited: set[tuple[str, str]] = set()
-        """Each address with the limits of which the log has said that they do not hold."""
+        """The warnings already logged about workers that cannot be told their limits. Each entry
+        has the worker's address and the names of the limits. It keeps the warning from being
+        repeated."""
         self._is_checking = False
 
     def begin(self, command: RestartEndpoints) -> None:
-        """Restart the command's workers, and then report to the launcher."""
+        """Begin to restart the workers that the launcher's command names. The launcher gets a
+        report when that has ended. A repetition of the same command is ignored."""
         if command["since"] != self._since:
             self._since, self._asked_at = command["since"], monotonic()
             self._due, self._left_out = command["slots"], {}
@@ -78,8 +99,9 @@ class RemoteRestarts:
             self._check_soon()
 
     def send_order(self, worker: WorkerId) -> None:
-        """Send a worker at an endpoint its limits, and the test of its turn. If it takes no orders,
-        log that the limits do not hold."""
+        """Send a worker at an endpoint the limits of its pool. If its turn to restart has begun,
+        also ask for the import test. If the worker has no supervisor that takes orders, log instead
+        that it runs without the limits."""
         link = self._transport.links.open.get(worker)
         config = self._slots.configs.get(worker.slot)
         if link is None or config is None or link.restarts_at_release:
@@ -104,6 +126,8 @@ class RemoteRestarts:
             self._transport.after(CHECK_INTERVAL_S, self._check)
 
     def _check(self) -> None:
+        """Advance the restarts that are in progress, and begin those that are due. This repeats
+        every CHECK_INTERVAL_S while there is something to watch."""
         self._is_checking = False
         links = self._slots.ready_links()
         problems = self._transport.links.endpoints.problems()
@@ -111,7 +135,8 @@ class RemoteRestarts:
         for pool, turn in list(self._turns.items()):
             self._advance(pool, turn, links.get(turn.slot), turn.slot in failing)
         self._slots.set_vacated({turn.slot for turn in self._turns.values() if turn.vacated})
-        # Code that passes the test and cannot start is to take down only one worker.
+        # New code may pass the import test and still fail to start. Such code should take down only
+        # one worker, so the command restarts no further worker while one is starting.
         if not self._awaits_start(problems):
             self._follow_command(links, problems)
         limited = [one for one in links.values() if one.answer is None or one.answer.is_limited]
@@ -121,8 +146,9 @@ class RemoteRestarts:
             self._check_soon()
 
     def _awaits_start(self, problems: dict[str, str]) -> bool:
-        """Return True while a worker of the command starts outside its turn, as after a death or a
-        restart of the balancer. End the command if it does not get ready."""
+        """Return True if a worker that the command has yet to restart is starting for another
+        reason, such as its own death or a restart of the balancer. If that worker does not become
+        ready in time, end the command with an error."""
         starting = (LossCause.CANNOT_START, LossCause.NO_HANDSHAKE)
         waiting = (one for one in self._due if one not in self._slots.vacated)
         slot = next((one for one in waiting if problems.get(one) in starting), "")
@@ -134,9 +160,12 @@ class RemoteRestarts:
         return config is not None
 
     def _follow_command(self, links: dict[str, Link], problems: dict[str, str]) -> None:
+        """Begin the turn of each pool's next worker, and skip workers that cannot be restarted."""
         may_connect = monotonic() < self._asked_at + CONNECT_GRACE_S
         if may_connect and set(self._due) - links.keys() - self._slots.vacated:
-            return  # a new balancer does not know yet which workers are starting
+            # Wait for the workers that are not connected. A balancer that has just started does not
+            # know yet which of them are only starting.
+            return
         for slot in self._due.copy():
             link = links.get(slot)
             if slot not in self._slots.configs:
@@ -149,6 +178,8 @@ class RemoteRestarts:
                 self._cross_off(slot, problems.get(slot, "it is not connected"))
 
     def _recycle(self, limited: list[Link], failing_pools: set[str]) -> None:
+        """Begin the turn of a worker that has reached a limit. Send the order again to the other
+        workers that have had requests, because the answer says if they have reached one."""
         for link in limited:
             pool = self._slots.pools[link.worker.slot].name
             is_free = pool not in failing_pools and monotonic() >= self._recycle_at.get(pool, 0.0)
@@ -162,17 +193,21 @@ class RemoteRestarts:
         self._turns.setdefault(self._slots.pools[turn.slot].name, turn)
 
     def _advance(self, pool: str, turn: Turn, link: Link | None, cannot_start: bool) -> None:
-        """Take the next step of a turn, if it is due. ``link`` is that of the ready worker."""
+        """Take the next step of a worker's restart, if that step is due. ``link`` leads to the
+        slot's ready worker, old or new. It is None while the slot has no ready worker."""
         config = self._slots.configs.get(turn.slot)
         answer = None if link is None else link.answer
         if config is None or (link is None and turn.vacated is None):
-            del self._turns[pool]  # a command waits for the lost worker, or leaves it out
+            # The slot was removed, or its worker was lost during the import test, so drop the turn.
+            # If a command wanted this restart, it waits for the worker or skips it.
+            del self._turns[pool]
         elif link is not None and link is turn.vacated:
             turn.ends_at = monotonic() + config.stop_grace_s + config.startup_timeout_s
         elif answer is not None and answer.tested == str(turn.began_at) and answer.error:
             self._end_turn(pool, answer.error)
         elif link is not None and answer is not None and answer.tested == str(turn.began_at):
-            # This is also the case if the old process is back, because its last order was lost.
+            # The import test has passed, so begin step 2. This also happens a second time if the
+            # order to restart was lost and the old process has connected again.
             self._log("info", turn.slot, f"finishes its requests, then restarts: {turn.why}")
             turn.vacated = link
             turn.ends_at = monotonic() + config.stop_grace_s + config.startup_timeout_s
@@ -202,6 +237,7 @@ class RemoteRestarts:
             self._log("error", turn.slot, f"cannot be restarted ({trouble}): {turn.why}")
 
     def _cross_off(self, slot: str, why_left_out: str = "") -> None:
+        """Remove a slot from the command's list. End the command if that was the last slot."""
         self._due.remove(slot)
         if why_left_out:
             self._left_out[slot] = why_left_out

@@ -1,4 +1,8 @@
-"""Wait for sockets with two priorities, so that those of low priority can be left unread."""
+"""Wait for sockets that have either a high or a low priority.
+
+Client sockets have the low priority, so that the balancer can leave them unread while all workers
+are busy, and still wake up for a worker's reply.
+"""
 
 import math
 import os
@@ -11,14 +15,18 @@ from typing import Any
 
 class PrioritySelector(selectors.BaseSelector):
     """A selector whose descriptors have a high or a low priority, and a callback as their data.
-    Those of high priority are also in a second selector, so waiting only for them needs no extra
-    system call."""
+
+    ``register`` gives the high priority. Such descriptors are registered in two selectors: one for
+    all descriptors, and one for the high priority only. So switching between the two kinds of wait
+    needs no extra system call.
+    """
 
     def __init__(self) -> None:
         self._all = selectors.DefaultSelector()
         self._high_priority = selectors.DefaultSelector()
-        # An epoll descriptor can itself be polled. This costs less than half of asking which
-        # descriptors are ready.
+        # The descriptor of an epoll object is readable when any descriptor in it is ready.
+        # ``wait_high_priority`` only needs to know that, and polling this one descriptor costs less
+        # than half of asking which descriptors are ready.
         self._high_priority_poll = select.poll()
         self._high_priority_poll.register(self._high_priority, select.POLLIN)
         self._callbacks: dict[int, Callable[[], object]] = {}
@@ -31,8 +39,8 @@ class PrioritySelector(selectors.BaseSelector):
         return self.register_low_priority(fileobj, events, data)
 
     def register_low_priority(self, fileobj: Any, events: int, data: Any) -> selectors.SelectorKey:
-        """Register a low-priority descriptor. ``wait_high_priority`` and ``urgent_only`` ignore
-        it."""
+        """Register a descriptor with low priority. It does not wake up ``wait_high_priority``, or
+        ``run_callbacks`` with ``urgent_only``."""
         key = self._all.register(fileobj, events, data)
         self._callbacks[key.fd] = data
         return key
@@ -55,9 +63,10 @@ class PrioritySelector(selectors.BaseSelector):
         return self._all.select(timeout)
 
     def run_callbacks(self, timeout_s: float | None, *, urgent_only: bool = False) -> bool:
-        """Wait until descriptors are ready and run their callbacks. With ``urgent_only``, wait only
-        for high-priority ones. Return True if any was ready. This is cheaper than ``select``, which
-        creates a key and a pair for each."""
+        """Wait until descriptors are ready, and run their callbacks. With ``urgent_only``, wait
+        only for descriptors of high priority. Return True if any descriptor was ready. This is
+        cheaper than ``select``, which creates a ``(key, events)`` pair for each ready
+        descriptor."""
         callbacks = self._callbacks
         if sys.platform == "linux":
             epoll = self._epoll_high_priority if urgent_only else self._epoll_all

@@ -1,9 +1,18 @@
-"""Poll the balancer's sockets, turn input into events, and send what the scheduler decides.
+"""The balancer's I/O: turn what arrives on sockets into events, and perform the core's actions.
 
-The cost of a turn does not grow with the number of idle workers, because descriptors are registered
-once and only ready ones are handled. The descriptor of a ZeroMQ socket is edge-triggered, and any
-send or receive may consume the edge (zmq_getsockopt(3), ZMQ_FD). Every socket that was used is
-therefore checked once more before the loop sleeps.
+The *core* makes all decisions, but touches no socket. ``Transport`` stands between the core and the
+network. ``poll`` waits for input and yields *events*, such as "a request has arrived". ``perform``
+carries out the *actions* that the core returns, such as "forward this request to that worker". The
+details are in two parts: the *frontend* has the connections to clients, and the *links* are the
+connections to workers.
+
+Each descriptor is registered once, and only the ready ones are handled. So an iteration of the main
+loop does not get slower with the number of idle workers.
+
+The descriptor of a ZeroMQ socket signals only that something has changed (it is edge-triggered),
+and any send or receive may consume that signal (zmq_getsockopt(3), ZMQ_FD). A message could then
+wait in the socket while the loop sleeps. A link that may have lost its signal is therefore put into
+``links.needs_check``, and is read once more before the loop sleeps.
 """
 
 import math
@@ -46,25 +55,32 @@ from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
 
 _CALLER_ID = attrgetter("caller_id")
 STALL_S = 0.02
-"""If a timer fires later than this, the balancer itself was paused. Input that arrived meanwhile is
-handled before the timer."""
+"""How late a timer must be for the balancer to conclude that its own process was paused, for
+example by SIGSTOP or on an overloaded machine. It then handles the input that has arrived during
+the pause before it fires the timer. Otherwise a worker that replied in time would time out."""
 SETTLE_S = 0.02
-"""After such a pause, wait until nothing has arrived for this long, because libzmq's thread may
-have been paused too."""
+"""After the balancer's process was paused, it keeps reading until nothing has arrived for this
+long. libzmq's I/O thread may have been paused too, and needs time to deliver the workers'
+replies."""
 SETTLE_MAX_S = 0.04
-"""Longest wait after a pause, even if more input arrives. Due timers wait for it, and the
-guarantees allow 50 ms."""
+"""The longest time that the balancer keeps reading after its process was paused, even if input
+still arrives. The limit is short because timers that are due, such as deadlines, wait meanwhile."""
 
 
 NAP_S = 0.004
-"""Longest time that client sockets are left unread while new requests could only be queued. A large
-request arrives in many chunks. Requests of other clients may delay each chunk until the next
-reply."""
+"""The longest time that client sockets are left unread while all workers are busy (see ``_wait``).
+
+A large request takes many reads. If requests of other clients keep starting new pauses, each of
+these reads may have to wait until the next reply of a worker.
+"""
 
 
 class Transport:
-    """Owns all sockets of the balancer. Others may register a descriptor in ``selector``, with a
-    callback as its data. Not thread-safe."""
+    """Owns all sockets of the balancer, and is not thread-safe.
+
+    Other parts of the balancer may register their own descriptors in ``selector``, with a callback
+    as the data. ``poll`` runs the callback when the descriptor is ready.
+    """
 
     def __init__(
         self,
@@ -78,10 +94,17 @@ class Transport:
         on_full: Callable[[int], None] = lambda connections: None,
         log_refusal: Callable[[str], None] = lambda text: None,
     ) -> None:
-        """Create the balancer's sockets. ``persist_once_id`` gets the hashed id of an at-most-once
-        request first; if it returns False, the request is not sent. Above ``connections_max``, new
-        clients wait until another disconnects, and ``on_full`` is called with the number of
-        connections. ``log_refusal`` gets a line about a client that was disconnected."""
+        """Prepare the connections to clients and workers.
+
+        - ``boot`` is the id of this balancer process, with which the name of each request begins.
+        - ``sockets_max`` is the most ZeroMQ sockets that can be open at once.
+        - ``cluster_run_id`` is the id of this run of the cluster, which clients can ask for.
+        - ``persist_once_id`` is called with the hashed id of an at-most-once request, before the
+          request goes to a worker. If it returns False, the request is not sent.
+        - ``connections_max`` limits the number of clients. Further clients wait until another
+          disconnects, and ``on_full`` is called with the number of connections.
+        - ``log_refusal`` gets a line for the log about a client that the balancer has disconnected.
+        """
         self._boot = boot
         self._persist_once_id = persist_once_id
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
@@ -108,10 +131,14 @@ class Transport:
             self.frontend.open_requests.__contains__,
         )
         self._lost: LostAttempts | None = None
+        """The source of the trace context that goes with each request. None without ``--otel``."""
         self._events: list[Event] = []
-        """Events that did not arrive on a client's or a worker's socket."""
+        """The events that ``emit`` has queued for the next ``poll``, such as those for the
+        launcher's commands."""
         self._unread_until = 0.0
+        """The time until which client sockets may be left unread, if all workers are busy."""
         self._timers = TimerQueue()
+        """The delayed calls of ``after``. The core keeps its own timers."""
         self._performers: dict[type[Action], Callable[[Any], None]] = {
             Forward: self._forward,
             ForwardBatch: self._forward_batch,
@@ -126,6 +153,7 @@ class Transport:
             AskIdle: self.links.ask_idle,
             Released: self.links.release,
         }
+        """The function that performs each type of action."""
 
     # --- receiving --------------------------------------------------------------------------------
 
@@ -134,13 +162,15 @@ class Transport:
         self._events.append(event)
 
     def poll(self, until: float | None, *, has_no_idle_worker: bool = False) -> Iterator[Event]:
-        """Wait for events, at most until ``until``, and return them one by one. Perform the actions
-        that follow from each before you take the next. With ``has_no_idle_worker``, new requests
-        could only be queued, so client sockets are left unread for a while and then read together.
+        """Wait for input, at most until the time ``until``, and yield its events one by one. The
+        caller must perform the actions that follow from an event before it takes the next event.
 
-        After the last event, everything that arrived before ``until`` has been handled. The caller
-        can then fire its timers: a worker that replied in time does not count as late because the
-        balancer was paused (SIGSTOP, a loaded machine).
+        ``has_no_idle_worker`` says that all workers are busy. New requests could then only be
+        queued, so client sockets are left unread for a moment, and then read together.
+
+        After the last event, everything that arrived before ``until`` has been handled, and the
+        caller can fire its timers. So a worker that replied in time does not count as late just
+        because the balancer itself was paused, for example by SIGSTOP or on an overloaded machine.
         """
         self.frontend.flush()
         had_unread = self._wait(until, has_no_idle_worker)
@@ -160,22 +190,27 @@ class Transport:
             self.frontend.flush()
             has_more = self._has_more()
             has_input = self.selector.run_callbacks(0.0 if has_more else min(SETTLE_S, end - now))
-            if time.monotonic() > end + STALL_S:  # paused again
+            # If this wait has ended much too late, the process was paused once more. Start the time
+            # limit again.
+            if time.monotonic() > end + STALL_S:
                 end = time.monotonic() + SETTLE_MAX_S
             elif not has_input and not has_more:
                 break
             yield from self._read()
 
     def _wait(self, until: float | None, has_no_idle_worker: bool) -> bool:
-        """Wait until a descriptor is ready or ``until`` is reached, and run the callbacks of those
-        that are ready. Return True if client sockets were left unread on purpose.
+        """Wait until a descriptor is ready or ``until`` is reached, and run the callbacks of the
+        ready descriptors. Return True if client sockets were left unread on purpose.
 
-        While all workers are busy, a new request could only be queued. Client sockets are therefore
-        read together, at most NAP_S after the last read, which costs less than one wake-up per
-        request. If a worker replies in the first half of that time, the client sockets are not even
-        polled, unless a client uses priorities or has sent only part of a handshake or of a large
-        request. Not polling them saves more than a tenth of this process's time at 64 open
-        requests.
+        While all workers are busy, a new request could only be queued, so waking up for each
+        request would be wasted work. The balancer then waits only for the descriptors of high
+        priority, which are all but the clients' sockets. It reads the clients together, at most
+        NAP_S after the last read.
+
+        If a worker replies in the first half of that pause, the client sockets are not even polled
+        afterwards. With 64 open requests, this saves more than a tenth of the balancer's time. They
+        are polled after all if some client uses priorities, or has sent only part of its handshake
+        or of a large request.
         """
         timeout_s = self._poll_timeout_s(until)
         left_s = self._unread_until - time.monotonic() if has_no_idle_worker else 0.0
@@ -191,12 +226,13 @@ class Transport:
         return True
 
     def _read(self, *, requests_first: bool = False) -> Iterator[Event]:
-        """Read the ready sockets and yield their events. Replies come first, because they free
-        workers.
+        """Read the ready sockets and yield their events. Workers' replies come before clients'
+        requests, because each reply frees a worker.
 
-        With ``requests_first`` the order is reversed: requests were left unread for a while, and
-        one of them may have a higher priority than the request the worker would get next. The first
-        prioritized request ever seen, and a client's disconnect, may be noticed up to NAP_S late.
+        ``requests_first`` reverses that order. It is set if clients use priorities and their
+        sockets were left unread for a while: an unread request may be more urgent than the queued
+        request that the freed worker would get. Two things can still be noticed up to NAP_S late:
+        the very first request with a priority, and a client's disconnect.
         """
         if self._events:
             yield from self._take_emitted()
@@ -209,13 +245,15 @@ class Transport:
         if self.links.needs_check:
             yield from self.links.check_links()
         if self._clients.readable and not requests_first:
-            self.frontend.flush()  # send replies before reading requests, which may take a while
+            # Send the replies to clients first, because reading requests may take a while.
+            self.frontend.flush()
             yield from self._read_requests()
 
     def _read_requests(self) -> list[Event]:
         events = self.frontend.read()
         if events:
-            # A chunk of a large request does not start a new pause, or each chunk would cost one.
+            # Only a complete message starts a new pause in reading. A large request takes many
+            # reads, and would be delayed by a pause after each of them.
             self._unread_until = time.monotonic() + NAP_S
         return events
 
@@ -229,6 +267,8 @@ class Transport:
         return bool(self._clients.readable or self._events or self.links.needs_check)
 
     def _poll_timeout_s(self, until: float | None) -> float | None:
+        """Return how long polling may block: until ``until`` or the next delayed call, whichever
+        comes first. None means without a limit."""
         if self._has_more():
             return 0.0
         wakes_at = self._timers.next_at
@@ -242,7 +282,8 @@ class Transport:
     # --- performing actions -----------------------------------------------------------------------
 
     def add_action_listener(self, kind: type[Action], callback: Callable[[Any], None]) -> None:
-        """Register a callback to run after each action of this type, such as an answer."""
+        """Register a callback that is called with each action of this type, such as ``Kill``, after
+        the action has been performed."""
         perform = self._performers.get(kind, lambda action: None)
 
         def perform_and_notify(action: Action) -> None:
@@ -252,9 +293,12 @@ class Transport:
         self._performers[kind] = perform_and_notify
 
     def perform(self, actions: Iterable[Action]) -> None:
-        """Carry out the scheduling core's decisions, such as to forward or answer a request.
-        Replies are sent by the next ``poll`` or ``flush``, so that several to one client can share
-        a write. Actions that only report something are ignored here."""
+        """Carry out the core's decisions, such as to forward a request or to answer a client.
+
+        A request goes to its worker immediately. A reply to a client is only queued, and is sent by
+        the next ``poll`` or ``flush``, so that several replies to one client can share a write.
+        Actions that are only notices for the log and the metrics are ignored here.
+        """
         performer = self._performers.get
         for action in actions:
             perform = performer(type(action))
@@ -262,28 +306,36 @@ class Transport:
                 perform(action)
 
     def pass_traces(self, lost: LostAttempts) -> None:
-        """Give workers the traces of their requests, and the lost attempts. Call it first."""
+        """Turn on OpenTelemetry tracing: from now on, send workers the caller's trace context with
+        each request, together with the attempts in ``lost`` that no worker has recorded yet. Call
+        this before the first worker is connected."""
         self._lost = lost
         self.links.trace_for_ping = lost.trace_for_ping
 
     def flush(self) -> None:
-        """Send the replies queued since the last call. ``poll`` does this, too."""
+        """Send the queued replies to their clients. ``poll`` also does this before it waits."""
         self.frontend.flush()
 
     def request_name(self, request: int) -> str:
-        """Return the request's id in logs and for workers. It is unique across balancer
-        processes."""
+        """Return the name by which logs and workers know a request, such as ``3fa9c1-17``. It
+        begins with the id of this balancer process, so a later process does not reuse it."""
         return f"{self._boot}-{request}{self.frontend.recent.name_suffix(request)}"
 
     def _forward(self, action: Forward) -> None:
-        """Send a request to its worker immediately. The worker is idle until the request arrives,
-        so everything else that follows from its last reply is done later."""
+        """Send a request to the worker that the core has chosen.
+
+        The request is sent immediately, because the worker is idle until it arrives. Other work,
+        such as passing the worker's previous reply on to its client, can be done while the worker
+        runs.
+        """
         _, _, header, payload = self.frontend.open_requests[action.request]
         if not header.once or self._may_run_once(action, header, len(payload)):
             name = f"{self._boot}-{action.request}"  # an inlined ``request_name``
             if header.caller_id:
                 name = self.request_name(action.request)
             route = header.route
+            # A client may send a route of any length, but the header for a worker has a size limit.
+            # A route that is too long is left out.
             if route is not None and len(route) > ROUTE_CHARACTERS_MAX:
                 route = None
             trace = None if self._lost is None else self._lost.trace_for(action.request, route)
@@ -306,17 +358,23 @@ class Transport:
         self.links.forward_batch(action, names, payloads, routes if has_routes else (), traces)
 
     def _ask_next(self, action: Continue) -> None:
+        """Ask a worker that streams its result for the next chunk."""
         self.links.ask_next(action.forward, self.request_name(action.forward.request))
 
     def _may_run_once(
         self, action: Forward, header: client_request.Header, size_bytes: int
     ) -> bool:
-        """Return True if an at-most-once request may be sent now. The launcher must store its id
-        first. Also check the worker's connection: if the worker is known to be dead, the request
-        counts as undelivered and another worker may get it."""
+        """Prepare to send an at-most-once request, and return True if it may be sent now.
+
+        The launcher must store the request's id first, so that the request does not run again after
+        a crash of the balancer. The connection to the worker is checked as well. If the worker is
+        already dead, the request then counts as undelivered, and another worker may still get it.
+        """
         name = once_id_digest(header)
         if name is not None and not self._persist_once_id(name):
-            # Report the request as expired before it began: the worker is idle and no code has run.
+            # The launcher has not taken the id, so the request is not sent. Tell the core what a
+            # worker replies when a request has expired before it began. The core then knows that
+            # the worker is idle and that the handler has not run.
             self.emit(ReplyArrived(action.worker, WorkerReply(Outcome.EXPIRED)))
             return False
         self.links.watch(action.worker, size_bytes)
@@ -325,10 +383,12 @@ class Transport:
     # --- delayed calls and closing ----------------------------------------------------------------
 
     def after(self, delay_s: float, what: Callable[[], None]) -> None:
+        """Have ``poll`` call ``what`` once ``delay_s`` has passed."""
         self._timers.add(time.monotonic() + delay_s, what)
 
     def close(self) -> None:
-        """Close all sockets. Replies in transit get half a second; nothing else is waited for."""
+        """Close all sockets. Wait at most half a second for replies that are still on their way to
+        clients, and do not wait for workers."""
         self.flush()
         self.links.close()
         self.frontend.close()

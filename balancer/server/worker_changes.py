@@ -1,7 +1,11 @@
 """Tell the launcher which workers are ready, lost or released, and which it must start or stop.
 
-For a worker at an endpoint, two parts of the balancer are told as well: ``EndpointSlots`` keeps its
-place in the pool, and ``endpoint_reconnect.py`` connects to it again.
+The launcher is the process that starts and kills workers. The *core* is the part of the balancer
+that decides. It *releases* a worker by disconnecting from it once it is idle and not needed.
+
+For a worker at an *endpoint*, a configured address where the launcher has not started it, two parts
+of the balancer are told as well: ``EndpointSlots`` keeps the worker's place in its pool, and
+``endpoint_reconnect.py`` connects to the worker again.
 """
 
 from dataclasses import replace
@@ -31,7 +35,8 @@ from balancer.server.transport import Transport
 
 
 class WorkerChanges:
-    """Follows the events of links, and the core's actions that concern a worker's process."""
+    """Reacts when a worker connects, becomes ready or is lost, and when the core decides to start,
+    stop, kill or replace a worker's process."""
 
     def __init__(
         self,
@@ -48,6 +53,7 @@ class WorkerChanges:
         self._endpoint_slots = endpoint_slots
         self.remote_restarts = RemoteRestarts(transport, endpoint_slots, launcher)
         self._unbatched_pools: set[str] = set()
+        """The pools for which ``_mention_batch_max`` has already logged its warning."""
         self._reconnects = transport.links.endpoints
         transport.add_action_listener(Kill, self._report_hung)
         transport.add_action_listener(Released, self._report_released)
@@ -59,7 +65,8 @@ class WorkerChanges:
     # --- the events of links ----------------------------------------------------------------------
 
     def after_link_event(self, event: Event) -> None:
-        """Follow up on a worker that has connected or become ready, once the core knows that."""
+        """Handle a worker that has connected or become ready. Call this after the core has handled
+        the same event."""
         if isinstance(event, WorkerReady):
             self._on_worker_ready(event)
         elif isinstance(event, WorkerConnected):
@@ -71,8 +78,9 @@ class WorkerChanges:
             self._transport.links.set_pool(event.worker, worker.pool.name)
             self.remote_restarts.send_order(event.worker)
         else:
-            # The worker has been replaced meanwhile: when descriptors are short, connecting takes
-            # seconds. Its process would wait forever for permission to stop.
+            # The core has not accepted this worker, because it was replaced while the balancer was
+            # connecting to it. That can take seconds when descriptors are short. Release the
+            # worker, or its process would wait forever for the permission to stop.
             self._transport.perform([Released(event.worker)])
 
     def _on_worker_ready(self, event: WorkerReady) -> None:
@@ -83,15 +91,20 @@ class WorkerChanges:
         if link is not None and slot in self._endpoint_slots.configs:
             report["why_no_orders"] = link.why_no_orders
         self._launcher.send(report)
-        is_logged = slot not in self._endpoint_slots.on_demand  # a burst has one line for all
+        # Workers that are started on demand often come in a burst, and the log has one line for the
+        # whole burst. So only event subscribers get the message about each worker.
+        is_logged = slot not in self._endpoint_slots.on_demand
         self._endpoint_slots.on_ready(event.worker)
-        self.remote_restarts.send_order(event.worker)  # only a ready worker is checked for limits
+        # The order was already sent when the worker connected. Send it again, because the balancer
+        # watches the limits of a remote worker only once the worker is ready.
+        self.remote_restarts.send_order(event.worker)
         self._mention_batch_max(event)
         if slot in self._endpoint_slots.addresses:
             self._launcher.log([replace(log_messages.in_rotation(slot), is_logged=is_logged)])
 
     def _mention_batch_max(self, event: WorkerReady) -> None:
-        """Log once for each pool that its ``batch()`` gets one request at a time."""
+        """Warn if the worker's handler has a ``batch()`` method but ``batch_max`` is 1, so that
+        every batch has only one request. The warning is logged once for each pool."""
         worker = self._dispatcher.pools.find(event.worker)
         if worker is None or event.batching is not Batching.WHOLE:
             return
@@ -123,7 +136,8 @@ class WorkerChanges:
         self._log_loss(event, was_in_use=worker is not None or event.cause is LossCause.GIVEN_UP)
 
     def _log_loss(self, event: WorkerLost, *, was_in_use: bool) -> None:
-        """Log the loss of a worker at an endpoint. The launcher logs that of its own workers."""
+        """Log that a worker at an endpoint was lost or cannot be used. For the workers that the
+        launcher has started, the launcher logs the loss itself."""
         slot = event.worker.slot
         is_new = self._reconnects.record_problem(event)
         if was_in_use and slot in self._endpoint_slots.addresses:

@@ -1,17 +1,18 @@
 """Accept client connections, read them in turns, write to them, and close them.
 
-This module knows sockets and ZMTP messages, but no requests. What a message means is decided in
-``frontend.py``. A connection passes through these steps:
+This module deals with sockets and with the messages of ZMTP, ZeroMQ's protocol. What a message
+means is decided in ``frontend.py``. A connection passes through these steps:
 
 1. It is accepted, and has GREETING_TIMEOUT_S to complete the ZMTP handshake.
 2. Whenever epoll reports its socket, it joins the end of ``readable``.
-3. ``read`` takes connections from the front of ``readable``, until the turn's budget is used. One
-   with more input joins the end again, so that no client can keep the others waiting.
+3. ``read`` takes connections from the front of ``readable``, until it has read MESSAGES_PER_TURN
+   messages. A connection with more input joins the end again, so that no client can keep the others
+   waiting.
 4. ``flush`` sends its queued replies. If the socket takes no more, it is polled for writing.
 5. After the client has disconnected or sent invalid data, the next ``read`` closes it.
 
-Memory is bounded by the write buffer of each connection. A client is left unread only while it has
-tens of thousands of unread replies.
+Each connection limits the bytes of the replies that it keeps for its client. The balancer stops
+reading a client's requests only while that client has tens of thousands of unread replies.
 """
 
 import math
@@ -32,20 +33,23 @@ from balancer.wire.zmtp.zmtp_frames import Message
 from balancer.wire.zmtp.zmtp_handshake import Peer
 
 MESSAGES_PER_TURN = 64
-"""The budget of one ``read``."""
+"""How many messages one call of ``read`` takes from all clients together. This is its budget."""
 BYTES_PER_MESSAGE = 2048
-"""Large and incomplete messages are counted by size: this many bytes count as one message."""
+"""How many bytes count as one message in the budget of ``read``. So a large or incomplete message
+uses up the budget by its size."""
 LEAST_SHARE = 0.25
-"""What reading a connection costs at least, in messages, even if no complete one arrives."""
+"""The least that reading one connection costs of the budget of ``read``, counted in messages. It is
+charged even if no complete message has arrived."""
 GREETING_TIMEOUT_S = 2.0
 LINGER_S = 0.5
-"""How long ``close`` waits for replies in transit."""
+"""How long ``close`` waits for replies that are still on their way to clients."""
 UNREAD_ANSWERS_MAX = 65_536
 """After this many unread replies, no more requests are read from the client. The limit is high
 because some clients send thousands of requests before they read the first reply. With a lower
 limit, such a client and the balancer would wait for each other."""
 _FRAMES_MAX = client_request.FRAMES_MAX + 1
-"""One frame more than allowed is kept, to detect a message with too many."""
+"""The most frames that are kept of a client's message. This is one more than a valid request has,
+so that a message with too many can be recognised."""
 
 
 class ClientConnections:
@@ -79,7 +83,8 @@ class ClientConnections:
         self._on_identity = on_identity
         self._on_message = on_message
         self._on_ended = on_ended
-        # A reload cannot raise the limits that these two follow.
+        # These two values are computed only once. That is safe because a reload can raise neither
+        # ``max_body`` nor ``client_limit``.
         self._frame_bytes_max = size_limits.frame_bytes_max(limits.max_body_bytes)
         self._unread_max = max(UNREAD_ANSWERS_MAX, 2 * limits.client_limit)
         self._listener: Listener | None = None
@@ -87,11 +92,14 @@ class ClientConnections:
         self._accepted_count = 0
         self._connections: set[ClientConnection] = set()
         self.incomplete: set[ClientConnection] = set()
-        """Connections during the handshake or in the middle of a large request."""
+        """The connections from which more input is due, because the client is in the middle of its
+        handshake or of a large request."""
         self.readable: dict[ClientConnection, None] = {}
-        """Connections to ``read``, in the order of their turns. Used as an ordered set."""
+        """The connections that ``read`` is to read, in the order of their turns. The dict serves as
+        an ordered set."""
         self.to_flush: dict[ClientConnection, None] = {}
-        """Connections to ``flush``. Whoever queues a reply adds one. Used as an ordered set."""
+        """The connections with replies that ``flush`` is to send. Code that queues a reply must add
+        its connection here. The dict serves as an ordered set."""
 
     # --- accepting --------------------------------------------------------------------------------
 
@@ -167,7 +175,8 @@ class ClientConnections:
                 on_message(connection, message)
             self._finish_read(connection)
             if connection.has_more and not messages:
-                break  # the whole budget brought no complete message
+                # This connection has used up the whole budget without completing a message.
+                break
             budget -= max(LEAST_SHARE, len(messages), connection.read_bytes // BYTES_PER_MESSAGE)
             if budget <= 0:
                 break
@@ -194,7 +203,9 @@ class ClientConnections:
                 if connection.is_write_blocked:
                     self._update_poll_events(connection)
                 elif connection.has_ended:
-                    self.readable[connection] = None  # ``read`` will close it
+                    # The write has shown that the client is gone. The next ``read`` closes the
+                    # connection.
+                    self.readable[connection] = None
         self.to_flush.clear()
 
     # --- closing ----------------------------------------------------------------------------------
@@ -209,7 +220,8 @@ class ClientConnections:
         connection.close()
 
     def close(self) -> None:
-        """Stop listening and close all connections. Replies in transit get LINGER_S."""
+        """Stop listening and close all connections. Wait at most LINGER_S for replies that are
+        still on their way to clients."""
         if self._listener is not None:
             self._listener.close()
         served = [one for one in self._connections if one.is_known_to_core and not one.has_ended]

@@ -1,8 +1,12 @@
 """Read messages from one client socket and buffer its replies.
 
-Reading and writing never block, and both are bounded. Requests that arrive faster than they are
-handled stay in the kernel's socket buffer, which slows the client down. Unread replies are kept up
-to a number of bytes. After a number of them, no further requests are read from the client.
+Reading and writing never block, and both use a limited amount of memory. Requests that arrive
+faster than they are handled stay in the kernel's socket buffer, which slows the client down.
+Replies that the client does not read are kept here, up to a limit in bytes. If their number passes
+another limit, no further requests are read from the client.
+
+On the wire, a reply is an *envelope* (the encoded routing frames of its request), the *head* of the
+last frame (its flags and length), and the *body*.
 """
 
 import contextlib
@@ -17,26 +21,32 @@ from balancer.wire.zmtp.zmtp_handshake import Peer
 
 READ_BYTES = 64 * 1024
 READ_LARGE_BYTES = 1024 * 1024
-"""Most bytes of one read, in general and within a large frame."""
+"""The most bytes that one read takes from the socket: READ_BYTES in general, and READ_LARGE_BYTES
+in the middle of a large frame."""
 CHUNKS_AT_ONCE = 64
 UNREAD_BYTES_MAX = 128 * 1024 * 1024
-"""Most reply bytes kept for a client that does not read. Small replies are kept in any case."""
+"""The most bytes of replies that are kept for a client that has stopped reading. Small replies are
+kept even beyond this limit."""
 READING_BYTES_MAX = 1024 * 1024 * 1024
-"""Most reply bytes kept for a client that reads, but more slowly than it is answered. This is 64 of
-the largest replies."""
+"""The most bytes of replies that are kept for a client that still reads, but more slowly than its
+replies are produced. This is room for 64 replies of the default ``max_body``."""
 READS_WITHIN_S = 2.0
-"""A client that has read nothing for this long does not read. The balancer itself is seldom paused
-for longer."""
+"""A client that has read nothing for this long counts as having stopped reading. The time is so
+long because a pause of the balancer itself looks the same, and such pauses are seldom longer."""
 SMALL_ANSWER_BYTES = 1024
-"""A reply up to this size is always kept. An error in its place would hardly be smaller."""
+"""A reply up to this size is kept even if the client has too many unread bytes. The error that
+would replace it would hardly be smaller."""
 _NOSIGNAL = getattr(socket, "MSG_NOSIGNAL", 0)
 _HEAD_BYTES_MAX = 4096
-"""Upper bound for an envelope together with the frame head of the body."""
+"""The largest size that a reply's envelope and the head of its body's frame can have together."""
 
 Chunk = bytes | bytearray | memoryview
-"""A part of the write buffer: a whole reply, or the body of a large reply. The envelope and frame
-head of a large reply are the chunk before it. A memoryview is the rest of a partly sent chunk. A
-bytearray holds protocol data, such as the greeting or a PONG, and no reply."""
+"""One item of the write buffer. Its type tells what it holds:
+
+- ``bytes`` is a whole reply. A large reply takes two items: its envelope and head, then its body.
+- A ``memoryview`` is the rest of an item that was partly sent.
+- A ``bytearray`` is not a reply, but data of the protocol, such as the greeting or a PONG.
+"""
 
 
 class ClientConnection:
@@ -66,13 +76,17 @@ class ClientConnection:
         client has to read before more requests are read from it."""
         self.id = id
         self.is_known_to_core = False
-        """Set by the frontend: the core knows of this client."""
+        """True once the scheduling core may have heard of this client, and so must be told when the
+        client leaves. The frontend sets this at the client's first message."""
         self.has_ended = False
-        """The client has disconnected or sent invalid data."""
+        """True once the client has disconnected or sent invalid data."""
         self.refusal: WireError | None = None
-        """Why the client cannot work here: its kind of socket, or a frame that is too large."""
+        """The error for which the balancer has refused this client, kept for the log: a failed
+        handshake, as with the wrong kind of socket, or a frame that is too large. Otherwise
+        None."""
         self.is_write_blocked = False
-        """The socket's send buffer is full. Call ``flush`` when the socket is writable."""
+        """True while the socket's send buffer is full. Call ``flush`` when the socket is
+        writable."""
         self.read_bytes = 0
         """Number of bytes that the last ``receive`` read from the socket."""
         self._socket = accepted
@@ -82,10 +96,12 @@ class ClientConnection:
         self._unsent: list[Chunk] = []
         self._unsent_bytes = 0
         self._last_sent = b""
-        """The chunk sent just before the unsent ones, if it may be the frame head of an unsent
-        body."""
+        """The chunk that was sent last, if it is short enough to be the envelope and head of a
+        large reply. ``take_unsent`` needs these if the connection ends before the body is sent."""
         self._last_read_at = 0.0
-        """When the client last read from a full send buffer, or when the buffer became full."""
+        """When the client was last seen to read: the time at which a full send buffer last took
+        more bytes, or else at which it became full. It tells a slow client from one that has
+        stopped."""
         self._send_protocol_bytes()
 
     def fileno(self) -> int:
@@ -103,7 +119,8 @@ class ClientConnection:
 
     @property
     def has_short_heads(self) -> bool:
-        """Return True if the client uses the frame headers of ZeroMQ protocol 2 or 3, not 1."""
+        """Return True if the client encodes frame heads as in version 2 or 3 of ZeroMQ's protocol,
+        and False for version 1."""
         return self._peer.framing.has_short_heads
 
     @property
@@ -131,7 +148,9 @@ class ClientConnection:
         except WireError as error:
             if isinstance(error, FrameTooLarge) or not self.is_greeted:
                 self.refusal = error
-                self._send_protocol_bytes()  # then libzmq does not connect again
+                # Send the client what the protocol has to say about the error. Its libzmq then does
+                # not connect again.
+                self._send_protocol_bytes()
             self.has_ended = True
             return []
         if peer.to_send:
@@ -139,8 +158,8 @@ class ClientConnection:
         return messages
 
     def _chunk_bytes(self, missing_bytes: int) -> int:
-        """Return how many bytes of a client's large message to read at once. Of one that is
-        discarded, read little at a time, so that other clients do not wait for it."""
+        """Return how many bytes of a large frame to read at once. A frame that is too large is
+        discarded. It is read in small pieces, so that other clients do not have to wait for it."""
         return min(missing_bytes, READ_BYTES if self._peer.is_skipping else READ_LARGE_BYTES)
 
     def _read(self, most_bytes: int) -> bytes | None:
@@ -175,8 +194,8 @@ class ClientConnection:
         return True
 
     def has_room_for(self, body: bytes) -> bool:
-        """Return True if the reply can be kept until the client reads it. Small replies always
-        can."""
+        """Return True if there is room to keep this reply until the client reads it. There is
+        always room for a small reply."""
         size_bytes = self._unsent_bytes
         if len(body) <= SMALL_ANSWER_BYTES or size_bytes < UNREAD_BYTES_MAX:
             return True
@@ -190,8 +209,8 @@ class ClientConnection:
         return self.is_write_blocked and len(self._unsent) >= self._unread_max
 
     def _send_protocol_bytes(self) -> None:
-        """Send protocol data, such as the greeting or a PONG. Drop it while the client does not
-        read."""
+        """Send the pending data of the protocol, such as the greeting or a PONG. If the socket's
+        send buffer is full, the data is dropped instead."""
         if not self.is_write_blocked:
             self._append(bytearray(self._peer.to_send))
             self.flush()
@@ -262,7 +281,8 @@ class ClientConnection:
         answers, rest = [], iter(chunks)
         for chunk in filter(None, rest):
             at, head = _find_last_head(chunk, framing)
-            body = chunk[head.start :] or next(rest)  # a large body is a chunk of its own
+            # If the chunk ends with the head, the reply is large, and its body is the next chunk.
+            body = chunk[head.start :] or next(rest)
             answers.append((chunk[:at], body))
         return answers
 
@@ -279,7 +299,8 @@ class ClientConnection:
 
     def close(self) -> None:
         self._socket.close()
-        self._unsent, self._last_sent = [], b""  # other objects may refer to this one for longer
+        # Free the buffers now, because open requests may still refer to this connection.
+        self._unsent, self._last_sent = [], b""
 
 
 def _complete_chunk(chunk: Chunk) -> bytes:

@@ -8,7 +8,9 @@ from time import monotonic
 from balancer.wire.zmtp.zmtp_handshake import Peer
 
 CHECK_INTERVAL_S = 0.1
-"""The unit of a PING's time to live. All clients share one timer, so many PINGs cost no memory."""
+"""How often the clients' time limits are checked. A heartbeat (PING) states its limit in tenths of
+a second, so checking more often would gain nothing. All clients share one timer, so a client cannot
+use up memory by sending many PINGs."""
 
 
 class ClientHeartbeats:
@@ -18,6 +20,8 @@ class ClientHeartbeats:
     def __init__(self, after: Callable[[float, Callable[[], None]], None]) -> None:
         self._after = after
         self._due: dict[socket.socket, tuple[Peer, float]] = {}
+        """For each client that has set a time limit: the state of its protocol, and the time by
+        which it must send more data."""
 
     def expect(self, client: socket.socket, peer: Peer, within_s: float) -> None:
         """Set a time limit for the client's next data. Its connection is ended if none arrives
@@ -39,8 +43,9 @@ class ClientHeartbeats:
 
 
 def _end_unless_readable(client: socket.socket) -> None:
-    """Disconnect a silent client, unless it has sent data that is still unread: then the balancer
-    is late, not the client. The socket is only shut down, and its next read closes it."""
+    """Disconnect a client whose time limit has passed, unless unread data is waiting in its socket:
+    then the client was in time, and the balancer is late. The socket is only shut down here. The
+    next read sees the end of the connection, and closes it."""
     with suppress(OSError):
         try:
             client.recv(1, socket.MSG_PEEK)

@@ -1,8 +1,12 @@
 """Handle client messages meant for the balancer itself: greeting, cancel, stream control.
 
-All of these are hellos, some with a further field. A balancer that does not know the field only
-answers the hello. So no such message reaches a worker of an older cluster, and other requests need
-no field for it.
+A *hello* is a message whose header has ``hello: true``. By itself it is a greeting, which the
+balancer answers with the cluster's id and limits. Every other control message is a hello with one
+more field, such as ``cancel`` or ``next``.
+
+This design has two benefits. An older balancer that does not know the field just answers the hello,
+and does not pass the message to a worker as a request. And for an ordinary request, the balancer
+has only one field to check.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -39,8 +43,8 @@ class ControlMessages:
         """Create the handler of control messages. It answers a client's greeting with
         ``cluster_run_id``, and adds requests for streamed results to ``open_requests``."""
         self.events: list[Event] = []
-        """The events of messages that are answered at once, such as a cancellation. The caller
-        takes them."""
+        """The events for the core from messages that the balancer also answers at once, such as a
+        cancellation. The caller of ``handle`` takes them and clears the list."""
         self.is_ready: Callable[[], bool] = lambda: True
         self._cluster_run_id = cluster_run_id
         self._open_requests = open_requests
@@ -80,7 +84,10 @@ class ControlMessages:
             found = _find_named(self._open_requests, hello)
             self.events += [RequestCancelled(one, stops_work) for one in found]
         is_ready = self.is_ready()
-        is_direct = len(frames) <= 4  # the connection of a proxy has requests of other clients
+        # More than four frames mean that the message has come through a proxy. A recall takes back
+        # all waiting requests of the connection, and behind a proxy these would include the
+        # requests of other clients.
+        is_direct = len(frames) <= 4
         if fields.get("recall") is True and is_direct and not is_ready:
             self.events.append(RequestsRecalled(hello.connection.id))
         told = limits.max_body_bytes, limits.deadline_s, is_ready

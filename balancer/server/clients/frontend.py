@@ -1,7 +1,7 @@
 """The balancer's side towards clients: messages become events, and actions become replies.
 
-The core decides what happens to a request, but sees neither its payload nor its socket. The
-frontend keeps both in ``open_requests`` until the request has ended::
+The *core*, the balancer's scheduler, decides what happens to a request, but sees neither its
+payload nor its socket. The frontend keeps both in ``open_requests`` until the request has ended::
 
     a client's message --read--> open_requests, and a RequestArrived for the core
 
@@ -20,8 +20,9 @@ The other jobs have their own files:
 - ``returning_clients.py`` gets each reply whose connection has ended. It keeps the reply if the
   client may reconnect.
 
-No ZeroMQ socket is used. libzmq would pass each message between threads, which costs twice as much
-as all other work here. It would also not tell which client sent a message or disconnected.
+Clients speak ZeroMQ's protocol, but the frontend uses plain sockets instead of libzmq. libzmq would
+pass each message between threads, which costs twice as much as all other work here. It would also
+not tell which client has sent a message or has disconnected.
 """
 
 import sys
@@ -58,7 +59,9 @@ from balancer.wire.zmtp.zmtp_frames import Message
 
 
 class Frontend:
-    """The open requests of all clients. The core's limits bound their number and size."""
+    """Reads clients' requests, keeps them while they are open, and sends their replies. It needs no
+    limit of its own for the open requests, because the core refuses those that exceed its
+    limits."""
 
     def __init__(
         self,
@@ -73,10 +76,13 @@ class Frontend:
         request_name: Callable[[int], str] = lambda _: "",
         boot: str = "",
     ) -> None:
-        """Prepare to accept clients; ``bind`` starts that. A client's greeting is answered with
-        ``cluster_run_id``. ``log_refusal`` gets a line about a client that was disconnected. An
-        error has its ``request_name``, which begins with ``boot``. ``ClientConnections`` explains
-        the other arguments."""
+        """Prepare to accept clients; ``bind`` starts that.
+
+        ``cluster_run_id`` is sent in the answer to a client's greeting. ``log_refusal`` gets a line
+        for the log about a client that was disconnected. ``request_name`` returns the name of a
+        request in the log, which error replies include. Each such name begins with ``boot``, the id
+        of this balancer process. ``ClientConnections`` explains the other arguments.
+        """
         self._boot = boot
         self._request_name = request_name
         self.limits = limits
@@ -84,20 +90,24 @@ class Frontend:
         self.open_requests: dict[RequestId, ClientRequest] = {}
         """Requests that are not answered yet, each with its connection and payload."""
         self.has_priorities = False
-        """Some client has sent an ordinary request with a priority other than the default."""
+        """True once any client has sent an ordinary request with a priority other than the default.
+        From then on, ``Transport`` reads waiting requests before it lets a freed worker take the
+        next."""
         self._request_ids = cast("Iterator[RequestId]", count(1))
 
-        # What the current ``read`` has found so far. Arrivals are kept apart to become one event,
-        # and departures to come last.
+        # These three lists collect what the current ``read`` finds. New requests have a list of
+        # their own, because several become one event. Disconnects have their own, because they must
+        # come after all other events.
         self._events: list[Event] = []
         self._arrivals: list[RequestArrived] = []
         self._departures: list[ClientGone] = []
 
         self._answers: deque[Answer] = deque()
-        """The workers' results that the next ``flush`` encodes."""
+        """The workers' results that are not encoded yet. The next ``flush`` encodes and sends
+        them."""
         self.answer = self._answers.append
-        """End a request with a worker's result. The result is encoded only in ``flush``, so that
-        the worker gets its next request first."""
+        """Call this with an ``Answer`` to end a request with a worker's result. It only queues the
+        result. Encoding is left to ``flush``, so that the worker gets its next request first."""
 
         self.recent = RecentRequests(self.open_requests)
         self.control = ControlMessages(cluster_run_id, self.open_requests, boot)
@@ -152,7 +162,9 @@ class Frontend:
         return events
 
     def _on_message(self, connection: ClientConnection, message: Message) -> None:
-        """Decode a client's message. Keep an ordinary request, and note its arrival."""
+        """Decode a client's message. Keep an ordinary request in ``open_requests``, and add it to
+        the arrivals for the core. Control messages and invalid messages are passed to other
+        methods."""
         frames, envelope = message
         decoded = client_request.decode_request(frames)
         if isinstance(decoded, client_request.Unreadable):
@@ -165,13 +177,16 @@ class Frontend:
             self.recent.keep(request, header.caller_id, payload)
         # This takes half the time of ClientRequest(…), which runs Python code.
         kept = tuple.__new__(ClientRequest, (connection, envelope, header, payload))
-        if header.hello:  # all control messages have this key
+        # Every control message, such as a cancellation, is marked as a hello.
+        if header.hello:
             self._on_control_message(request, kept, frames)
             return
         self.open_requests[request] = kept
         if header.priority != client_request.NO_HEADER.priority:
             self.has_priorities = True
-        arrival = RequestArrived(  # keyword arguments would double the cost of this call
+        # The arguments are positional, because keywords would double the cost of this call, which
+        # is made for every request.
+        arrival = RequestArrived(
             request,
             connection.id,
             len(payload),
@@ -202,7 +217,9 @@ class Frontend:
         elif event is not None:
             self._events.append(event)
         elif self.control.events:
-            # A cancellation may end earlier arrivals, and later ones may need the room.
+            # The core must see this event at its place among the arrivals. A cancellation may be
+            # for a request that has just arrived, and later requests may need the room that it
+            # frees in the queue.
             self._group_arrivals()
             self._events.extend(self.control.events)
             self.control.events.clear()
@@ -212,20 +229,24 @@ class Frontend:
     ) -> None:
         """Keep an invalid message as a request, so that the core refuses it."""
         if message is client_request.INTRODUCTION:
-            return  # it only announces a new client
+            # A socket with ZMQ_PROBE_ROUTER sends this empty message when it connects, and expects
+            # no reply.
+            return
         request = next(self._request_ids)
         connection.is_known_to_core = True
         header = client_request.Header(id=message.id)
         self.open_requests[request] = ClientRequest(connection, envelope, header, b"")
         if message.is_too_large:
-            # The payload was dropped unread. The core refuses any size above the limit.
+            # The payload was discarded while it was read. Report a size just above the limit, which
+            # makes the core refuse the request as too large.
             above_max_bytes = self.limits.max_body_bytes + 1
             self._arrivals.append(RequestArrived(request, connection.id, above_max_bytes))
         else:
             self._events.append(RequestUnreadable(request, connection.id, message.error))
 
     def _on_ended(self, connection: ClientConnection) -> None:
-        """Note a client's departure, unless it may reconnect: then its requests go on."""
+        """Handle a connection that has ended: tell the core that its client has left. A client with
+        a ZeroMQ identity may reconnect, so the core is not told, and its requests go on."""
         resend_until = self.limits.deadline(monotonic(), None)
         may_return = self._returning.remove_connection(connection, resend_until)
         if connection.is_known_to_core and not may_return:
@@ -255,7 +276,8 @@ class Frontend:
             )
         self._queue_reply(connection, envelope, body, self._wanted_until(action.arrived_at, header))
 
-    # ``answer`` is the third ending. It is set in ``__init__``, which saves a call for each reply.
+    # The third way to end a request is ``answer``. It is not a method, but an attribute that
+    # ``__init__`` sets to the queue's ``append``, which saves a Python call for each reply.
 
     def forget(self, action: Forget) -> None:
         """End a request without a reply."""
@@ -264,7 +286,9 @@ class Frontend:
     def flush(self) -> None:
         """Encode the workers' results, and send all replies queued since the last call."""
         to_flush = self.connections.to_flush
-        while self._answers:  # drop each result once it is encoded, because it may be large
+        # Take the results out one by one, so that each is freed as soon as it is encoded. Results
+        # may be large.
+        while self._answers:
             action = self._answers.popleft()
             connection, envelope, header, _ = self.open_requests.pop(action.request)
             slot = action.worker.slot
@@ -275,7 +299,9 @@ class Frontend:
             if connection.queue_reply(envelope, body):  # as in _queue_reply
                 to_flush[connection] = None
                 continue
-            if not connection.has_ended:  # too much is unread: a short error replaces the result
+            # The reply was not queued. If the client is still connected, it has too many unread
+            # bytes, so it gets a short error in place of the result.
+            if not connection.has_ended:
                 body = reply_encoding.encode_unread(slot, action.attempts, header.id)
             ends_at = self._wanted_until(action.arrived_at, header)
             self._queue_reply(connection, envelope, body, ends_at)
@@ -283,13 +309,16 @@ class Frontend:
             self.connections.flush()
 
     def _wanted_until(self, arrived_at: float, header: client_request.Header) -> float:
-        """Return how long to keep a reply for a client that may reconnect."""
+        """Return the time until which a reply is kept for a client that may reconnect: the deadline
+        of its request. The timeout of a ``map`` item does not begin at its arrival, so for an item
+        it is counted from now."""
         since = arrived_at if header.item_of is None else monotonic()
         return self.limits.deadline(since, header.timeout_s)
 
     def _name_for(self, request: RequestId, header: client_request.Header) -> str:
-        """Return the id for an error reply. A later message of a stream gets none, because the log
-        knows a stream by its first."""
+        """Return the request's name to put into an error reply, so that the user can find it in the
+        log. For a later message of a stream, return an empty text: the log knows a stream only by
+        the name of its first request."""
         return "" if header.hello and not header.begins_stream else self._request_name(request)
 
     def _queue_reply(

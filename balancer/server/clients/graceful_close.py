@@ -36,16 +36,19 @@ def drain_connections(connections: Iterable[ClientConnection], linger_s: float) 
 
 
 def _has_delivered(connection: ClientConnection) -> bool:
-    """Return True if all bytes sent to a client have left the send queue. Needs Linux."""
+    """Return True if everything that was written for this client has left the kernel's send queue.
+    Only Linux can tell; elsewhere the result is False."""
     try:
         queued = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
     except OSError:
         return False
-    # TCP counts the end of the stream as a byte.
+    # One byte may remain, because TCP counts the end of the stream (FIN) as a byte.
     return not connection.is_write_blocked and int.from_bytes(queued, sys.byteorder) <= 1
 
 
 def _drain(connection: ClientConnection, selector: selectors.BaseSelector) -> None:
+    """Send more of a connection's replies and drop its input. Stop watching it once it has
+    ended."""
     if connection.is_write_blocked:
         connection.flush()
         if not connection.is_write_blocked:

@@ -1,4 +1,4 @@
-"""Keep what logs and traces show of a request after its message is gone."""
+"""Keep the details of a request that logs and traces still need after it has been answered."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -8,12 +8,14 @@ from balancer.wire.http_messages import METHOD_AND_PATH_BYTES, method_and_path_o
 from balancer.wire.request_names import suffix_for
 
 ENDED_KEPT = 4096
-"""More than there are traces of successful requests."""
+"""For how many of the latest requests the details are kept, even if they have ended. The number is
+larger than that of the stored traces of successful requests, which look their details up here."""
 
 
 class RecentRequests:
-    """The callers' ids, and the first bytes of HTTP requests, of open and recently ended
-    requests."""
+    """Keeps two details of open and recently ended requests: the id that the caller has given the
+    request, and the first bytes of its payload, which hold the method and path of an HTTP
+    request."""
 
     def __init__(self, open_requests: Mapping[Any, object]) -> None:
         self._open_requests = open_requests
@@ -29,7 +31,8 @@ class RecentRequests:
                     del self._kept[old]
 
     def name_suffix(self, request: int) -> str:
-        """Return what follows the balancer's own id in the name of a request."""
+        """Return the part of a request's name that comes from its caller's id, such as
+        ``@order-4711``. Return an empty text if the caller gave no id."""
         return self._kept[request][0] if request in self._kept else ""
 
     def method_and_path(self, request: int) -> str:

@@ -11,7 +11,8 @@ from balancer.wire.encoding import WireError
 class RefusalLog:
     """Logs why clients were disconnected: a wrong kind of socket, or a frame that is too large.
 
-    Each cause gets one line a minute, because anyone who reaches the port can cause it.
+    Each cause is logged at most once a minute. Otherwise anyone who can reach the port could flood
+    the log.
     """
 
     def __init__(self, write: Callable[[str], None]) -> None:

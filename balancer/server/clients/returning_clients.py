@@ -1,9 +1,11 @@
 """Keep replies for clients with an identity (ZMQ_IDENTITY) until they reconnect.
 
-A ROUTER socket sends a reply to the connection that has the identity at that time, and so does this
-module. For the core, all successive connections with one identity are the same client. Two
-simultaneous connections with one identity are two clients. Each gets only its own replies, and none
-are kept for it.
+A ZeroMQ ROUTER socket sends a reply to whichever connection has the client's identity at that time,
+and this module does the same. For the balancer's scheduler (the *core*), connections that follow
+each other with the same identity are one client.
+
+Two connections that have the same identity at the same time are two clients. Each gets only its own
+replies, and no replies are kept for either after it has disconnected.
 """
 
 import select
@@ -16,16 +18,17 @@ from balancer.server.clients.client_connection import SMALL_ANSWER_BYTES, Client
 from balancer.wire import reply_encoding
 
 AWAY_BYTES_MAX = 128 * 1024 * 1024
-"""Most reply bytes kept for all disconnected clients together. Small replies are kept in any
-case."""
+"""The most bytes of replies that are kept for all disconnected clients together. Beyond this, a
+short error is kept in place of each reply that is not small."""
 AWAY_ANSWERS_MAX = 65_536
 CHECK_INTERVAL_S = 1.0
 """Interval at which disconnected clients are checked for expired replies."""
 _HUNG_UP = getattr(select, "POLLRDHUP", 0) | select.POLLHUP | select.POLLERR
 
 Identity = tuple[bool, bytes]
-"""True if the client speaks ZMTP 2 or 3, which determines how its envelopes are encoded, and the
-client's identity."""
+"""The key by which a returning client is recognised: a flag and its ZeroMQ identity. The flag is
+True for version 2 or 3 of ZeroMQ's protocol. It is part of the key because version 1 encodes the
+routing frames differently, so kept replies suit only one kind of connection."""
 KeptReply = tuple[float, bytes, bytes]
 """A kept reply: when it expires, its envelope and its body."""
 
@@ -39,7 +42,7 @@ class IdentifiedClient:
         self.key = key
         self.id = connection.id
         self.connection: ClientConnection | None = connection
-        """None while the client is disconnected."""
+        """The client's current connection, or None while it is disconnected."""
         self.answers: deque[KeptReply] = deque()
         """Replies to send when the client reconnects."""
 
@@ -65,12 +68,12 @@ class ReturningClients:
         self._connections_by_identity: dict[Identity, list[ClientConnection]] = {}
         """Open connections by identity."""
         self._clients: dict[Identity, IdentifiedClient] = {}
-        """Clients that will get their replies even if they disconnect first."""
+        """The clients that will get their replies even if they disconnect first, by identity."""
         self._by_id: dict[ClientId, IdentifiedClient] = {}
-        """The same clients by their id in the core."""
+        """The clients with an identity, by the id under which the core knows them."""
         self._kept = 0
         self._kept_bytes = 0
-        """Number and total size of the kept replies."""
+        """The number and the total size of the replies that are kept for disconnected clients."""
         self._is_check_scheduled = False
         self.lost = 0
         """Number of replies that could not be delivered to any client."""
@@ -88,7 +91,8 @@ class ReturningClients:
             connection.id = client.id
             connection.is_known_to_core = True
             client.connection = connection
-            # Wait for the next turn, because the rest of the greeting has to be sent first.
+            # Send the kept replies in the next iteration of the main loop, because the rest of the
+            # handshake has to be sent first.
             self._after(0.0, lambda: self._send_kept(client))
         else:
             self._clients[key] = self._by_id[connection.id] = IdentifiedClient(key, connection)
@@ -108,7 +112,9 @@ class ReturningClients:
         if client is None:
             return False
         if client.connection is connection:
-            if self._clients.get(key) is not client:  # another client uses the same identity
+            # Another client has used the same identity at the same time, so a new connection could
+            # belong to either. Keep nothing.
+            if self._clients.get(key) is not client:
                 self._forget(client)
                 return False
             client.connection = None
@@ -184,7 +190,8 @@ class ReturningClients:
         for client in [one for one in self._by_id.values() if one.connection is None]:
             for _ in range(len(client.answers)):
                 ends_at, envelope, body = self._take(client)
-                self._keep(client, envelope, body, ends_at)  # unless it has expired
+                # Put the reply back. ``_keep`` drops it if it has expired.
+                self._keep(client, envelope, body, ends_at)
             if client.answers or client.id in have_open:
                 self._schedule_check()
             else:

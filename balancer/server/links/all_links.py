@@ -1,4 +1,8 @@
-"""Open, poll and close the balancer's connections to all workers, and send them requests."""
+"""Open, poll and close the balancer's connections to all workers, and send them requests.
+
+A *link* is the connection to one worker process. A worker that runs several requests at once has a
+*lane* for each of them, and all its lanes share one link.
+"""
 
 import math
 import selectors
@@ -35,8 +39,9 @@ from balancer.wire.trace_context import Trace
 from balancer.wire.zmtp.kill_order import encode_order
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
-"""Shorter than ``revive_grace``, because descriptors may run out while all workers are being
-connected."""
+"""How long to wait before connecting to a worker again, if the balancer had no file descriptor
+left. The pause is shorter than ``revive_grace``, the time that a request waits for a worker to come
+back, because descriptors may run out while all workers are being connected."""
 EXIT_GRACE_S = 0.05
 """How long a worker's connection may stay open after its process exited, so that its last reply can
 be read. If it stays open longer, a child process of the worker still holds it."""
@@ -57,12 +62,17 @@ class Links:
         after: Callable[[float, Callable[[], None]], None],
         is_open: Callable[[RequestId], bool],
     ) -> None:
-        """``is_open`` tells whether the client of a request still waits."""
+        """Start without any link. ``is_open`` returns True if the client of a request still waits
+        for its answer."""
         self._is_request_open = is_open
         self.ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False
+        """Returns True if a worker with lanes is to stop, so that its streams must end now."""
         self.try_timeout_s: Callable[[WorkerId], float] = lambda worker: math.inf
+        """Returns the time limit of one attempt in a worker's pool."""
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
+        """Returns the tracing data to send with a new worker's first ping, if there is any."""
         self.open: dict[WorkerId, Link] = {}
+        """The open links, by the id of their worker process."""
         self.endpoints = Endpoints(self.dial, self._is_linked, selector, emit, after)
         self._pools_keeping_empty: set[str] = set()
         self._context = context
@@ -71,10 +81,11 @@ class Links:
         self._emit = emit
         self._after = after
         self._readable: list[Link] = []
-        """Links with a readable descriptor."""
+        """The links on whose descriptors a reply may have arrived since ``take_readable``."""
         self.needs_check: dict[Link, None] = {}
-        """Links that may have more events than a reply, which no descriptor will report. Used as an
-        ordered set."""
+        """The links that ``check_links`` must read before the main loop sleeps, because they may
+        have events, such as a disconnect, that no descriptor will signal again. The dict serves as
+        an ordered set."""
 
     def keep_empty_in(self, pools: set[str]) -> None:
         """Set the pools in which a result of None or "" is an answer (``--on-empty answer``)."""
@@ -100,7 +111,8 @@ class Links:
     def read_reply(self, link: Link) -> Event | None:
         """Return the reply that has arrived on a worker's connection, or None. Other events, such
         as a disconnect, are left to ``check_links``."""
-        if self.open.get(link.worker) is not link:  # closed since it became readable
+        # The link may have been closed since its descriptor became readable.
+        if self.open.get(link.worker) is not link:
             return None
         event = link.read_reply()
         if event is None:
@@ -108,9 +120,13 @@ class Links:
         return event
 
     def check_links(self) -> Iterator[Event]:
-        """Yield the state changes of the worker connections in ``needs_check``: connected, ready,
-        lost. A lost one is closed only just before its WorkerLost event is yielded. Until then it
-        refuses new requests, and that event reports them as undelivered."""
+        """Read the links in ``needs_check``, and yield their events: a worker has replied,
+        connected, become ready or been lost.
+
+        A lost link stays open until just before its WorkerLost event is yielded. If the core gives
+        the worker a request before then, the link refuses to send it, and the event reports the
+        request as undelivered.
+        """
         needs_check = self.needs_check
         self.needs_check = {}
         for link in needs_check:
@@ -127,7 +143,9 @@ class Links:
                     return
             yield event
             if not self._is_open(link):
-                return  # lost, or released because of this event
+                # The link is closed: either the worker is lost, or the core has reacted to this
+                # event by disconnecting from it.
+                return
         stream = link.take_closed_stream() if isinstance(link, StreamLink) else None
         if stream is not None:
             self._selector.unregister(stream)
@@ -136,7 +154,7 @@ class Links:
     def _is_open(self, link: Link) -> bool:
         return self.open.get(link.worker) is link
 
-    # --- tasks ------------------------------------------------------------------------------------
+    # --- requests ---------------------------------------------------------------------------------
 
     def forward(
         self, action: Forward, name: str, payload: Blob, route: str | None, trace: Trace | None
@@ -174,12 +192,15 @@ class Links:
             self._report_undelivered(action.worker, link)
 
     def ask_idle(self, action: AskIdle) -> None:
-        """Ask an idle worker for its background work. IdleAnswered follows, or WorkerLost."""
+        """Ask an idle worker whether it has background work, such as running threads. The event
+        IdleAnswered follows, or WorkerLost."""
         link = self.open.get(action.worker)
         if link is None or not link.ask_idle():
             self._report_undelivered(action.worker, link)
         else:
-            self.needs_check[link] = None  # as a link with lanes needs after each send
+            # A link with lanes must be read after each send, which may have consumed the signal
+            # that a reply has arrived.
+            self.needs_check[link] = None
 
     def cancel(self, action: Cancel) -> None:
         """Tell a worker to cancel the request in one of its lanes."""
@@ -188,7 +209,11 @@ class Links:
             link.cancel(action)
 
     def _link_of_lane(self, lane: WorkerId) -> LaneLink | None:
-        """Return the link of a lane's process, and have it read, as it needs after each send."""
+        """Return the link to the worker process that has this lane, or None.
+
+        The caller is about to send on the link, which may consume the signal that a reply has
+        arrived in another lane. So the link is also put into ``needs_check``.
+        """
         link = self.open.get(WorkerId(lane.slot, lane.incarnation))
         if not isinstance(link, LaneLink):
             return None
@@ -211,8 +236,10 @@ class Links:
             self.needs_check[link] = None
 
     def watch(self, worker: WorkerId, size_bytes: int) -> None:
-        """Check a worker's connection before a request is sent, so that a request for a dead worker
-        counts as undelivered. One that goes over the Unix socket needs no check."""
+        """Check a worker's connection before a request is sent to it. If the worker is already
+        dead, the request then counts as undelivered, and not as one that may have run. A request
+        that goes over the Unix socket needs no check, because that socket tells whether it was
+        read."""
         link = self.open.get(worker) or self._link_of_lane(worker)
         if link is not None and not (isinstance(link, StreamLink) and link.streams(size_bytes)):
             link.watch()
@@ -251,7 +278,8 @@ class Links:
             assert self.endpoints.key is not None
             return KeyedLink(self._context, target, self._max_body_bytes, self.endpoints.key)
         if target.stream_path:
-            # Without the Unix stream, ZeroMQ carries everything and shows the worker's death.
+            # The worker's Unix socket is only a faster way for small requests. If connecting to it
+            # fails, use a plain link: ZeroMQ can carry everything, and shows the worker's death.
             with suppress(OSError):
                 return StreamLink(self._context, target, self._max_body_bytes)
         return Link(self._context, target, self._max_body_bytes)
@@ -267,14 +295,15 @@ class Links:
     # --- closing ----------------------------------------------------------------------------------
 
     def record_over_memory(self, worker: WorkerId) -> None:
-        """Record why a worker's connection is about to close."""
+        """Record that the launcher is about to kill this worker because it has passed its memory
+        limit, so that the loss of its connection is reported with that cause."""
         link = self.open.get(worker)
         if link is not None:
             link.is_over_memory = True
 
     def record_exit(self, worker: WorkerId, cause: str) -> None:
-        """Record that a worker's process exited. If its connection does not end by itself soon,
-        close it."""
+        """Record that a worker's process has exited. If its connection is still open after
+        EXIT_GRACE_S, treat the connection as lost."""
 
         def give_up() -> None:
             link = self.open.get(worker)
@@ -285,8 +314,8 @@ class Links:
         self._after(EXIT_GRACE_S, give_up)
 
     def kill(self, action: Kill) -> None:
-        """Disconnect from a remote worker, and order its supervisor to kill it. Other workers are
-        left to the launcher."""
+        """Disconnect from a remote worker, and order the supervisor on its machine to kill it. Do
+        nothing for a worker without such a supervisor: the launcher kills its own workers."""
         link = self.open.get(action.worker)
         if link is not None and link.target.kill_token:
             self._close(link)
@@ -295,6 +324,8 @@ class Links:
             self._order_kill(link.target.address, order, KILL_ORDER_TRIES)
 
     def _order_kill(self, address: str, order: bytes, tries_left: int) -> None:
+        """Send a kill order on a connection of its own, and repeat it if that connection fails."""
+
         def on_result(result: object) -> None:
             if isinstance(result, str) and tries_left > 1:
                 self._after(
@@ -304,8 +335,8 @@ class Links:
         Diagnosis(self._selector, self._after, on_result, has_key=True, order=order).start(address)
 
     def release(self, action: Released) -> None:
-        """Close the connection to a worker that will get no further request. One that is to
-        restart gets the order, and closes the connection itself."""
+        """Close the connection to a worker that will get no further request. A remote worker that
+        is to be restarted gets the order to restart instead, and closes the connection itself."""
         link = self.open.get(action.worker)
         if link is not None and link.restarts_at_release:
             link.send_order(Order(must_restart=True))

@@ -1,4 +1,9 @@
-"""Connect to workers that the launcher does not start, and reconnect with backoff."""
+"""Connect to workers that the launcher does not start, and reconnect with backoff.
+
+An *endpoint* is the configured address of such a worker, and a *slot* is the worker's name in its
+pool. Connecting takes three steps: resolve the host name, examine the worker with a short test
+connection (the *diagnosis*), and open the real connection (the *link*).
+"""
 
 import random
 import selectors
@@ -31,23 +36,30 @@ class Endpoint:
     slot: str
     address: str
     probe: bool
+    """True if the worker must answer a ping before it gets requests."""
     follows_another: bool
-    """The slot had another address before."""
+    """True if this address has replaced another address of the same slot. The worker at the old
+    address keeps serving until this one is ready."""
     failures: int = 0
+    """How often connecting has failed, or the link has closed, since the worker was last ready.
+    Each failure doubles the pause before the next connection."""
     worker: WorkerId | None = None
-    """The worker id of the latest link."""
+    """The id that the worker got for the latest connection. Each connection has a new id."""
     diagnosis: Diagnosis | None = None
-    """The latest examination of the address. One precedes each link."""
+    """The latest test connection to the address. Such a test comes before each link is opened."""
     problem: str = ""
     """Why the latest connection failed or ended; empty once the worker is ready."""
     throttle: LogThrottle = field(default_factory=LogThrottle)
-    """Limits the log of the problems since the worker was last ready."""
+    """Keeps the same problem from being logged more than once a minute. It is reset when the worker
+    becomes ready."""
     numeric_address: str = ""
-    """The address of the latest connection, without a host name."""
+    """The address of the latest connection, with an IP address in place of a host name."""
     failed_diagnoses: int = 0
-    """Chooses among the addresses of a host name."""
+    """How many test connections have failed. If the host name has several IP addresses, this number
+    selects one, so that each failure moves on to the next address."""
     capabilities: Capabilities = CURRENT
     untried_secrets: list[bytes] = field(default_factory=list)
+    """The secrets of the key file that are left to try if the worker refuses the current one."""
 
 
 class Endpoints:
@@ -113,7 +125,9 @@ class Endpoints:
         if endpoint is None or endpoint.worker != loss.worker or endpoint.problem == loss.cause:
             return False
         if loss.undelivered and endpoint.problem:
-            return False  # a task that was not sent reports the same loss a second time
+            # When a request cannot be sent, the loss of its worker is reported a second time. Keep
+            # the cause from the first report.
+            return False
         endpoint.problem = loss.cause
         return endpoint.throttle.allows(loss.cause, monotonic())
 
@@ -157,8 +171,8 @@ class Endpoints:
             return
         endpoint.numeric_address = addresses[endpoint.failed_diagnoses % len(addresses)]
         if self._is_linked(endpoint.numeric_address):
-            # The address is still linked under another slot that is being removed. Two links to one
-            # worker could give it two requests at once, so try again later.
+            # Another slot, which is being removed, is still connected to this address. Two links to
+            # one worker could give it two requests at once, so try again later.
             self._after(REDIAL_FIRST_S, lambda: self._redial(endpoint))
             return
         key = self.key if endpoint.address.startswith("tcp://") else None
@@ -170,7 +184,9 @@ class Endpoints:
         self, endpoint: Endpoint, key: KeySettings | None, result: Capabilities | str
     ) -> None:
         if self._is_linked(endpoint.numeric_address):
-            self._redial(endpoint)  # another slot has connected in the meantime
+            # Another slot has connected to this address during the test connection. Start again,
+            # which waits until that link has closed.
+            self._redial(endpoint)
             return
         if not isinstance(result, str) and result.cannot_start:
             result = LossCause.CANNOT_START
@@ -192,7 +208,8 @@ class Endpoints:
             must_ping=endpoint.probe or endpoint.capabilities.has_lanes,
             beside_older=endpoint.follows_another,
             capabilities=endpoint.capabilities,
-            # The last secret comes first, because a link with it outlasts the change of the key.
+            # While a key is being changed, the key file has the old secret and the new one. Try the
+            # last secret of the file first, because a link that uses it outlasts the change.
             secret=endpoint.untried_secrets.pop() if endpoint.untried_secrets else None,
             configured_address=endpoint.address,
             kill_token=new_token() if endpoint.capabilities.takes_kill_orders else b"",
@@ -206,6 +223,7 @@ class Endpoints:
         self.on_link_closed(worker)
 
     def _new_worker(self, endpoint: Endpoint) -> WorkerId:
-        # Numbers are shared by all slots. A slot that is removed and added again thus gets new ids.
+        # All slots share one counter. So if a slot is removed and added again, its workers do not
+        # get ids that were used before.
         endpoint.worker = WorkerId(endpoint.slot, next(self._dials))
         return endpoint.worker

@@ -10,10 +10,10 @@ _LOOKUP_CHECK_S = 0.02
 
 
 class HostNames:
-    """Resolves host names in threads, one at a time for each name.
+    """Resolves host names in separate threads, with at most one lookup running for each name.
 
-    A lookup may take many seconds. In the main thread it would stop all requests. In libzmq's I/O
-    thread it would stop the messages and heartbeats of all workers.
+    A lookup may take many seconds. In the main thread it would stop all requests. Left to libzmq,
+    it would run in libzmq's I/O thread, and stop the messages and heartbeats of all workers.
     """
 
     def __init__(self, after: Callable[[float, Callable[[], None]], None]) -> None:

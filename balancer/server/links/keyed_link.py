@@ -1,4 +1,11 @@
-"""Connect to a worker with encryption, and disconnect without loss if its key is removed."""
+"""Connect to a remote worker with encryption, and disconnect if the key is removed.
+
+The *key file* holds the secrets that the balancer shares with its remote workers. A link that ends
+because its secret was removed from the file loses no request.
+
+Such a link also carries *orders* for the worker's supervisor, the process that restarts the worker.
+The REQ socket allows only one unanswered message, so orders and requests take turns.
+"""
 
 from collections.abc import Sequence
 from time import monotonic
@@ -26,14 +33,16 @@ class KeySettings:
 
     def __init__(self, path: str) -> None:
         self.problem = ""
-        """Why the key file has never been read."""
+        """Why the latest failed read of the key file has failed. It is shown if the file has never
+        been read, so that there is no secret to connect with."""
         self._path = path
         self._secrets: tuple[bytes, ...] = ()
         self._read_again_at = 0.0
 
     def read_secrets(self) -> tuple[bytes, ...]:
-        """Return the secrets that the key file has now, or had last. The balancer must be able to
-        restart while the file is missing, so there may be none."""
+        """Read the key file and return its secrets. If it cannot be read, return the secrets of the
+        last successful read. The result is empty if there has been none: the balancer must be able
+        to restart while the file is missing."""
         self._read_again_at = monotonic() + KEY_CHECK_S
         try:
             self._secrets = read_secrets(self._path)
@@ -58,10 +67,13 @@ class KeyedLink(Link):
         super().__init__(context, target, max_body_bytes)
         self._settings = settings
         self._order: Order | None = None
-        """The order that waits until the worker has answered."""
+        """An order for the supervisor that is not sent yet, because the worker must first answer
+        the previous message."""
         self._is_ordering = False
+        """True while an order has been sent and the worker has not answered it."""
         self._held: tuple[Sequence[Any], int] | None = None
-        """The message that waits for the answer to an order, and its number of requests."""
+        """A message that is held back until the worker has answered an order: its frames, and the
+        number of requests in it. None if there is no such message."""
 
     def send_order(self, order: Order) -> None:
         self._order = order
@@ -71,7 +83,9 @@ class KeyedLink(Link):
         if self._order is not None and not self._expected_replies:
             self._is_ordering = super().send(supervisor_messages.encode(self._order))
             self._order, self.is_used = None, False
-            self._was_undelivered = True  # the worker has no request
+            # An order is not a request. If the link is lost now, the core must learn that no
+            # request has reached the worker.
+            self._was_undelivered = True
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
         self._send_waiting_order()
@@ -82,6 +96,7 @@ class KeyedLink(Link):
         return self.loss_cause is None
 
     def _on_answer(self, frames: Sequence[Part]) -> None:
+        """Store the worker's answer to an order, and send the message that has waited for it."""
         self.answer = supervisor_messages.decode(Answer, frames)
         held, self._held, self._is_ordering, self._expected_replies = self._held, None, False, 0
         if held is None:

@@ -1,7 +1,12 @@
-"""The balancer's connection to a worker with lanes: one DEALER socket for all of them.
+"""The balancer's connection to a worker that runs several requests at once.
 
-A lane costs no descriptor. Each still has one request at a time, so a late reply cannot reach
-another request. The link also asks twice a second whether the worker's event loop runs.
+Such a worker (``--concurrency``) has *lanes*: numbered places for one request each. All lanes share
+one DEALER socket, and each message begins with the number of its lane, so a lane costs no file
+descriptor. Lane 0 is for messages about the whole process. A lane gets its next request only after
+its last reply, so a late reply cannot be taken for the answer to another request.
+
+The link also checks that the worker's event loop is running. At least twice a second it sends a
+*pulse*, a message that the event loop must send back.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -41,19 +46,24 @@ from balancer.wire.worker_reply import decode_pong
 PULSE_INTERVAL_S = 0.5
 PULSE_INTERVAL_MIN_S = 0.05
 PULSES_MISSED_MAX = 4
-"""After so many intervals without an answer, the loop counts as blocked. Intervals are counted, not
-seconds, so that a pause of the balancer counts as one."""
+"""After this many pulse intervals without an answer, the worker's event loop counts as blocked. The
+link counts intervals, not seconds, so that a long pause of the balancer itself counts as only one
+interval, and is not blamed on the worker."""
 _FRAMES_MAX = 5
-"""A lane, an empty frame, a header, a value, and one more to detect a message with too many."""
+"""The most frames that are kept of a worker's message: the lane's number, an empty frame, a header,
+a value, and one more to detect a message with too many."""
 _NOT_BEGUN = WorkerReply(Outcome.EXPIRED)
+"""The reply that tells the core that the handler has not begun the request."""
 _NO_BYTES = worker_messages.encode_bytes([])
-"""The chunk that keeps a silent response open."""
+"""A chunk without content. A worker sends it to keep an HTTP response open while the application
+writes nothing."""
 
 
 class LaneLink(Link):
     """A connection that carries the requests of all lanes of one worker process.
 
-    Any send may consume the wake-up for a reply of another lane. So call ``read`` after each.
+    A ZeroMQ socket signals new input only once, and a send in one lane may consume the signal for a
+    reply in another lane. So call ``read`` after each send.
     """
 
     def __init__(
@@ -63,21 +73,29 @@ class LaneLink(Link):
         self._key = key
         self._is_ready = False
         self._wants_ended = False
+        """True if the worker wants each pulse to list the lanes whose requests should end."""
         self._attempts: dict[int, Forward] = {}
-        """The latest request of each taken lane."""
+        """The latest attempt of each lane that has a request or an open stream, by lane number."""
         self._awaited: dict[int, WorkerId] = {}
-        """The lanes in which it is the worker's turn."""
+        """The lanes in which the worker owes the balancer a message, by lane number. A message in
+        any other lane is a protocol error."""
         self._cancelled: set[int] = set()
+        """The lanes whose request the worker was told to cancel, until their last reply arrives."""
         self._sized: set[int] = set()
-        """The lanes whose latest response has a known length."""
+        """The lanes whose latest HTTP response has a known length, and so is no endless stream."""
         self._undelivered: list[int] = []
+        """The lanes whose message could not be sent. The WorkerLost event lists them."""
         self._events: list[Event] = []
-        """Events that no message has caused."""
+        """The events that ``read`` has yet to yield. The link creates some of them by itself,
+        without a message from the worker."""
         self._pulses_missed: int | None = None
-        """None while no pulse waits for its answer."""
+        """For how many intervals the latest pulse has been without an answer. None if the worker
+        has answered it."""
         self._blocker = 0
+        """The lane whose request blocks the worker's event loop, as the worker reports it, or 0."""
         self._is_key_removed = False
         self._closing_cause: LossCause | None = None
+        """Why the worker has announced that it will stop, or None if it has not."""
 
     # --- to the worker ----------------------------------------------------------------------------
 
@@ -89,7 +107,8 @@ class LaneLink(Link):
         route: str | None = None,
         trace: Trace | None = None,
     ) -> bool:
-        """Send a request. A failure is reported by ``read``, with the other lanes of the link."""
+        """Send a request in its lane, and always return True. If sending fails, the next ``read``
+        reports that, in one WorkerLost event for all lanes of the link."""
         if self._key is not None and not self._key.has(self.target.secret):
             self._on_key_removed()
             self._events.append(ReplyArrived(attempt.worker, _NOT_BEGUN))
@@ -110,13 +129,15 @@ class LaneLink(Link):
         return True
 
     def cancel(self, action: Cancel) -> None:
-        """Tell the worker to cancel a request. From now on only its last reply counts."""
+        """Tell the worker to cancel the request in a lane. From now on, chunks in that lane are
+        ignored, and the link waits only for the request's last reply."""
         self._cancelled.add(action.worker.lane)
         order = lane_messages.CANCEL_UNNEEDED if action.is_unneeded else lane_messages.CANCEL_LATE
         self._send_in(action.worker, order)
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
-        """Send a message that concerns the whole process."""
+        """Send a message in lane 0, which is for the worker process as a whole. Return False if it
+        was certainly not delivered."""
         return self._offer(PROCESS, frames)
 
     def send_order(self, order: Order) -> None:
@@ -132,7 +153,8 @@ class LaneLink(Link):
             return False
         try:
             self._messages.send((lane, b"", *frames[:-1]), frames[-1])
-        except zmq.ZMQError:  # EAGAIN: no connection
+        # The send would block (EAGAIN), which means that there is no connection.
+        except zmq.ZMQError:
             self._lose(LossCause.ALREADY_DISCONNECTED)
             return False
         return True
@@ -140,7 +162,8 @@ class LaneLink(Link):
     # --- from the worker --------------------------------------------------------------------------
 
     def read_reply(self) -> Event | None:
-        """Return None, because ``read`` returns all replies that have arrived."""
+        """Return None. This link may have replies in several lanes at once, so they are all left to
+        ``read``."""
         return None
 
     def _replies(self) -> Iterator[Event]:
@@ -181,8 +204,12 @@ class LaneLink(Link):
         return self._reply_event(lane, frames)
 
     def _on_chunk_or_question(self, lane: WorkerId, frames: list[Part]) -> Event | None:
+        """Handle a message that does not end the lane's request: a chunk of a stream, or the
+        worker's question whether the client still waits. The question is answered here."""
         if lane.lane in self._cancelled:
-            return None  # it has crossed the order, and the last reply follows
+            # The worker sent this before it got the order to cancel. Ignore it, because the
+            # request's last reply will follow.
+            return None
         attempt = self._attempts.get(lane.lane)
         if frames[0] != _QUESTION or attempt is None:
             del self._awaited[lane.lane]
@@ -196,13 +223,19 @@ class LaneLink(Link):
         return None
 
     def _is_progress(self, chunk: ChunkArrived) -> bool:
-        """A worker whose key was removed must not be able to keep its link."""
+        """Return True if this chunk brings an HTTP response of known length closer to its end.
+
+        Progress gives the response more time when its worker is to stop. So nothing counts as
+        progress once the link's key was removed: such a worker must not be able to keep its link.
+        """
         is_sized = chunk.worker.lane in self._sized
         return is_sized and not self._is_key_removed and chunk.reply.value != _NO_BYTES
 
     def _on_pong(self, frames: list[Part]) -> Event | None:
         lanes = lane_messages.lanes_in_pong(frames)
-        if lanes == 1:  # another worker has taken the address since its handshake was examined
+        # The test connection found a worker with lanes, but this worker has none. So another worker
+        # has taken the address in the meantime.
+        if lanes == 1:
             self._lose(LossCause.HANDSHAKE_FAILED)
             return None
         self._is_ready = True
@@ -211,7 +244,8 @@ class LaneLink(Link):
         return WorkerReady(self.worker, task_timeouts_s=ready.task_timeouts_s, lanes=lanes)
 
     def _on_notice(self, frames: list[Part]) -> Event | None:
-        if self._is_asking_idle and len(frames) == 1:  # a notice has two frames
+        # The answer to ``ask_idle`` has one frame, whereas every other message in lane 0 has two.
+        if self._is_asking_idle and len(frames) == 1:
             return self._on_idle_answer(frames)
         notice = lane_messages.decode_notice(frames)
         if notice.op == "blocked":
@@ -232,7 +266,8 @@ class LaneLink(Link):
         return None
 
     def _on_key_removed(self) -> None:
-        """Take no new request, and end the link after those that the worker has."""
+        """Handle the removal of the link's secret from the key file: tell the core to give the
+        worker no new requests. The link ends when the worker has finished those that it has."""
         if not self._is_key_removed:
             self._is_key_removed = True
             self._events.append(WorkerClosing(self.worker))
@@ -254,8 +289,12 @@ class LaneLink(Link):
         on_change: Callable[[Link], None],
         try_timeout_s: Callable[[], float],
     ) -> None:
-        """Send a pulse, or count that the last one has no answer yet; and again after a pause.
-        ``on_change`` is called when ``read`` must follow."""
+        """Check that the worker's event loop runs, and schedule the next check with ``after``.
+
+        If the last pulse was answered, send a new one. Otherwise count one more interval without an
+        answer, and report the worker as blocked at PULSES_MISSED_MAX. ``on_change`` is called after
+        each check, and must see to it that ``read`` is called.
+        """
         if self._socket.closed or self.loss_cause is not None:
             return
         interval_s = _pulse_interval_s(try_timeout_s())
@@ -271,15 +310,17 @@ class LaneLink(Link):
         after(interval_s, lambda: self.watch_loop(after, on_change, try_timeout_s))
 
     def _ended_lanes(self) -> list[int]:
-        """Return the lanes whose clients have left, or all if their streams are to end."""
+        """Return the lanes whose requests should end because their clients have left. If the worker
+        is to stop and the time for its streams is over, return all lanes in use."""
         if self.ends_streams(self.worker, monotonic()):
             return [*self._attempts]
         return [lane for lane, one in self._attempts.items() if not self.is_open(one.request)]
 
 
 def _pulse_interval_s(try_timeout_s: float) -> float:
-    """Notice a block after half of ``try_timeout`` at the latest. Otherwise the requests that wait
-    for the loop would time out first, and be blamed for it."""
+    """Return the time between two pulses, short enough that a blocked event loop is noticed after
+    half of ``try_timeout``. Otherwise the requests that only wait for the blocked loop would time
+    out first, and would be blamed for the delay."""
     return max(PULSE_INTERVAL_MIN_S, min(PULSE_INTERVAL_S, try_timeout_s / 2 / PULSES_MISSED_MAX))
 
 

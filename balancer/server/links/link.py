@@ -1,7 +1,21 @@
 """The balancer's connection to one worker: send requests, read replies, detect its death.
 
-``unix_stream_link`` adds a Unix stream for our own workers, which carries all but large tasks.
-``lane_link`` is for workers that take several requests at once.
+This connection is called a *link*. It is a ZeroMQ REQ socket (see ``worker_socket.py``), and
+carries one request, or one batch of requests, at a time. A link goes through these steps:
+
+1. The socket connects. ``read`` yields WorkerConnected, and usually sends the worker a ping.
+2. The worker answers the ping. That is the event WorkerReady.
+3. ``send_request`` and ``read_reply`` alternate, for as long as the worker lives.
+4. The connection breaks. ``read`` yields WorkerLost, and the link is closed.
+
+The events go to the *core*, the part of the balancer that decides what happens to each request.
+Every worker process gets a new link, so a late reply can never be taken for the answer to a request
+that was sent to the process's successor.
+
+Three subclasses add to this. ``unix_stream_link.py`` sends small requests to local workers over a
+faster Unix socket. ``lane_link.py`` is for workers that run several requests at once, each in a
+*lane*. ``keyed_link.py`` is for encrypted connections to remote workers. A remote worker runs under
+a *supervisor*, a process on its machine that restarts it and takes *orders* from the balancer.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -49,10 +63,15 @@ _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
 _DECLINED = attrgetter("declined")
 
 _EXTRA_FRAMES = 2
-"""A header, and one frame more to detect a message with too many."""
+"""How many frames of a worker's message are kept beyond one for each request: a header, and one
+more to detect a message with too many."""
 _MEMORY_NOTICE = (zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.PROTOCOL_ERROR_ZMTP_UNEXPECTED_COMMAND)
-"""What libzmq reports when it gets a supervisor's ``kill_order.MEMORY_NOTICE``."""
+"""The monitor event which means that a remote worker was killed for using too much memory. Its
+supervisor sends unencrypted bytes (``kill_order.MEMORY_NOTICE``) on the encrypted connection, and
+libzmq reports them as this protocol error."""
 _STOP_NOTICE = (_MEMORY_NOTICE[0], zmq.PROTOCOL_ERROR_ZMTP_MALFORMED_COMMAND_MESSAGE)
+"""The monitor event which means that a remote worker has stopped normally. Its supervisor causes
+this protocol error on purpose, by sending ``kill_order.STOP_NOTICE``."""
 _OLD_SUPERVISOR = "its supervisor is of an earlier version, or of another program"
 
 
@@ -60,51 +79,66 @@ class Link:
     """The balancer's connection to one worker process. Once lost, it is closed and not reused."""
 
     def __init__(self, context: zmq.SyncContext, target: Target, max_body_bytes: int) -> None:
-        """Start to connect to the worker. Raise ZMQError if no descriptors are left."""
+        """Start to connect to the worker. Raise ZMQError if no file descriptors are left."""
         self.target = target
         self.worker = target.worker
         self.pool: str | None = None
         """The name of the worker's pool, once the core has accepted the worker."""
         self.keeps_empty = False
-        """True if None and empty texts are results in the worker's pool."""
+        """True if the worker's pool treats a result of None or "" as an answer (``--on-empty
+        answer``), and not as an empty reply that goes to the next worker."""
         self.attempt: Forward | None = None
-        """The latest single request that the worker got."""
+        """The latest request that was sent to the worker alone, not in a batch. It is kept because
+        the worker may ask whether the client of that request still waits."""
         self.is_open: Callable[[RequestId], bool] = lambda request: True
-        """Tells whether the client of a request still waits."""
+        """Returns True if the client of a request still waits for its answer."""
         self.ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False
+        """Returns True if a worker with lanes is to stop, so that its streams must end now."""
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
+        """Returns the tracing data to send with the first ping, if there is any."""
         self._has_asked = False
-        """The worker has asked about its request, so it has read it."""
+        """True if the worker's latest message was the question whether its client still waits. The
+        question proves that the worker has read its request, so the request must not be reported as
+        undelivered if our answer cannot be sent."""
         self._is_ours = target.is_ours
         self._max_body_bytes = max_body_bytes
         self.is_accepted = False
-        """True once the handshake has succeeded."""
+        """True once the ZeroMQ handshake with the worker has succeeded."""
         self._is_new = False
-        """The handshake has succeeded, but WorkerConnected was not emitted yet."""
+        """True if the worker has connected, but ``read`` has not yielded WorkerConnected yet."""
         self._is_pinging = False
-        """The worker has a ping of either kind to answer."""
+        """True while the worker has a ping to answer: either the first ping after connecting, or
+        the question of ``ask_idle``."""
         self._is_asking_idle = False
+        """True while the worker has the question of ``ask_idle`` to answer."""
         self._expected_replies = 0
-        """Number of requests that the worker has not answered yet. It is above 1 only for a
-        batch."""
+        """The number of requests that the worker has been sent and has not answered yet. It is
+        above 1 only for a batch."""
         self.loss_cause: LossCause | None = None
-        """Why the link is lost, or None."""
+        """Why the link is lost, or None while it can be used."""
         self.is_over_memory = False
-        """True if the worker is killed because it has passed its memory limit."""
+        """True if the worker is being killed because it has passed its memory limit."""
         self._is_supervised = bool(target.kill_token)
+        """True if the worker has a supervisor that kills it when the balancer orders that."""
         why = NO_SUPERVISOR if target.secret is None else _OLD_SUPERVISOR
         self.why_no_orders = "" if target.capabilities.takes_orders else why
+        """Why ``send_order`` cannot be used, as a text for the user. Empty if it can."""
         self.answer: Answer | None = None
-        """The worker's answer to the latest order."""
+        """The worker's answer to the latest order for its supervisor, or None before the first."""
         self.is_used = True
-        """False if the worker has certainly got no request since that order."""
+        """False if the worker has certainly got no request since the latest order for its
+        supervisor. It is then not asked again whether it has reached a limit, such as
+        ``max_requests``."""
         self.restarts_at_release = False
+        """True if the worker is to be ordered to restart once it has finished its requests."""
         self._was_undelivered = False
-        """The last task was certainly not delivered."""
+        """True if the latest message certainly did not reach the worker. The WorkerLost event
+        passes this on, so that the core knows that the request has not run there."""
         self._exit_cause: str | None = None
         """How the worker's process ended, once the launcher has reported it."""
         self.counts_bytes = worker_heartbeat.counts_bytes(target.address, target.capabilities)
-        """True if ``watch_silence`` detects a lost host."""
+        """True if the link watches the kernel's byte counters of its TCP connection, to detect a
+        frozen worker or a vanished host. ``watch_silence`` does that."""
         self._liveness: LivenessCheck | None = None
         self._socket, self._monitor = worker_socket.connect(context, target, max_body_bytes)
         self._messages = ZmqSocket(self._socket)
@@ -151,11 +185,12 @@ class Link:
         routes: Sequence[str | None] = (),
         traces: Sequence[Trace | None] = (),
     ) -> bool:
-        """Send several requests in one message. ``routes`` and ``traces`` are empty if none has
-        one. Return False if the message was certainly not delivered."""
+        """Send several requests in one message. ``routes`` and ``traces`` have an item for each
+        request, or are empty if no request has a route or a trace. Return False if the message was
+        certainly not delivered."""
         has_declined = any(map(_DECLINED, attempts))
         if self._is_ours and not (routes or has_declined or traces):
-            # The usual case, without Python code for each request.
+            # This is the usual case, and it is encoded without a Python loop over the requests.
             flags = KEEPS_EMPTY if self.keeps_empty else 0
             frames = [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
         else:
@@ -171,8 +206,8 @@ class Link:
         return self.send(frames, len(payloads))
 
     def ask_next(self, name: str, attempt: Forward) -> bool:
-        """Ask for the next chunk of the worker's stream. Return False if that was certainly not
-        delivered."""
+        """Ask a worker that streams its result for the next chunk. Return False if the message was
+        certainly not delivered."""
         return self.send(self._encode_next(name, attempt))
 
     def _encode_next(self, name: str, attempt: Forward) -> list[bytes]:
@@ -180,11 +215,13 @@ class Link:
         return worker_messages.encode_next(name, attempt.remaining_s, expires_at)
 
     def close_stream(self, action: CloseStream) -> bool:
-        """Tell the worker to end its stream. Return False if that was certainly not delivered."""
+        """Tell the worker to end the result that it is streaming. Return False if the message was
+        certainly not delivered."""
         return self.send(worker_messages.encode_close(action.remaining_s))
 
     def ask_idle(self) -> bool:
-        """Ask the worker for its background work, without a time limit. Return False if that was
+        """Ask an idle worker whether it has background work, such as running threads, that a stop
+        would interrupt. The message sets no time limit for the answer. Return False if it was
         certainly not delivered."""
         if not self.send(worker_messages.IDLE_QUESTION):
             return False
@@ -193,7 +230,8 @@ class Link:
         return True
 
     def send_order(self, order: Order) -> None:
-        """Send an order for the worker's supervisor, unless ``why_no_orders``."""
+        """Send an order for the worker's supervisor. Call this only if ``why_no_orders`` is empty,
+        which it can be only in the subclasses for remote workers."""
         raise NotImplementedError
 
     def _on_idle_answer(self, frames: Sequence[Part]) -> Event:
@@ -202,45 +240,57 @@ class Link:
         return decode_idle_answer(self.worker, frames)
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
-        """Send the worker a message that holds this number of requests. Return False if it was
-        certainly not delivered. True does not prove that the worker lives; ``read`` reports a
-        death.
+        """Send the worker a message, in which ``requests`` is the number of requests. Return False
+        if the message was certainly not delivered. True does not prove that the worker is alive: if
+        it has died, ``read`` reports that.
 
-        Sending does not lose the wake-up for the reply: libzmq checks for input when a send begins,
-        and the reply cannot arrive before the last frame was sent.
+        A send on a ZeroMQ socket can consume the signal that input has arrived, but here that does
+        no harm. libzmq looks for input when a send begins, and the reply cannot arrive before the
+        last frame has been sent.
         """
         if not self._may_send():
             return False
         try:
             self._messages.send(frames[:-1], frames[-1])
         except zmq.ZMQError:
-            return self._on_sent(False, requests)  # EAGAIN: no connection
+            # The send would block (EAGAIN), which means that there is no connection.
+            return self._on_sent(False, requests)
         return self._on_sent(True, requests)
 
     def _may_send(self) -> bool:
-        """Return True if the worker is connected and has answered everything."""
+        """Return True if a message may be sent: the worker has answered the previous message, and
+        the link is not lost. If the link is lost, also record that the message is undelivered."""
         if self._expected_replies:
             return False
         self._was_undelivered = self.loss_cause is not None
         return not self._was_undelivered
 
     def _on_sent(self, is_sent: bool, requests: int) -> bool:
+        """Record whether a message with this number of requests was sent. Return ``is_sent``."""
         self._expected_replies = requests if is_sent else 0
         self._was_undelivered = not is_sent
         return is_sent
 
     def read_reply(self) -> Event | None:
-        """Return the worker's reply if it has arrived. Otherwise return None; then call ``read``
-        for other events. A request has only one reply, so do not call this again after one."""
+        """Return the event for the worker's reply, if the reply has arrived. A request has only one
+        reply, so there is no need to call this again until the next request. If the result is None,
+        call ``read``, because something else may have happened, such as a disconnect."""
         if not self._expected_replies:
-            has_message(self._socket)  # else its descriptor stays readable after the handshake
+            # No reply is due, but libzmq also signals its own events, such as the end of the
+            # handshake. Asking the socket clears the signal, which would otherwise keep waking the
+            # main loop.
+            has_message(self._socket)
             return None
         frames = self._messages.receive(self._expected_replies + _EXTRA_FRAMES)
         return self._to_event(frames) if frames is not None else None
 
     def _to_event(self, frames: Sequence[Part]) -> Event | None:
-        """Decode a worker's reply into an event. Return None if the reply makes the worker
-        unusable: an invalid answer to the first ping, or a batch that is left unanswered."""
+        """Decode a worker's message into an event for the core.
+
+        Return None if the message only asks whether the client still waits, which is answered here.
+        Also return None if the message makes the worker unusable: it is an invalid answer to the
+        first ping, or the worker quits without answering its batch. ``read`` then reports the loss.
+        """
         expected = self._expected_replies
         self._expected_replies = 0
         self._has_asked = len(frames) == 2 and frames[0] == worker_messages.WAIT_MESSAGE[0]
@@ -248,7 +298,9 @@ class Link:
             self._answer_question(self.attempt)
             return None
         if is_marked_as_last(frames):
-            # Not ``_lose``, because its disconnect may have been seen first.
+            # The worker takes no more requests, because its handler has asked to be replaced. Its
+            # disconnect may have been noticed before this reply, and ``_lose`` would keep that less
+            # exact cause. So set the cause directly.
             self.loss_cause = LossCause.ASKED_FOR_REPLACEMENT
             if expected > 1 and len(frames) == 2:
                 return None
@@ -268,7 +320,8 @@ class Link:
         return self._reply_event(self.worker, frames)
 
     def _reply_event(self, worker: WorkerId, frames: Sequence[Part]) -> Event:
-        """Decode the reply to one request, which this worker or lane had."""
+        """Decode the reply to a single request into an event. ``worker`` is the worker, or the lane
+        of a worker, that had the request."""
         reply = decode_worker_reply(frames, self._max_body_bytes, self._is_ours)
         if len(frames) == 1:
             return ReplyArrived(worker, reply)
@@ -278,19 +331,25 @@ class Link:
         return ReplyArrived(worker, reply, took_s)
 
     def _answer_question(self, attempt: Forward) -> None:
-        """Tell the worker whether its client still waits. Its attempt goes on either way."""
+        """Answer a worker that has asked whether the client of its request still waits. Whatever
+        the answer is, the attempt goes on until the worker replies to the request."""
         if self.is_open(attempt.request):
             self.send(worker_messages.WAIT_MESSAGE)
         else:
             self.send(worker_messages.encode_close(attempt.remaining_s))
 
     def _lose(self, cause: LossCause) -> None:
+        """Mark the link as lost, which ``read`` will report. Only the first cause is kept."""
         self.loss_cause = self.loss_cause or cause
 
     def read(self) -> Iterator[Event]:
-        """Return the worker's replies and connection changes since the last call. Replies are read
-        before and after the changes, because a worker's last reply arrives just before its
-        disconnect."""
+        """Yield the events since the last call: the worker's replies, and whether it has connected,
+        become ready or been lost.
+
+        A worker's last reply may arrive just before its disconnect. So if the link is lost, replies
+        are read once more before WorkerLost is yielded. Otherwise an answered request would count
+        as failed.
+        """
         yield from self._replies()
         self.watch()
         if self._exit_cause is not None:
@@ -327,8 +386,9 @@ class Link:
         )
 
     def watch(self) -> None:
-        """Process the socket's connect and disconnect events, so that ``send`` knows if the worker
-        has died. ``read`` reports them."""
+        """Read from the socket's monitor whether the worker has connected or disconnected, and
+        record that. ``send`` then refuses to send to a dead worker, and the next ``read`` yields
+        the events."""
         for event, value in self._monitor.read():
             if event == zmq.EVENT_CONNECTED and self.counts_bytes:
                 self._liveness = LivenessCheck(value, worker_heartbeat.SILENCE_MAX_S)
@@ -342,8 +402,9 @@ class Link:
     def watch_silence(
         self, after: Callable[[float, Callable[[], None]], None], on_lost: Callable[["Link"], None]
     ) -> None:
-        """Check periodically that the worker still sends bytes, and call ``on_lost`` if it does
-        not. ``after`` schedules a delayed call."""
+        """Check every CHECK_INTERVAL_S that bytes still move on the worker's TCP connection. If
+        none have for too long, mark the link as lost and call ``on_lost``. ``after`` schedules a
+        delayed call."""
         if self._socket.closed or self.loss_cause is not None:
             return
         if self._liveness is not None and self._liveness.check():
@@ -354,6 +415,7 @@ class Link:
             after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost))
 
     def _on_monitor_event(self, event: int) -> None:
+        """Record what a monitor event means: either the link is lost, or it has connected."""
         self.is_accepted = self.is_accepted or event == zmq.EVENT_HANDSHAKE_SUCCEEDED
         is_refused = self.target.secret is not None and not self.is_accepted
         if is_refused and event != zmq.EVENT_CONNECT_RETRIED:
@@ -374,6 +436,7 @@ class Link:
         self._socket.close(0)
 
     def _replies(self) -> Iterator[Event]:
-        # POLLIN may be set without a message (zeromq/libzmq issue 4527), so try to receive one.
+        # A socket may claim to have input (POLLIN) when it has no message (zeromq/libzmq issue
+        # 4527). So do not ask it, but receive until nothing is left.
         while (event := self.read_reply()) is not None:
             yield event

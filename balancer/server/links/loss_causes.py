@@ -6,13 +6,15 @@ from balancer.wire.zmtp import curve_handshake
 
 
 class LossCause(StrEnum):
-    """Why the balancer cannot use a worker. Code compares members, and the log shows their texts.
+    """Why the balancer cannot use a worker. Code compares these constants, and the log shows their
+    texts, in which "it" is the worker.
 
-    A member is a text, so it is also the ``cause`` of the event ``WorkerLost``. That event may
-    instead quote the system, the launcher or a failed handshake. No decision depends on a quote.
+    Each constant is a ``str``, so it can be the ``cause`` of the event ``WorkerLost``. That
+    ``cause`` may also be a free text from the operating system, the launcher or a failed handshake.
+    No decision depends on such a free text.
     """
 
-    # Before the connection
+    # The balancer could not connect to the worker.
     UNRESOLVED = "its host name cannot be resolved: check the name and the name server"
     NO_LISTENER = "no process listens at its address"
     NOT_ACCEPTED = "it accepts no connection: it is frozen or cannot be reached"
@@ -20,7 +22,7 @@ class LossCause(StrEnum):
     NO_DESCRIPTOR = "the balancer has no file descriptor left: raise `ulimit -n`"
     CANNOT_START = "its new process cannot start: see the log of its worker command"
 
-    # In the handshake
+    # The connection was opened, but the ZeroMQ handshake did not succeed.
     HANDSHAKE_FAILED = "the handshake failed"
     NOT_ZMTP = "it does not speak ZMTP"
     REFUSED = "it refused the connection"
@@ -30,16 +32,17 @@ class LossCause(StrEnum):
         "request"
     )
 
-    # The worker is gone
+    # The worker was connected, and is gone.
     CLOSED = "its connection closed"
     STOPPED = "it was told to stop"
     ALREADY_DISCONNECTED = "it had already disconnected"
     SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
     OVER_MEMORY = "it has passed its memory limit, and was killed"
     EXITED = "its process has ended"
-    """The event has the launcher's text instead, which says how the process ended."""
+    """The launcher has reported the end of the worker's process. The WorkerLost event does not
+    carry this text, but the launcher's, which says how the process ended."""
 
-    # The balancer closes the link
+    # The balancer itself has closed the connection.
     EMPTY_PONG = "it sent an empty reply to the ping"
     UNASKED_REPLY = "it sent a reply without a request"
     ASKED_FOR_REPLACEMENT = "its handler asked to be replaced"

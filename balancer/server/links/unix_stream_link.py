@@ -1,7 +1,8 @@
-"""Connect to a worker that the launcher started: a Unix socket beside the ZeroMQ connection.
+"""Connect to a worker that the launcher started, over a Unix socket as well as over ZeroMQ.
 
-The stream carries every message below LARGE_BYTES and its reply. It costs less than ZeroMQ, and
-tells whether a worker that died had read its request.
+In this file, *the stream* is that Unix socket. It carries every message below LARGE_BYTES, and the
+reply to it. The stream costs less processor time than ZeroMQ, and it tells whether a worker that
+has died had read its request. Larger messages go over the ZeroMQ socket of the base class.
 """
 
 from collections.abc import Sequence
@@ -38,15 +39,17 @@ class StreamLink(Link):
             stream.close()
             raise
         self._stream: Stream | None = stream
-        """None after it has closed while a reply was expected on the ZeroMQ socket."""
+        """The Unix socket to the worker. It is None if the worker has closed it while a reply was
+        still expected on the ZeroMQ socket."""
         self._is_streaming = False
-        """The last task was sent over the stream, which also carries its reply."""
+        """True if the latest message was sent over the Unix socket, so that its reply will arrive
+        there, too."""
 
     def filenos(self) -> list[int]:
         descriptors = super().filenos()
         return descriptors if self._stream is None else [*descriptors, self._stream.fileno()]
 
-    # --- tasks ------------------------------------------------------------------------------------
+    # --- requests ---------------------------------------------------------------------------------
 
     def streams(self, size_bytes: int) -> bool:
         """Return True if a request of this size goes over the Unix socket, not over ZeroMQ."""
@@ -106,7 +109,8 @@ class StreamLink(Link):
         frames: Sequence[bytes] | None = None
         if chunk is not None:
             if self._expected_replies == 1 and not stream.has_begun and not self._is_pinging:
-                # The usual case: a successful reply, complete and in one frame.
+                # This is the usual case, which skips the general decoder: a successful reply to one
+                # request, in a single frame, has arrived in one piece.
                 value = frame_of(chunk)
                 if value and len(value) <= self._max_body_bytes:
                     self._expected_replies = 0
@@ -115,7 +119,10 @@ class StreamLink(Link):
             frames = stream.assemble(chunk)
         if frames is not None:
             return self._to_event(frames)
-        has_message(self._socket)  # else its descriptor stays readable after the handshake
+        # The ZeroMQ socket may have caused this call, because libzmq also signals its own events,
+        # such as the end of the handshake. Asking the socket clears the signal, which would
+        # otherwise keep waking the main loop.
+        has_message(self._socket)
         if stream.has_ended:
             self._lose_stream(stream)
         return None
@@ -134,7 +141,8 @@ class StreamLink(Link):
 
     def _lose_stream(self, stream: Stream) -> None:
         self._lose(LossCause.CLOSED)
-        # Data that the worker never read was certainly not processed. Only a stream reports this.
+        # If the worker has closed the socket without reading the request, the handler has certainly
+        # not run. A Unix socket reports this case, and ZeroMQ does not.
         self._was_undelivered = self._was_undelivered or stream.was_unread
 
     def take_closed_stream(self) -> Stream | None:

@@ -1,6 +1,7 @@
 """Probe a worker's address with a short test connection before the real one is opened.
 
-The result says how to configure the link to the worker, or why there can be none.
+The probe begins a ZeroMQ handshake, to learn what the worker supports. Its result says how to
+configure the real connection, or why the worker cannot be used.
 """
 
 import errno
@@ -26,9 +27,12 @@ _CONNECT_ERRORS: dict[int | None, LossCause] = {
 
 
 class Diagnosis:
-    """One probe of a worker's address. Unless it is closed before, it calls ``on_result`` once:
-    with the worker's capabilities, or with the reason why the worker cannot be used. With an
-    ``order``, the probe carries that kill order to the worker's supervisor."""
+    """One probe of a worker's address.
+
+    It calls ``on_result`` once, unless ``close`` is called first. The argument is either the
+    worker's capabilities, or a text that says why the worker cannot be used. With ``order``, the
+    probe also delivers that kill order to the supervisor, the process that runs a remote worker.
+    """
 
     def __init__(
         self,
@@ -44,7 +48,8 @@ class Diagnosis:
         self._handshake = examine(has_key, order)
         self._socket: socket.socket | None = None
         self._step: HandshakeStep | None = None
-        """What the handshake waits for; None until the socket is connected."""
+        """The current step of the handshake, which says how many bytes to read next. None until the
+        socket is connected."""
         self._received = b""
 
     def start(self, address: str) -> None:
@@ -98,7 +103,9 @@ class Diagnosis:
             self._advance(connection, lambda: self._handshake.send(received))
 
     def _on_timeout(self, step: HandshakeStep | None) -> None:
-        self._on_ready()  # the balancer itself may have been the slow one
+        # Look at the socket once more. The worker may have answered in time, while the balancer was
+        # too busy to notice.
+        self._on_ready()
         if self._socket is None or self._step is not step:
             return
         if step is None:
@@ -107,8 +114,9 @@ class Diagnosis:
             self._advance(self._socket, lambda: self._handshake.throw(TimeoutError()))
 
     def _advance(self, connection: socket.socket, resume: Callable[[], HandshakeStep]) -> None:
-        """Continue the ZeroMQ handshake with the probed worker, as far as its bytes have
-        arrived."""
+        """Take the next step of the handshake with the probed worker. ``resume`` continues the
+        handshake's generator, which returns what to send and to read next, or ends with the
+        result."""
         try:
             step = self._step = resume()
         except StopIteration as end:
@@ -117,7 +125,8 @@ class Diagnosis:
         except WireError as error:
             self._finish(str(error))
             return
-        # These few bytes fit into the socket's buffer. The next read reports a closed connection.
+        # A handshake sends so few bytes that they fit into the socket's buffer, so one call sends
+        # them all. An error can be ignored, because the next read reports a closed connection.
         with suppress(OSError):
             connection.send(step.to_send)
         if step.read_bytes:

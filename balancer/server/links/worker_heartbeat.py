@@ -1,8 +1,9 @@
 """The heartbeat by which the balancer detects a frozen worker or a vanished host.
 
-libzmq sends a ZMTP PING on each link, and its I/O thread in the worker answers. A handler in a busy
-loop therefore passes the heartbeat, and only a timeout detects it. A link that is silent for too
-long is lost. The launcher then kills the worker if it is frozen.
+libzmq sends a PING of ZeroMQ's protocol on the connection to each worker. In the worker, libzmq's
+I/O thread answers it, not the handler. So a handler that is stuck in a loop still passes the
+heartbeat, and only the timeout of its request detects it. A connection that stays silent for too
+long counts as lost. The launcher then kills the worker if its process is frozen.
 """
 
 import zmq
@@ -26,7 +27,8 @@ def enable(request: zmq.Socket[bytes], address: str, capabilities: Capabilities)
 
 
 def counts_bytes(address: str, capabilities: Capabilities) -> bool:
-    """Return True if a vanished host at this worker address is detected by TCP's byte counters.
-    libzmq's own timeout does not tell a lost host from a worker that has crashed."""
+    """Return True if the balancer watches the kernel's byte counters of the TCP connection to this
+    worker, to detect that it has gone silent. libzmq's own heartbeat timeout would only report a
+    disconnect, so a vanished host would look like a worker that has crashed."""
     is_tcp = address.startswith("tcp://")
     return is_tcp and capabilities.answers_heartbeats and tcp_liveness.has_counters()

@@ -1,9 +1,19 @@
-"""Open the ZeroMQ REQ socket to one worker, or a DEALER if it has lanes, and set its options.
+"""Open the ZeroMQ socket to one worker, and set its options.
 
-Each socket option has a measured reason. IMMEDIATE=0: with 1, libzmq drops replies that have
-arrived but were not read when the worker dies. RECONNECT_IVL is an hour, because a queued task must
-not reach the worker's successor. REQ_RELAXED is off, because a late reply would be taken for the
-reply to the next request.
+The socket is a REQ, which alternates strictly between a request and its reply. Only a worker with
+*lanes*, which runs several requests at once, gets a DEALER instead. Each socket comes with a
+*monitor*, through which libzmq reports that the socket has connected or disconnected. That is how
+the balancer learns of a worker's death.
+
+A socket serves one worker process and is then closed. The failover relies on three options:
+
+- RECONNECT_IVL is an hour, which in effect turns reconnecting off. A request that is still queued
+  in the socket when the worker dies goes to another worker. It must not also reach the next process
+  that listens at the same address.
+- IMMEDIATE is 0. With 1, libzmq would drop a reply that has arrived but has not been read yet when
+  the worker dies.
+- REQ_RELAXED stays off. It would allow a new request after a timeout, but the late reply to the old
+  request would then be taken for the reply to the new one.
 """
 
 from typing import NamedTuple
@@ -20,9 +30,12 @@ from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities
 
 HANDSHAKE_IVL_MS = 1000
 CURVE_HANDSHAKE_IVL_MS = 4500
-"""Enough for a far machine, and less than the time after which a worker logs a peer."""
+"""The time limit for an encrypted (CURVE) handshake. It is long enough for a distant machine, and
+shorter than the time after which a remote worker logs a peer that has not finished its
+handshake."""
 CONNECT_TIMEOUT_MS = 1500
-"""Without it, the kernel repeats a lost SYN with pauses of up to a minute."""
+"""The time limit for opening a TCP connection to a remote worker. Without it, the kernel would keep
+repeating an unanswered connection request (SYN), with pauses of up to a minute."""
 _NEVER_RECONNECT_MS = 3_600_000
 
 LOSS_CAUSES: dict[int, LossCause] = {
@@ -32,7 +45,8 @@ LOSS_CAUSES: dict[int, LossCause] = {
     zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL: LossCause.NOT_ZMTP,
     zmq.EVENT_HANDSHAKE_FAILED_AUTH: LossCause.REFUSED,
 }
-"""The monitor has one other event, which means that the worker can get tasks."""
+"""The monitor events which mean that the connection is lost, each with the cause to report. The
+monitor also reports when the socket has connected, so that the worker can get messages."""
 
 
 class Target(NamedTuple):
@@ -40,19 +54,28 @@ class Target(NamedTuple):
 
     worker: WorkerId
     address: str
-    """Without a host name."""
+    """The ZeroMQ address to connect to. A host name has already been replaced by an IP address."""
     is_ours: bool = False
-    """It runs our runtime on this machine: it shares our clock, and replies with valid msgpack."""
+    """True if the launcher has started the worker, so that it runs this package's code on this
+    machine. The balancer can then send it times of the shared clock, and trust that its replies are
+    valid msgpack."""
     must_ping: bool = False
+    """True if the worker must answer a ping before it gets requests."""
     beside_older: bool = False
+    """True if the worker replaces an older process, which keeps serving until this one is ready."""
     stream_path: str = ""
-    """The path of its Unix stream, or empty if it has none."""
+    """The path of the worker's plain Unix socket, a faster way than ZeroMQ for small requests.
+    Empty if that way is not to be used."""
     capabilities: Capabilities = CURRENT
+    """What the worker's ZeroMQ library and its supervisor support."""
     secret: bytes | None = None
+    """The secret from the key file that encrypts the connection, or None for no encryption."""
     configured_address: str = ""
     """The address as the user gave it, perhaps with a host name."""
     kill_token: bytes = b""
-    """The link's secret identity, if the worker's supervisor takes kill orders."""
+    """A secret that names this connection to the supervisor of a remote worker. The balancer sends
+    it again when it orders the supervisor to kill the worker. Empty if the worker has no supervisor
+    that takes such orders."""
     has_lanes: bool = False
 
 
@@ -75,22 +98,27 @@ def connect(
     events = int(usable) | sum(LOSS_CAUSES)
     worker_heartbeat.enable(request, address, capabilities)
     if worker_heartbeat.counts_bytes(address, capabilities):
-        events |= int(zmq.EVENT_CONNECTED)  # it tells the link the descriptor to watch
+        # This event carries the descriptor of the TCP connection. The link needs it to read the
+        # connection's byte counters, which show whether the worker has gone silent.
+        events |= int(zmq.EVENT_CONNECTED)
     try:
         monitor = Monitor(context, request, events)
     except zmq.ZMQError:
         request.close(0)
         raise
-    request.ipv6 = "[" in address  # by default, libzmq finds only IPv4 addresses
+    # libzmq connects to an IPv6 address, which is written in brackets, only with this option.
+    request.ipv6 = "[" in address
     request.connect(address)
     return request, monitor
 
 
 def _configure_for_network(request: zmq.Socket[bytes], secret: bytes) -> None:
+    """Encrypt the connection to a remote worker, and set the time limits that a network needs."""
     protect_client(request, secret)
     request.handshake_ivl = CURVE_HANDSHAKE_IVL_MS
     request.connect_timeout = CONNECT_TIMEOUT_MS
-    # Keepalive detects the vanished host of a worker that answers no heartbeats.
+    # An older worker may not answer ZeroMQ's heartbeats. TCP keepalive still detects that its host
+    # has vanished.
     request.tcp_keepalive = 1
     request.tcp_keepalive_idle = 15
     request.tcp_keepalive_intvl = 5
@@ -102,5 +130,7 @@ def _configure(request: zmq.Socket[bytes], capabilities: Capabilities, max_body_
     request.immediate = 0
     request.reconnect_ivl = _NEVER_RECONNECT_MS
     request.maxmsgsize = size_limits.worker_frame_bytes_max(max_body_bytes)
-    # Without READY, tasks are sent during the handshake, and their own timeout applies.
+    # A worker with a ZeroMQ protocol before version 3 sends no READY command, so libzmq does not
+    # report the end of its handshake. Such a worker gets requests as soon as it is connected, and
+    # their timeout takes the place of a limit for the handshake (0 means none).
     request.handshake_ivl = HANDSHAKE_IVL_MS if capabilities.sends_ready else 0

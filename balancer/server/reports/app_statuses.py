@@ -1,6 +1,8 @@
 """Give the answers of a web application their HTTP statuses, for logs, traces and metrics.
 
-For the core each response is a result with the status 200, so no status causes a failover.
+The balancer's scheduler sees every HTTP response as a successful result with the status 200, so
+that no HTTP status causes a failover. Reports should show the real status, so it is read from the
+response here.
 """
 
 from dataclasses import replace
@@ -12,13 +14,15 @@ from balancer.wire.http_messages import status_of
 
 @record
 class AppReply(WorkerReply):
-    """A reply with an application's response, or with its first chunk."""
+    """A worker's reply that held a web application's response, or the first chunk of it, together
+    with the HTTP status of that response."""
 
     http_status: int = 200
 
 
 def with_app_status(answer: Answer) -> Answer:
-    """Return the answer with an ``AppReply`` if it has a response whose status is not 200."""
+    """Return the answer as reports should see it. If it holds an HTTP response whose status is not
+    200, return a copy whose reply is an ``AppReply`` with that status."""
     reply = answer.reply
     http_status = status_of(reply.value)
     if http_status == 200:

@@ -1,4 +1,8 @@
-"""Tell the log why an idle worker of a pool with a range is not stopped."""
+"""Log why an idle worker is not stopped.
+
+A pool with a range of workers, such as ``1..8``, stops those that stay idle. But it keeps a worker
+that has background work, such as a running thread.
+"""
 
 from balancer.core.events import IdleAnswered
 from balancer.server.reports.log_messages import LogMessage, shortened
@@ -6,14 +10,17 @@ from balancer.text.printable_text import printable_line
 
 
 class BackgroundWork:
-    """Makes one message for each worker process, although the core asks it again and again."""
+    """Creates the log message about a worker's background work. The balancer asks an idle worker
+    again and again, but each worker process gets only one message."""
 
     def __init__(self) -> None:
         self._reported: dict[str, int] = {}
-        """By slot: the incarnation of the last process that has had its message."""
+        """For each worker's name (slot): the number (incarnation) of its latest process that a
+        message was created for."""
 
     def messages(self, event: IdleAnswered) -> list[LogMessage]:
-        """Return the message about the background work that a worker names, unless it had one."""
+        """Return the log message about the background work that a worker has reported. The list is
+        empty if the worker has no such work, or if its process already had a message."""
         slot = event.worker.slot
         if not event.background_work or self._reported.get(slot) == event.worker.incarnation:
             return []

@@ -1,7 +1,10 @@
-"""The log messages about workers that take several requests at once, and the advice to use them.
+"""The log messages about workers that run several requests at once (``--concurrency``).
 
-The log tells of a death for the first request only, and says how many more it hit. Those get a line
-if they fail for good and are no streams. ``trace`` and the access log have them all.
+The hint that recommends this option is here, too.
+
+When such a worker dies, all its requests fail together. The log reports the death only for the
+first request, and says how many more it has hit. Each of the others gets a line of its own only if
+it fails in the end, and is not a stream. ``trace`` and the access log show every request.
 """
 
 from dataclasses import replace
@@ -53,7 +56,8 @@ def unblocked(slot: str) -> LogMessage:
 
 
 def with_neighbours(message: LogMessage, count: int) -> LogMessage:
-    """Add to the message about a failed attempt how many more of its process failed like it."""
+    """Return the message about a failed attempt, extended by ``count``: the number of other
+    requests in the same worker process that have failed in the same way."""
     if not count:
         return message
     text = f"{message.text}; the same failure hit {plural(count, 'more request')}"

@@ -1,4 +1,8 @@
-"""Tell the log that requests wait for a busy pool, while a later pool of endpoints is idle."""
+"""Warn if requests wait for a busy pool while a later pool of endpoints is idle.
+
+Endpoints are the addresses of workers that the user has started separately. The order of the pools
+is the order of failover.
+"""
 
 from itertools import combinations, islice
 
@@ -7,12 +11,16 @@ from balancer.core.pools.pool import Pool
 from balancer.server.reports.log_messages import LogMessage
 
 REQUESTS_EXAMINED_MAX = 100
-"""Bounds the work for a long queue."""
+"""How many of a pool's waiting requests are examined at most, so that a long queue does not make
+the check slow."""
 
 
 class IdleEndpoints:
-    """Makes one message for each such pool. Its user may have meant to add capacity, but a later
-    pool gets only the requests that the earlier ones cannot answer."""
+    """Creates one warning for each pool of endpoints that is idle while an earlier pool is full.
+
+    The user may have added the endpoints to get more capacity. But a later pool is only a fallback:
+    it gets just the requests that the earlier pools cannot answer.
+    """
 
     def __init__(self) -> None:
         self._reported: set[str] = set()
@@ -33,8 +41,9 @@ class IdleEndpoints:
 
 
 def _could_help(idle: Pool, busy: Pool, dispatcher: Dispatcher) -> bool:
-    """Return True if an idle endpoint could take a request that waits for a full pool. With a
-    weight or an overflow, the user has already chosen how the two pools share the work."""
+    """Return True if an idle endpoint of the pool ``idle`` could take a request that waits for the
+    full pool ``busy``. Return False if the user has set ``weight`` or ``overflow``, and so has
+    already chosen how the two pools share the work."""
     is_chosen = busy.overflow is idle or idle.settings.weight is not None
     if is_chosen or busy.idle or busy.spares or not busy.serving:
         return False

@@ -1,4 +1,4 @@
-"""Tell the log that a cluster without routes has ignored the route of a request."""
+"""Warn if a request names a route, but the cluster has no routes and so ignores it."""
 
 from collections.abc import Mapping
 
@@ -8,24 +8,30 @@ from balancer.server.reports.log_messages import LogMessage
 
 
 class IgnoredRoutes:
-    """Makes one message, about the first such route, because clients can send any number."""
+    """Creates a warning about the first ignored route only. Clients can send any number of routes,
+    and could otherwise flood the log."""
 
     def __init__(self) -> None:
         self.is_watching = False
-        """True while no pool has routes, until the message is made."""
+        """True if the routes of requests are to be checked: no pool has routes, and the warning has
+        not been given yet."""
         self._has_reported = False
         self._expected: set[str | None] = set()
+        """The routes that get no warning, because they name a handler or the only pool."""
 
     def configure(self, pools: Mapping[str, PoolSettings]) -> None:
         """Apply the settings of the pools, which are given by name."""
         has_routes = any(pool.routes for pool in pools.values())
         self.is_watching = not has_routes and not self._has_reported
         self._expected = {pool.handler_name for pool in pools.values()}
-        if len(pools) == 1:  # its name is an HTTP path, which the gateway sends as a route
+        # The name of the only pool is also an HTTP path, and the HTTP gateway sends that path as
+        # the route. Such a route is no mistake.
+        if len(pools) == 1:
             self._expected.update(pools)
 
     def messages(self, route: str | None) -> list[LogMessage]:
-        """Return the message if the route of an answered request is the first to be ignored."""
+        """Return the warning if this route, of a request that was answered, is the first that the
+        cluster has ignored. Otherwise return an empty list."""
         if not route or not self.is_watching or route in self._expected:
             return []
         self._has_reported, self.is_watching = True, False

@@ -1,8 +1,9 @@
 """Report a pool whose workers all wait for calls that only this pool can answer.
 
 An *inner call* is a request that a handler sends to its own cluster. Its *outer* request is the one
-that the handler works on. The balancer refuses no such call, because a handler may go on without
-the answer.
+that the handler is working on. If every worker of a pool waits for an inner call to that same pool,
+no worker is free to answer, and the pool is deadlocked. The balancer only reports this. It refuses
+no inner call, because a handler may go on without the answer.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -16,17 +17,21 @@ from balancer.server.reports.log_messages import LogMessage
 
 
 class InnerCalls:
-    """Finds the deadlocked pools. ``first_of`` returns the request that has begun a stream, for
-    each later request of that stream."""
+    """Finds the deadlocked pools.
+
+    Each chunk of a streamed result is a request of its own. ``first_of`` maps such a request to the
+    request that began its stream, and any other request to itself.
+    """
 
     def __init__(self, first_of: Callable[[RequestId], RequestId]) -> None:
         self._first_of = first_of
         self._deadlocked: dict[str, set[int]] = {}
-        """By pool: the outer requests of its latest deadlock."""
+        """For each pool that was deadlocked, by name: the outer requests that its workers were
+        running in its latest deadlock."""
         self._once_a_minute = LogThrottle()
 
     def advice(self, dispatcher: Dispatcher, now: float) -> list[LogMessage]:
-        """Return a message for each deadlocked pool, once a minute."""
+        """Return a warning for each pool that is deadlocked now, at most once a minute for each."""
         messages = []
         for pool in dispatcher.pools:
             outers = set() if pool.idle or pool.spares else {*_outers_waiting_for(pool, dispatcher)}
@@ -37,11 +42,13 @@ class InnerCalls:
         return messages
 
     def was_deadlocked(self, requests: Sequence[RequestId]) -> bool:
-        """Return True if more time would not have helped one of these requests."""
+        """Return True if one of these requests was part of a deadlock. The log then does not
+        recommend a longer timeout, which would not have helped."""
         firsts = {*map(self._first_of, requests)}
         return any(firsts & outers for outers in self._deadlocked.values())
 
     def _hold_all_workers(self, outers: set[int], pool: Pool) -> bool:
+        """Return True if every worker of the pool is busy, and only with these outer requests."""
         at_work = [worker.at_work() for worker in pool.workers.values()]
         held = [
             one.assignment.requests
@@ -54,7 +61,8 @@ class InnerCalls:
 
 
 def _outers_waiting_for(pool: Pool, dispatcher: Dispatcher) -> Iterator[int]:
-    """Yield the outer requests of the calls that wait for this pool, and their outer ones."""
+    """Yield the outer request of each inner call that is queued for this pool. If an outer request
+    is itself an inner call, also yield its outer request, and so on."""
     inner = [one for one in dispatcher.requests() if one.arrival.outer is not None]
     outer_of: dict[int, int | None] = {one.id: one.arrival.outer for one in inner}
     for request in inner:

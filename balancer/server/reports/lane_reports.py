@@ -1,6 +1,7 @@
 """Report on workers with lanes: their busy time, their blocked loops and their ended streams.
 
-The advice to use lanes, or more of them, is here too.
+A worker with ``--concurrency`` runs several requests at once, each in a *lane*. The hint in the log
+that recommends this option, or a higher value for it, is also created here.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -32,7 +33,8 @@ from balancer.server.reports.worker_activity import Activities
 
 
 class LaneReports:
-    """Looks at the process behind a lane, which events and actions do not describe."""
+    """Reports on whole worker processes with lanes. Most events and actions name only a lane, so
+    this class looks up the process that the lane belongs to."""
 
     def __init__(
         self,
@@ -64,7 +66,8 @@ class LaneReports:
             elif type(action) is AttemptFailed:
                 self._count_busy_lane(action.worker, now - action.took_s, now)
             elif type(action) is CloseStream and isinstance(event, ChunkAsked | StreamKept):
-                # The client wants more, so the core has ended the stream for its worker's sake.
+                # The stream is closed although its client has just asked for more. So the balancer
+                # has ended it because the worker is to stop.
                 messages += self._record_ended_stream(action.worker, now)
         if type(event) is WorkerBlocked and (process := self._process_with_lanes(event.worker)):
             held = [one.assignment for one in process.at_work() if one.id.lane == event.lane]
@@ -75,7 +78,8 @@ class LaneReports:
         return messages
 
     def _record_ended_stream(self, lane: WorkerId, now: float) -> list[LogMessage]:
-        """Return one message for all streams of a process that is to stop, not one for each."""
+        """Record that a stream was ended because its worker process is to stop. Return a log
+        message only for the first such stream of the process."""
         if lane in self._streams:
             self._attempts.add_ended_stream(self._streams[lane].first.request)
         if self._stream_notes.allows(f"ended in {lane.slot} {lane.incarnation}", now):
@@ -83,8 +87,13 @@ class LaneReports:
         return []
 
     def _count_busy_lane(self, lane: WorkerId, started_at: float, now: float) -> None:
-        """Count an attempt in a lane as busy time, and with it the time that the oldest request
-        of the process has run so far. Overlaps count once only if no older time is added later."""
+        """Add an attempt that has ended in a lane to the busy time of the lane's worker process.
+
+        The lanes of a process overlap in time, and such time must count once. ``record_busy``
+        ensures that by ignoring all time before the end of the last period. An older request that
+        is still running would later lose its share, so the time that it has run so far is counted
+        now, too.
+        """
         if not lane.lane:
             return
         process = self._process_with_lanes(lane)
@@ -110,7 +119,8 @@ class LaneReports:
         )
 
     def advice(self, dispatcher: Dispatcher, now: float) -> list[LogMessage]:
-        """Return a message for each pool whose requests wait only for streams, once a minute."""
+        """Return a hint for each pool in which requests wait because streams occupy all workers, at
+        most once a minute for each pool."""
         if not self._streams:
             return []
         return [

@@ -40,8 +40,9 @@ _FAILURE_TEXT = {
 
 @dataclass(frozen=True, slots=True)
 class LogMessage:
-    """One log message. ``fields`` are for programs. With an ``event`` field it also goes to event
-    subscribers."""
+    """One message for the log. ``text`` is for people, and ``fields`` has the same facts for
+    programs. A message whose fields include ``event`` also goes to the subscribers of the cluster's
+    events, such as ``top``."""
 
     level: str
     text: str
@@ -54,7 +55,8 @@ _NO_FAILURES = {AttemptFailure.EMPTY, AttemptFailure.HEDGED}
 LINES_PER_SECOND = 50
 LINES_BURST = 200
 UNLOGGED_REFUSALS = {Reason.MALFORMED, Reason.TOO_LARGE, Reason.CLIENT_LIMIT, Reason.QUEUE_FULL}
-"""Refusals that only the access log has: a client can cause any number of them."""
+"""The reasons for refusing a request that are logged only with ``--access-log``. A client can cause
+any number of such refusals, and would otherwise flood the log."""
 
 
 def has_trouble(answer: Answer) -> bool:
@@ -64,8 +66,8 @@ def has_trouble(answer: Answer) -> bool:
 
 
 class Throttle:
-    """A token bucket that limits messages. Suppressed ones are counted, and the next message
-    reports their number."""
+    """Limits the rate of log messages with a token bucket. It counts the messages that it
+    suppresses, so that their number can be logged with the next message that passes."""
 
     def __init__(self) -> None:
         self._tokens = float(LINES_BURST)
@@ -78,8 +80,8 @@ class Throttle:
         elapsed_s = now - self._at if self._at is not None else 0.0
         self._at = now
         self._tokens = min(LINES_BURST, self._tokens + elapsed_s * LINES_PER_SECOND)
-        # After suppressing some, wait until tokens for a full second are available. Otherwise every
-        # second message would only report a number of suppressed ones.
+        # Once messages have been suppressed, wait until the tokens for a full second are available.
+        # Otherwise every second line of the log would only report a number of suppressed messages.
         if self._tokens < (LINES_PER_SECOND if self._suppressed else 1):
             self._suppressed += 1
             return None
@@ -95,8 +97,8 @@ class Throttle:
 def failed_try(
     name: str, action: AttemptFailed, following: Sequence[Action], *, is_logged: bool
 ) -> LogMessage:
-    """Return the log message for a worker's attempt at a request that ended without a reply.
-    ``following`` is what the balancer does next, such as a retry."""
+    """Return the log message for a failed attempt at a request. ``following`` has the balancer's
+    next actions, from which the message tells whether the request went to another worker."""
     slot, why = action.worker.slot, action.why
     text = f"request {name} {_FAILURE_TEXT[why].format(slot)} {log_duration(action.took_s)}"
     if action.is_overdue:
@@ -143,8 +145,8 @@ def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> Lo
 
 
 def reason_of(reply: WorkerReply) -> str:
-    """Return the short name of a reply's error; empty for a success. Of the responses of a web
-    application, only those with a status from 500 are errors."""
+    """Return the short name of the error in a worker's reply, or an empty text for a success. A web
+    application's response counts as an error only if its status is 500 or higher."""
     if isinstance(reply, AppReply):
         return APP_ERROR if reply.http_status >= 500 else ""
     status = reply.status
@@ -204,7 +206,8 @@ def overloaded() -> LogMessage:
 
 
 def failures_of(action: WorkerFailing) -> str:
-    """Return what a worker that is to be replaced has done, as the predicate of a sentence."""
+    """Return why a failing worker is to be replaced, as words that can follow the worker's name,
+    such as "hung in 3 requests in a row"."""
     if action.has_hung:
         return f"hung in {action.errors} requests in a row"
     return f"failed {action.errors} requests in a row while others succeeded or were busy"
@@ -265,8 +268,8 @@ def client_refused(text: str) -> LogMessage:
 
 
 def suppressed(number: int, *, is_logged: bool) -> LogMessage:
-    """Report how many messages the rate limit has dropped, for the log and for event subscribers
-    separately."""
+    """Return the message that says how many messages the rate limit has dropped. The log and the
+    event subscribers have separate limits, and ``is_logged`` says which of them is meant."""
     fields = {} if is_logged else {"event": "left_out"}
     return LogMessage("warning", f"{number} messages about requests suppressed", fields, is_logged)
 

@@ -1,9 +1,12 @@
-"""With ``otel``: pass the caller's trace to each attempt, and lost attempts to other workers.
+"""With ``--otel``: pass the caller's trace to each attempt, and lost attempts to other workers.
 
-The balancer runs no user code, so it has no exporter. An attempt of a traced request that ends
-without a reply waits here until a worker can record it. It goes with the next request for any
-worker, which is usually its own failover, or with the first ping of a new worker. If that request
-is lost, too, both wait again.
+Normally a worker records the OpenTelemetry span of its own attempt. An attempt is *lost* if it ends
+without a usable reply, as when the worker dies. The balancer cannot export that span itself,
+because it runs no user code and so has no exporter.
+
+A lost attempt therefore waits here until another worker can record it. It is sent along with the
+next request for any worker, which is usually its own failover, or with the first ping of a new
+worker. If the attempt that carries it is lost too, both wait again.
 """
 
 import time
@@ -34,14 +37,17 @@ from balancer.wire.trace_context import (
 )
 
 WAITING_MAX = 10_000
-"""Beyond this number of lost attempts, the oldest are dropped."""
+"""The most lost attempts that wait for a worker to record them. Beyond this number, the oldest are
+dropped."""
 _RECORDED_BY_WORKER = {AttemptFailure.EMPTY, AttemptFailure.RETRY}
+"""The failures in which the worker has replied, and so has recorded the span itself."""
 
 Waiting = tuple[RequestId, LostAttempt]
 
 
 class Sent(NamedTuple):
-    """What the span of a lost attempt needs. The first message of a stream is gone by then."""
+    """The details of a request that are needed for the span of a lost attempt. They are copied when
+    the request goes to a worker, because a stream may fail after its first message is gone."""
 
     traceparent: str
     tracestate: str
@@ -61,15 +67,20 @@ class LostAttempts:
         self._request_name = request_name
         self._streams = StreamRequests(find_worker)
         self._traced: dict[RequestId, Sent] = {}
-        """The open requests with a trace that a worker has got."""
+        """The trace details of each open request that has a trace and was sent to a worker."""
         self._waiting: deque[Waiting] = deque(maxlen=WAITING_MAX)
         self._carried: dict[RequestId, list[Waiting]] = {}
-        """The lost attempts that have gone with each open request."""
+        """The lost attempts that were sent along with each open request. They are kept so that they
+        can wait again if the attempt of that request is lost too."""
         self._ended: list[RequestId] = []
+        """The requests that ended in the previous call of ``record``."""
 
     def record(self, now: float, event: Event | None, actions: Sequence[Action]) -> None:
-        """Note the attempts and requests that end. Call it before the actions are performed."""
-        # Not earlier: one list of actions may forward a request and end it.
+        """Note which attempts fail and which requests end in these actions. Call this before the
+        actions are performed, so that a failover among them can carry the attempt that was just
+        lost."""
+        # Forget the requests that ended in the previous call only now. One list of actions may both
+        # forward a request and end it, and the forwarding stores its entries after ``record``.
         for request in self._ended:
             self._traced.pop(request, None)
             self._carried.pop(request, None)
@@ -103,7 +114,9 @@ class LostAttempts:
     def trace_for(
         self, request: RequestId, route: str | None, *, has_room: bool = True
     ) -> Trace | None:
-        """Return the ``trace`` of a request that goes to a worker now."""
+        """Return the ``trace`` field for a request that is sent to a worker now, or None if there
+        is nothing to send. The field has the caller's trace context and, with ``has_room``, lost
+        attempts for the worker to record."""
         trace: dict[str, Any] = {**(self._open_requests[request].header.parent or {})}
         if trace:
             self._traced[request] = Sent(
@@ -118,7 +131,8 @@ class LostAttempts:
     def traces_for(
         self, batch: Sequence[Forward], routes: Sequence[str | None]
     ) -> list[Trace | None]:
-        """Return the ``traces`` of a batch. Only its first request has room for lost attempts."""
+        """Return the ``trace`` field for each request of a batch, or an empty list if none has one.
+        Only the first request of the batch carries lost attempts."""
         traces = [
             self.trace_for(one.request, route, has_room=one is batch[0])
             for one, route in zip(batch, routes, strict=True)
@@ -126,8 +140,9 @@ class LostAttempts:
         return traces if any(traces) else []
 
     def trace_for_ping(self) -> Trace | None:
-        """Return the ``trace`` for a new worker. It leaves out the attempts of open requests,
-        because they may kill this worker, too, before it has exported anything."""
+        """Return the ``trace`` field for a new worker's first ping, with lost attempts for it to
+        record. The attempts of requests that are still open are left out: such a request may kill
+        this worker too, before the worker has exported their spans."""
         taken = self._take(lambda request: request not in self._open_requests)
         return fields_for([lost for _, lost in taken]) if taken else None
 

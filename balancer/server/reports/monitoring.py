@@ -1,13 +1,14 @@
 """Derive counters, request traces and log messages from what the balancer sees and does.
 
-``Monitoring`` counts and traces. ``what_to_log.py`` decides which actions get a message,
-``open_attempts.py`` remembers the failures of open requests, and ``lane_reports.py`` adds what
-concerns workers with lanes. When ``record`` returns, all of that is done, whether or not anybody
-reads the messages.
+``Monitoring`` updates the counters and the *traces*, which are the histories of single requests
+that the ``trace`` command shows. ``what_to_log.py`` decides which actions get a log message.
+``open_attempts.py`` remembers the failed attempts of open requests. ``lane_reports.py`` reports on
+workers that run several requests at once, each in a *lane*. ``record`` does all this work before it
+returns, whether or not its caller uses the messages.
 
-A successful request is stored as one tuple when it ends. These tuples are counted in groups, when
-the counters are read or the list is full. Counting them one by one, between other work, costs twice
-as much.
+Most requests succeed at their first attempt. Each of these is only stored as a tuple when it ends.
+The tuples are counted together, when the counters are read or the list is full. Counting them one
+by one, between other work, costs twice as much.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -61,9 +62,11 @@ from balancer.wire.request_names import is_called
 
 UNCOUNTED_MAX = 256
 NAMES_MAX = 3
-"""At most this many of a worker's requests are listed by id."""
+"""The most requests of one worker that a log line or the status names. The rest are only
+counted."""
 SAME_ID_MAX = 100
-"""At most this many traces are returned for one id, which callers may repeat."""
+"""The most traces that a query for one id returns. There can be many, because callers may give the
+same id to any number of requests."""
 
 
 class Monitoring:
@@ -75,18 +78,24 @@ class Monitoring:
         method_and_path: Callable[[int], str] | None = None,
         find_worker: Callable[[WorkerId], object] = lambda worker: worker,
     ) -> None:
-        """Observe requests. With ``has_access_log``, every completed request is logged.
-        ``method_and_path`` is given for a web application, whose answers then count by their HTTP
-        status. ``find_worker`` returns None for a worker that the core has lost."""
+        """Start with empty counters and traces.
+
+        With ``has_access_log``, the end of every request is logged. ``method_and_path`` returns the
+        HTTP method and path of a request. It is given only if the cluster serves a web application,
+        whose answers are then counted by their HTTP status. ``find_worker`` returns the scheduler's
+        record of a worker, or None if the worker is lost.
+        """
         self._request_name = request_name
         self._method_and_path = method_and_path
         self._has_lanes = False
-        """True once a worker with lanes was ready. Until then, nothing looks for them."""
+        """True once a worker with lanes has been ready. Until then, ``record`` skips the reports on
+        lanes, so that they cost other clusters nothing."""
         self._streams = StreamRequests(find_worker)
         self._open_streams = self._streams.by_worker
         self._activities = Activities(self._open_streams, self.names)
         self._background_work = BackgroundWork()
         self._uncounted: list[Answered] = []
+        """The requests that have succeeded at the first attempt, and are not counted yet."""
         self._counters = Counters()
         self._traces = TraceHistory(request_name, method_and_path)
         self._attempts = OpenAttempts()
@@ -116,7 +125,8 @@ class Monitoring:
     ) -> list[LogMessage]:
         """Update counters and traces with an event and the balancer's reactions to it, and return
         the log messages. ``event`` is None if a timer caused the reactions."""
-        if type(event) is RequestArrived:  # quicker than a pattern
+        # This runs for every event, and comparing types is quicker than a ``match`` statement.
+        if type(event) is RequestArrived:
             self._counters.requests += 1
         elif type(event) is RequestsArrived:
             self._counters.requests += len(event.arrivals)
@@ -131,7 +141,8 @@ class Monitoring:
             actions = self._streams.join(now, event, actions)
         uncounted = self._uncounted
         for number, action in enumerate(actions):
-            # Almost all actions are of these three kinds, which are usually not logged.
+            # Almost every action is a plain successful answer, a first attempt or a batch. These
+            # three are handled here directly, and usually produce no log message.
             if (
                 type(action) is Answer
                 and action.reply.status == 200
@@ -186,8 +197,9 @@ class Monitoring:
     def _record_action(
         self, now: float, action: Action, following: Sequence[Action]
     ) -> list[LogMessage]:
-        """Count and trace an action, and return its messages. These depend on the earlier attempts
-        of its request, so a request that ends is forgotten last."""
+        """Count and trace an action, and return its log messages. The messages depend on the
+        earlier attempts of the action's request. So if the action ends the request, these attempts
+        are forgotten only after the messages have been created."""
         if type(action) is Forward:
             self._counters.totals["failovers"] += 1
             return []
@@ -227,7 +239,8 @@ class Monitoring:
                 self._traces.keep(RequestTrace(request, state, action.arrived_at, now, tries))
 
     def _count_reply(self, now: float, action: Answer) -> None:
-        """Count and trace a reply that is an error, follows failures, or has a routing key."""
+        """Count and trace a reply that is not a plain success: it is an error, it follows failed
+        attempts, or its request has a key that ties it to one worker."""
         self._count()
         self._counters.count_answer(action, now)
         request = action.request
@@ -281,14 +294,18 @@ class Monitoring:
         return {} if worker is None else self._activities.describe(worker, now)
 
     def advice(self, dispatcher: Dispatcher, now: float) -> list[LogMessage]:
-        """Return a message for each pool whose requests wait only for streams or for each other,
-        once a minute, and one for each pool of endpoints that is idle while requests wait."""
+        """Return the log messages about pools that are badly used.
+
+        A pool gets a message, at most once a minute, if streams occupy all its workers, or if its
+        workers all wait for calls to that same pool. A pool of endpoints gets a single message if
+        it is idle while requests wait for an earlier pool.
+        """
         messages = self._lanes.advice(dispatcher, now) + self.inner_calls.advice(dispatcher, now)
         return messages + self._idle_endpoints.advice(dispatcher)
 
     def names(self, requests: Sequence[RequestId]) -> str | None:
-        """Return the ids of a worker's requests as text. Of a batch, name the first few and count
-        the rest."""
+        """Return the names of a worker's requests as one text for the log, or None if there are no
+        requests. If there are many, as in a batch, name the first few and count the rest."""
         names = [self._request_name(self._streams.id_of(one)) for one in requests[:NAMES_MAX]]
         if len(requests) > NAMES_MAX:
             names.append(f"{len(requests) - NAMES_MAX} more")
@@ -297,9 +314,13 @@ class Monitoring:
     def trace(
         self, dispatcher: Dispatcher, query: TraceQuery, now: float, date_s: float
     ) -> list[dict[str, Any]]:
-        """Return traces: of the ``request`` with that id, or else of the ``last`` requests. With
-        ``troubled``, return only requests that had a failed attempt or were refused. ``date_s`` is
-        ``now`` in seconds since 1970."""
+        """Return the traces that ``query`` asks for, as JSON fields.
+
+        A query has either ``request``, the id to look for, or ``last``, the number of latest
+        requests. With ``last`` and ``troubled``, only requests that had a failed attempt or were
+        refused count. ``now`` is a time of the monotonic clock, and ``date_s`` the same moment in
+        seconds since 1970.
+        """
         self._count()
         if "request" in query:
             name = query["request"]
@@ -310,6 +331,7 @@ class Monitoring:
         return [to_json(trace, dispatcher.pools_for(trace.route), now, date_s) for trace in found]
 
     def _open_trace(self, dispatcher: Dispatcher, name: str) -> Iterator[RequestTrace]:
+        """Yield the traces so far of the open streams and requests that have this name."""
         for stream in self._open_streams.values():
             first = stream.first
             if is_called(self._request_name(first.request), name):

@@ -1,8 +1,10 @@
 """Remember the failed attempts of open requests, and which of them failed together.
 
-A death, a timeout or a lost link hits all requests of a process at one instant. The first of them
-stands for the failure. The others are its *followers*, until they end or fail again: the failure
-counts once for the worker, and their log messages are marked as repetitions.
+A worker process may have several requests at once: in a batch, or in its *lanes* if it runs with
+``--concurrency``. A death, a timeout or a lost connection then hits all of them at the same
+instant. The first of these requests stands for the failure. The others are called its *followers*,
+until they end or fail again. The worker's death is counted only once, and the log messages of
+followers are marked as repetitions.
 """
 
 from collections.abc import Sequence
@@ -19,17 +21,22 @@ class OpenAttempts:
 
     def __init__(self) -> None:
         self._failed: dict[RequestId, tuple[AttemptTrace, ...]] = {}
-        """The failed attempts of open requests."""
+        """The failed attempts of each open request, oldest first."""
         self._last_failed_at = 0.0
         self._last_failures: set[tuple[str, int, AttemptFailure]] = set()
-        """The processes in which attempts have failed at that instant, and why."""
+        """The failures at the instant ``_last_failed_at``, each as the worker's name, the number of
+        its process and the kind of failure. A further request with the same failure is a
+        follower."""
         self._followers: set[RequestId] = set()
-        """Open requests whose latest attempt failed together with that of an earlier one."""
+        """The open requests whose latest attempt failed together with that of another request,
+        which was reported first."""
         self._lane_followers: set[RequestId] = set()
-        """Those of them that ran in a lane. They may be thousands, so the log only counts them."""
+        """The followers that ran in a lane. One process may have thousands of them, so the log
+        gives only their number, and not a line for each."""
 
     def failed(self, request: RequestId) -> tuple[AttemptTrace, ...]:
-        """Return the attempts of a request that have failed, or were slow and got a hedge."""
+        """Return the attempts of a request that have failed. This includes attempts that were so
+        slow that the request was also sent to a second worker (hedged)."""
         return self._failed.get(request, ())
 
     def is_follower(self, request: RequestId) -> bool:
@@ -58,7 +65,8 @@ class OpenAttempts:
         self._failed[request] = continued(self.failed(request), failed)
 
     def add_hedge(self, now: float, action: Hedge) -> None:
-        """Keep the slow attempt beside which another one starts."""
+        """Record a hedge: an attempt is so slow that the request also goes to a second worker. The
+        slow attempt is kept among the failed ones."""
         slot = action.slow_worker.slot
         forward = action.forward
         started_at = now - action.slow_s
@@ -66,7 +74,8 @@ class OpenAttempts:
         self._failed[forward.request] = (*self.failed(forward.request), slow)
 
     def add_ended_stream(self, request: RequestId) -> None:
-        """Note that a stream is ended with all others of its process, which share one message."""
+        """Record that a stream is ended because its worker process is to stop. All streams of the
+        process share one log message, so this stream is treated as a follower, and gets none."""
         self._lane_followers.add(request)
 
     def forget(self, request: RequestId) -> None:
@@ -76,7 +85,8 @@ class OpenAttempts:
 
 
 def count_neighbours(failed: AttemptFailed, following: Sequence[Action]) -> int:
-    """Return how many other lanes of the process fail at once, and for the same reason."""
+    """Return how many other requests in the lanes of the same worker process fail together with
+    this attempt, and for the same reason. ``following`` are the later actions of the same event."""
     if not failed.worker.lane or failed.why not in _OF_WHOLE_BATCH:
         return 0
     alike = [one for one in following if type(one) is AttemptFailed and one.why is failed.why]

@@ -13,7 +13,7 @@ from balancer.server.reports.log_messages import reason_of
 
 UNSETTLED_MAX = 256
 NO_POOL = ""
-"""The pool name for requests that ended without a worker."""
+"""The name of a pseudo pool, in which the requests that the balancer has refused are counted."""
 _FAILURES = {why.value: 0 for why in AttemptFailure}
 _TOTALS = (
     "failovers",
@@ -29,15 +29,15 @@ _TOTALS = (
 @dataclass(slots=True)
 class PoolCounters:
     latency: Histogram = field(default_factory=Histogram)
-    """Time from arrival to reply, for requests that the pool's workers answered. In the pool
-    NO_POOL, it covers refused requests."""
+    """The times from arrival to reply of the requests that the pool's workers have answered. The
+    pseudo pool NO_POOL has the times of the refused requests instead."""
     refused: int = 0
     errors: int = 0
-    """Answers with the error of a handler."""
+    """The number of answers in which a handler of this pool reported an error."""
     queue_time: Histogram = field(default_factory=Histogram)
     """Time from arrival to the first attempt, for requests that were first sent to this pool."""
     failures: Counter[str] = field(default_factory=Counter)
-    """Failed attempts in this pool, by reason."""
+    """The number of failed attempts in this pool, for each kind of failure."""
 
     def snapshot(self, name: str) -> PoolFigures:
         return {
@@ -60,9 +60,11 @@ class WorkerCounters:
     pool: PoolCounters
     failures: Counter[str] = field(default_factory=Counter)
     errors: int = 0
-    """Answers with a status from 500. A wrong request is no error of the worker."""
+    """The number of this worker's answers with a status of 500 or higher. A status from 400 to 499
+    means that the request was wrong, which is no error of the worker."""
     busy_s: float = 0.0
     busy_until: float = 0.0
+    """The end of the latest period that is included in ``busy_s``."""
     took: Histogram = field(default_factory=Histogram)
     """Duration of the attempts that ended with a reply."""
 
@@ -90,19 +92,22 @@ class WorkerCounters:
 
 
 class Counters:
-    """The request counters of all workers and pools. Removed ones stay, so totals never fall."""
+    """The request counters of all workers and pools. The counters of a worker or pool that was
+    removed are kept, so that totals never fall."""
 
     def __init__(self) -> None:
         self.requests = 0
         self.first_tries = 0
         self._unsettled = 0
-        """Upper bound for the number of unsettled durations in each histogram."""
+        """How many durations were recorded since the histograms last sorted theirs into buckets
+        (``settle``). No histogram has more unsorted durations than this."""
         self.totals: Counter[str] = Counter()
         self.by_status: Counter[int] = Counter()
         self.by_reason: Counter[str] = Counter()
         self._pools: dict[str, PoolCounters] = {NO_POOL: PoolCounters()}
         self.workers: dict[str, WorkerCounters] = {}
-        """Counters by slot. Use ``worker`` for a slot that may not be known yet."""
+        """The counters of each worker, by its name (slot). To get the counters of a worker that may
+        have no entry yet, call ``worker``."""
 
     def add(self, slot: str, pool: str) -> None:
         """Record which pool a worker belongs to, so that its requests count for that pool."""
@@ -118,11 +123,13 @@ class Counters:
         return self.workers[slot]
 
     def count_answers(self, answers: Sequence["Answered"]) -> None:
-        """Count successful replies from the first worker asked, in the order in which they
-        arrived."""
+        """Count requests that have succeeded at their first attempt. ``answers`` must be in the
+        order in which the replies arrived."""
         last_replied: WorkerId | None = None
         last_ended_at = 0.0
         for _, replied, arrived_at, started_at, ended_at, _ in answers:
+            # The requests of one batch have the same worker and end. The worker's counters are
+            # looked up, and its busy time is added, only for the first of them.
             if replied is not last_replied or ended_at != last_ended_at:
                 last_replied = replied
                 last_ended_at = ended_at
@@ -131,9 +138,11 @@ class Counters:
                 pool = worker.pool
                 record_latency = pool.latency.record
                 record_queue_time = pool.queue_time.record
-                # An inlined ``record_busy``: this loop runs for every successful reply.
+                # The next lines do the work of ``record_busy`` without a call, because this loop
+                # runs for every successful reply.
                 busy_until = worker.busy_until
-                if ended_at > busy_until:  # the time of a lane is counted already
+                # For a worker with ``--concurrency``, this period has already been counted.
+                if ended_at > busy_until:
                     since = started_at if started_at > busy_until else busy_until
                     worker.busy_s += ended_at - since
                     worker.busy_until = ended_at
@@ -144,7 +153,8 @@ class Counters:
         self._settle_if_many(len(answers))
 
     def count_answer(self, answer: Answer, ended_at: float) -> None:
-        """Count a reply that followed failed attempts, is an error, or has a routing key."""
+        """Count a reply that is not a plain success: it is an error, it follows failed attempts, or
+        its request has a key that ties it to one worker."""
         worker = self.worker(answer.worker.slot)
         reply = answer.reply
         worker.took.record(ended_at - answer.started_at)
@@ -163,8 +173,12 @@ class Counters:
     def count_failed_try(
         self, failed: AttemptFailed, ended_at: float, *, is_follower: bool
     ) -> None:
-        """Count a worker's failed attempt at a request. ``is_follower`` is True for all requests of
-        a process but the first: the pool counts each attempt, the worker each death once."""
+        """Count a worker's failed attempt at a request.
+
+        If a worker dies with several requests, each of them has a failed attempt, and
+        ``is_follower`` is True for all but the first. The pool counts every attempt, but the worker
+        counts its death once.
+        """
         worker = self.worker(failed.worker.slot)
         why = failed.why.value
         if not (is_follower and failed.why is AttemptFailure.DIED):
@@ -177,7 +191,7 @@ class Counters:
         self._settle_if_many(1)
 
     def count_hedge(self, hedge: Hedge, now: float) -> None:
-        """Count a request that was sent to a second worker, because this one was slow."""
+        """Count a request that was also sent to a second worker, because its first was slow."""
         self.totals["hedged"] += 1
         worker = self.worker(hedge.slow_worker.slot)
         started_at = now - hedge.slow_s
@@ -196,8 +210,8 @@ class Counters:
         self._settle_if_many(1)
 
     def _settle_if_many(self, more: int) -> None:
-        """Move the collected request durations of all workers into histograms once there are
-        many."""
+        """Note that ``more`` durations were recorded. A histogram only collects durations in a list
+        until it is settled, so settle all histograms once UNSETTLED_MAX have been recorded."""
         self._unsettled += more
         if self._unsettled < UNSETTLED_MAX:
             return
@@ -223,8 +237,9 @@ class Counters:
 
 
 Answered = tuple[RequestId, WorkerId, float, float, float, str | None]
-"""Request, worker, arrival time, start and end of the attempt, and route. One is created for each
-request, and a plain tuple costs a quarter of a named one."""
+"""The record of a request that has succeeded at its first attempt: the request, the worker, the
+arrival time, the start and the end of the attempt, and the route. It is a plain tuple because one
+is created for almost every request, and a named tuple would cost four times as much."""
 
 
 def _of_histogram(histogram: Histogram) -> dict[str, Any]:

@@ -1,7 +1,9 @@
 """Report each stream as one request in logs, traces and metrics.
 
-For the core each chunk is a request of its own. For users a stream is one request: it has the id of
-the first one, and it ends when the stream does.
+A *stream* is a result that a worker sends in chunks. For the *core*, the balancer's scheduler, the
+client's call for each chunk is a request of its own. For users, the whole stream is one request: it
+has the id of the first of these requests, and ends when the stream does. This module rewrites the
+core's actions accordingly, before they are counted and logged.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -41,11 +43,13 @@ class OpenStream:
 
     def __init__(self, first: Answer) -> None:
         self.first = first
-        """The first chunk. It has the id, the times and the attempts of the whole stream."""
+        """The answer with the first chunk. Its request id, times and attempts are reported as those
+        of the whole stream."""
         self.latest = first.request
-        """The core's request for the latest chunk."""
+        """The id of the request with which the client has asked for the latest chunk."""
         self.awaits_client = True
-        """False while the worker is busy with a chunk."""
+        """True while the stream waits for its client to ask for the next chunk. False while the
+        worker is producing a chunk."""
         self.tried = first.tried
 
     def failure(
@@ -59,11 +63,13 @@ class OpenStream:
         )
 
     def answer(self) -> Answer:
-        """Return the record of a stream that has ended well."""
+        """Return the ``Answer`` to report for a stream that has ended successfully."""
         return replace(self.first, tried=self.tried)
 
     def left(self, event: Event | None, *, is_cancelled: bool) -> Answer | Forget:
-        """Return the record of a stream whose client has left before the worker's last reply."""
+        """Return the action to report for a stream whose client has left before the worker's last
+        reply. That is an ``Answer`` if the client already had the whole response, else
+        ``Forget``."""
         if isinstance(event, StreamClosed) and event.is_delivered:
             return self.answer()
         return Forget(self.first.request, self.first.arrived_at, is_cancelled)
@@ -79,7 +85,8 @@ class StreamRequests:
     """Tracks streamed results, so that logs and metrics show each as one request, not many."""
 
     def __init__(self, find_worker: Callable[[WorkerId], object]) -> None:
-        """Start with no open streams. ``find_worker`` looks a worker up; None if it is lost."""
+        """Start with no open streams. ``find_worker`` returns the core's record of a worker, or
+        None if the worker is lost."""
         self._find_worker = find_worker
         self.by_worker: dict[WorkerId, OpenStream] = {}
         self._by_latest: dict[RequestId, OpenStream] = {}
@@ -94,10 +101,11 @@ class StreamRequests:
         return sum(stream.awaits_client for stream in self.by_worker.values())
 
     def join(self, now: float, event: Event | None, actions: Sequence[Action]) -> list[Action]:
-        """Filter the balancer's actions for logs and metrics: drop those for single chunks of a
-        stream, and report each stream once, at its end."""
+        """Return the actions as logs and metrics should see them: without those for the single
+        chunks of a stream, and with one action for each stream that ends."""
         joined: list[Action] = []
-        # A process with lanes may be killed while some of its streams wait for their clients.
+        # Look for streams whose worker is gone. That includes a kill, because a worker that runs
+        # several requests at once may be killed for one of them while its streams wait for clients.
         is_kill = any(type(action) is Kill for action in actions)
         if is_kill or isinstance(event, WorkerLost | WorkerConnected | SlotRemoved):
             joined += self._end_lost(now, event)
@@ -108,6 +116,7 @@ class StreamRequests:
         return joined
 
     def _as_seen(self, now: float, event: Event | None, action: Action) -> Action | None:
+        """Return the action to report in place of this one, or None if nothing is reported."""
         if isinstance(action, Answer):
             return self._on_answer(action)
         if isinstance(action, Continue):
@@ -119,7 +128,8 @@ class StreamRequests:
             return action
         stream = self._by_latest.get(action.request)
         if stream is None:
-            # A chunk is refused if its stream has ended, and that end has been counted.
+            # A client that asks for a chunk of a stream that has already ended is refused. Do not
+            # report that refusal, because the end of the stream has been counted.
             is_chunk = isinstance(event, ChunkAsked) and event.arrival.request == action.request
             return None if is_chunk else action
         if isinstance(action, AttemptFailed):
@@ -136,7 +146,8 @@ class StreamRequests:
         if stream is None:
             if status != CHUNK_STATUS:
                 return answer if reply is answer.reply else replace(answer, reply=reply)
-            whole = replace(answer.reply, status=200, value=b"")  # the chunk may be large
+            # Keep the answer without the chunk's data, which may be large.
+            whole = replace(answer.reply, status=200, value=b"")
             stream = OpenStream(replace(answer, reply=whole))
             self.by_worker[answer.worker] = self._by_latest[answer.request] = stream
             return None
@@ -154,7 +165,8 @@ class StreamRequests:
         stream.latest, stream.awaits_client = request, False
 
     def _on_closed(self, worker: WorkerId, event: Event | None) -> Action | None:
-        """End a stream whose client has left, has closed it, or has not read on in time."""
+        """End a stream that the worker is told to close, and return the action to report. The
+        client may have left, closed the stream, or not asked for the next chunk in time."""
         stream = self.by_worker.get(worker)
         if stream is None:
             return None

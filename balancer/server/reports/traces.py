@@ -1,8 +1,8 @@
 """Keep traces of the latest requests: their attempts, results and durations.
 
-Requests with failures have a list of their own, so that thousands of successful ones do not
-displace them. Times are from the balancer's monotonic clock; a query passes the date that
-corresponds to ``now``.
+Requests with failures are kept in a list of their own, so that thousands of successful requests do
+not displace them. Times are from the balancer's monotonic clock. To convert them into dates,
+``to_json`` is given the current time both by that clock and as a date.
 """
 
 from collections import deque
@@ -18,9 +18,10 @@ from balancer.server.reports.statistics import Answered
 from balancer.wire.request_names import is_called
 
 TRACES_MAX = 1000
-"""Length of each of the two lists."""
+"""How many traces are kept of successful requests, and how many of requests with failures."""
 CLOSE_S = 1e-6
-"""Instants that are calculated from durations may differ by rounding errors."""
+"""Two start times that differ by less than this are taken as the same. A time that is calculated
+from a duration has rounding errors."""
 
 
 class AttemptTrace(NamedTuple):
@@ -28,13 +29,17 @@ class AttemptTrace(NamedTuple):
     attempt: int
     started_at: float
     ended_at: float | None
-    """None while the attempt is running."""
+    """When the attempt ended, or None while it is running."""
     ended: str
+    """How the attempt ended: "answer", "error", "running" or the kind of its failure."""
 
 
 def continued(earlier: Sequence[AttemptTrace], ended: AttemptTrace) -> tuple[AttemptTrace, ...]:
-    """Append a request's final attempt to its earlier ones. It keeps the number that it started
-    with, which is not the highest if a slow worker answered after another one was asked."""
+    """Return a request's ``earlier`` attempts with the attempt ``ended`` appended.
+
+    A slow attempt may already be among the earlier ones, because it timed out and another worker
+    was asked. If it ends after all, it keeps the number that it started with.
+    """
     for one in earlier:
         if one.worker == ended.worker and abs(one.started_at - ended.started_at) < CLOSE_S:
             ended = ended._replace(attempt=one.attempt)
@@ -52,11 +57,13 @@ class RequestTrace(NamedTuple):
     error: str = ""
     """The handler's error text, if the handler raised."""
     sticky: Sticky | None = None
-    """Set if the request has a key: whether that key's own worker answered."""
+    """For a request with a key, which ties it to one worker: whether that worker has answered it or
+    another one. None for a request without a key."""
     route: str | None = None
     name: str = ""
     http: str = ""
-    """Set, like ``name``, if the trace is kept for longer than the balancer knows them."""
+    """The HTTP method and path of the request. This and ``name`` are normally looked up when the
+    trace is shown. They are stored only in traces with failures, which may outlive that look-up."""
 
 
 class TraceHistory:
@@ -72,10 +79,12 @@ class TraceHistory:
         self._troubled: deque[RequestTrace] = deque(maxlen=TRACES_MAX)
 
     def keep(self, trace: RequestTrace, *, is_troubled: bool = True) -> None:
-        """Keep the trace of a completed request that needed several attempts or was not answered
-        successfully."""
+        """Keep the trace of a request that has ended. With ``is_troubled``, it goes into the list
+        of requests with failures, and otherwise into that of successful requests."""
         if is_troubled:
-            # Not ``_replace``: CPython would keep thousands of the tuples that it fills.
+            # Copy the trace with its last two fields, ``name`` and ``http``, filled in.
+            # ``_replace`` is avoided, because CPython would keep thousands of its temporary tuples
+            # in memory.
             named = RequestTrace(*trace[:-2], self._name_of(trace), self._http(trace))
             self._troubled.append(named)
         else:
@@ -108,8 +117,9 @@ class TraceHistory:
     def to_json(
         self, trace: RequestTrace, pools: Iterable[Pool], now: float, date_s: float
     ) -> dict[str, Any]:
-        """Return the trace as JSON fields. ``pools`` serve its route. ``date_s`` is ``now`` in
-        seconds since 1970."""
+        """Return the trace as JSON fields. ``pools`` are the pools that serve the request's route.
+        ``now`` is a time of the monotonic clock, and ``date_s`` the same moment in seconds since
+        1970."""
         arrived_at = trace.arrived_at
         date = datetime.fromtimestamp(date_s - (now - arrived_at), UTC)
         first = trace.tries[0].started_at if trace.tries else None

@@ -1,10 +1,12 @@
 """Decide which actions of the balancer get a message, and limit the rate of those messages.
 
-The log gets what has gone wrong, and with ``has_access_log`` the end of every request. While
-``is_watched``, event subscribers also get the failed attempts, refusals and unusual answers that
-the log leaves out. Each of the two has its own rate limit, and the access log has none.
+Messages have two audiences. The *log* gets what has gone wrong, and with ``--access-log`` the end
+of every request. *Event subscribers*, such as ``top``, also get the failed attempts, refusals and
+unusual answers that the log leaves out. Each audience has its own rate limit, but with
+``--access-log`` the log has none.
 
-Nothing here counts or traces. ``log_messages.py`` and ``concurrency_messages.py`` have the texts.
+This module keeps no counters or traces. The texts of the messages are in ``log_messages.py`` and
+``concurrency_messages.py``.
 """
 
 from collections.abc import Callable, Sequence
@@ -56,12 +58,14 @@ class ActionLog:
         has_access_log: bool,
     ) -> None:
         self.is_watched = False
-        """Events have subscribers, which also get messages that are not logged."""
+        """True while anybody subscribes to the cluster's events. Only then are the messages created
+        that the log leaves out."""
         self.has_access_log = has_access_log
         self.config = Config()
         """The latest configuration, for the messages that name an option."""
         self.is_endpoint: Callable[[str], bool] = lambda slot: False
-        """Tells whether the worker of this name is at an endpoint or on an engine."""
+        """Returns True if the worker of this name was not started by the launcher, but runs at a
+        configured address (an endpoint) or on Dask."""
         self._request_name = request_name
         self._names = names
         self._method_and_path = method_and_path
@@ -73,9 +77,11 @@ class ActionLog:
         self._once_a_minute = LogThrottle()
 
     def messages(self, now: float, action: Action, following: Sequence[Action]) -> list[LogMessage]:
-        """Return the messages about an action that the rate limits admit. ``following`` are the
-        later actions of the same event. ``OpenAttempts`` must know the action, and still know its
-        request."""
+        """Return the messages about an action, as far as the rate limits allow.
+
+        ``following`` are the later actions of the same event. Call this after the action was added
+        to ``OpenAttempts``, and before ``OpenAttempts`` forgets the action's request.
+        """
         admitted: list[LogMessage] = []
         for message in self._about(now, action, following):
             admitted += self._throttled(now, message)
@@ -139,8 +145,9 @@ class ActionLog:
         return [_as_repeat(message) if is_follower else message]
 
     def _is_remote_error(self, action: Answer) -> bool:
-        """Return True if a handler at an endpoint has failed. Its traceback is in the log of its
-        own machine, whereas that of any other worker is in the cluster's."""
+        """Return True if the answer is the error of a handler that runs at an endpoint. Such an
+        error is logged here, because its traceback goes only to the log of the worker's own
+        machine. The traceback of any other worker is already in the cluster's log."""
         is_error = log_messages.reason_of(action.reply) in (HANDLER_ERROR, APP_ERROR)
         return is_error and self.config.on is None and self.is_endpoint(action.worker.slot)
 
@@ -179,12 +186,14 @@ class ActionLog:
         return log_messages.overtime(slot, names, self._was_deadlocked(action.requests), option)
 
     def where_to_set(self, option: str, slot: str) -> str:
-        """Return how a message names an option for the pool of this worker."""
+        """Return the words by which a message tells the user where to set this option for the pool
+        of this worker."""
         return self.config.pool_named(slot.rpartition("-")[0]).where_to_set(option)
 
     def _is_news(self, refusal: Refuse, now: float) -> bool:
-        """Return True if the log has this refusal without ``access_log``. In an outage, every
-        request gets the same one."""
+        """Return True if this refusal is to be logged even without ``--access-log``. While a
+        cluster has no workers, every request is refused for that reason, so it is logged once a
+        minute."""
         if refusal.reason is Reason.NO_WORKERS:
             return self._once_a_minute.allows("no workers", now)
         if refusal.reason is Reason.STREAM_OVER and self._attempts.is_lane_follower(
@@ -209,5 +218,6 @@ class ActionLog:
 
 
 def _as_repeat(message: LogMessage) -> LogMessage:
-    """Mark a log message as a repetition of the one for the first request of the same batch."""
+    """Return the message marked as a repetition: its request has failed together with an earlier
+    request of the same worker, for which the failure was already reported."""
     return replace(message, fields={**message.fields, "is_repeat": True})

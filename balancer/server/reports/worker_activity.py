@@ -1,4 +1,9 @@
-"""Read from the core what workers do now: for the status, the traces and the log."""
+"""Describe what workers are doing now, for the status, the traces and the log.
+
+The facts come from the *core*, the balancer's scheduler. A worker with ``--concurrency`` runs each
+request in a *lane*. A *holder* is whatever has a request: a worker without lanes, or a lane. A
+*stream* is a result that is sent in chunks.
+"""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
@@ -12,11 +17,13 @@ from balancer.server.reports.log_messages import ms
 from balancer.server.reports.stream_requests import OpenStream
 
 LONG_STREAM_S = 1.0
-"""A younger stream may be an ordinary large reply, and is no reason for advice."""
+"""How long a stream must have run before the log blames it for making other requests wait. A
+shorter stream may be just an ordinary large reply."""
 
 
 class Activities:
-    """Describes workers by their requests. A stream counts as one request, from its start."""
+    """Describes each worker by the requests that it has. A stream counts as one request, which has
+    been running since its first chunk was asked for."""
 
     def __init__(
         self,
@@ -47,7 +54,8 @@ class Activities:
     def _describe_lanes(self, worker: Worker, lanes: Lanes[Worker]) -> WorkerActivity:
         activity: WorkerActivity = {"running": worker.load, "concurrency": lanes.limit}
         if worker.state in IN_ROTATION:
-            # The core calls a process idle while it has room.
+            # The core calls a process idle as long as it has a free lane. The status shows it as
+            # busy as soon as it has any request.
             activity["state"] = "busy" if lanes.running else "idle"
         if lanes.is_blocked:
             blocker = f" by request {self._names_in([lanes.blocker])}" if lanes.blocker else ""
@@ -73,8 +81,8 @@ class Activities:
         return holder.assignment.limits.started_at
 
     def pools_held_by_streams(self, dispatcher: Dispatcher, now: float) -> Iterator[Pool]:
-        """Yield the pools in which requests wait because long streams take up all workers. A pool
-        that can still grow, or does so, needs no advice."""
+        """Yield the pools in which requests wait because long streams occupy all workers. Pools
+        that can still start more workers, or are starting one, are left out."""
         for pool in dispatcher.pools:
             if not pool.idle and not pool.spares and dispatcher.queue.count_in(pool):
                 holders = pool.at_work()
