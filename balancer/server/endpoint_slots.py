@@ -62,7 +62,7 @@ class EndpointSlots:
         transport.add_action_listener(StartWorker, self._on_start)
         transport.add_action_listener(StopWorker, self._on_stop)
 
-    def follow(self, config: Config) -> None:
+    def configure(self, config: Config) -> None:
         """Apply a configuration: connect to the addresses that are new, and let the workers at
         removed addresses finish their requests."""
         before = self.addresses
@@ -86,7 +86,9 @@ class EndpointSlots:
                 if self.addresses[slot]:
                     endpoints.add(slot, address, pool.probe)
         self._changing_pools = {
-            one.name for one in config.pools if one.endpoint_names is not None and not one.handler
+            pool.name
+            for pool in config.pools
+            if pool.endpoint_names is not None and not pool.handler
         }
         self._update_placeholders()
         for slot, address in before.items():
@@ -131,7 +133,9 @@ class EndpointSlots:
         has started are left out."""
         links = self._transport.links.open
         return {
-            one.slot: links[one] for one in self._ready if one in links and one.slot in self.configs
+            worker.slot: links[worker]
+            for worker in self._ready
+            if worker in links and worker.slot in self.configs
         }
 
     def on_ready(self, worker: WorkerId) -> None:
@@ -171,11 +175,12 @@ class EndpointSlots:
 
     def _update_placeholders(self) -> None:
         """Add a placeholder slot to each pool that needs one, and remove it from all others."""
-        ready = {one.slot for one in self._ready} - self.vacated
+        ready = {worker.slot for worker in self._ready} - self.vacated
         served = {self.pools[slot].name for slot in ready if slot in self.pools}
         # A pool with a range of workers, such as ``1..8``, gets no placeholder during a restart. It
         # can start a local worker instead, but would count the placeholder as a worker.
-        pools = (self.pools[one] for one in {*self.restarting, *self.vacated} if one in self.pools)
+        slots = {*self.restarting, *self.vacated}
+        pools = (self.pools[slot] for slot in slots if slot in self.pools)
         restarting = {pool.name for pool in pools if pool.workers_min is None}
         before = self._pools_with_placeholder
         wanted = (self._changing_pools | restarting) - served

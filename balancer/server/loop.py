@@ -130,16 +130,16 @@ class Server:
         )
         self._monitoring.ignored_routes.configure(settings)
         self._monitoring.log.config = config
-        self._lost: LostAttempts | None = None
+        self._lost_attempts: LostAttempts | None = None
         """With ``--otel``: keeps the attempts that ended without a reply, until a worker can record
         them in a trace. Otherwise None."""
         if config.otel:
-            self._lost = LostAttempts(
+            self._lost_attempts = LostAttempts(
                 self._transport.frontend.open_requests,
                 self._transport.request_name,
                 self._dispatcher.pools.find,
             )
-            self._transport.pass_traces(self._lost)
+            self._transport.pass_traces(self._lost_attempts)
         self._launcher: LauncherChannel = LauncherChannel(
             launcher, self._transport.selector, self._on_command, self._on_launcher_gone
         )
@@ -171,7 +171,7 @@ class Server:
             self._launcher.send({"op": "cannot_bind", "error": str(error)})
             raise
         self._launcher.send({"op": "bound"})
-        self._endpoint_slots.follow(self._config)
+        self._endpoint_slots.configure(self._config)
 
     def _serve(self) -> None:
         """Handle events and timers, until a shutdown has begun and every request has ended."""
@@ -200,8 +200,8 @@ class Server:
             # step, so the report comes first.
             self._changes.before_loss(event)
         actions = self._dispatcher.step(event, now)
-        if self._lost is not None:
-            self._lost.record(now, event, actions)
+        if self._lost_attempts is not None:
+            self._lost_attempts.record(now, event, actions)
         if actions:
             self._transport.perform(actions)
         messages = self._monitoring.record(now, event, actions)
@@ -214,8 +214,8 @@ class Server:
     def _expire(self, now: float) -> None:
         """Fire the core's timers that are due, then perform, count and log the actions."""
         actions = self._dispatcher.expire(now)
-        if self._lost is not None:
-            self._lost.record(now, None, actions)
+        if self._lost_attempts is not None:
+            self._lost_attempts.record(now, None, actions)
         if actions:
             self._transport.perform(actions)
             self._launcher.log(self._monitoring.record(now, None, actions))
@@ -317,7 +317,7 @@ class Server:
         settings = config.pool_settings()
         self._monitoring.ignored_routes.configure(settings)
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
-        self._endpoint_slots.follow(config)
+        self._endpoint_slots.configure(config)
         for worker in self._transport.links.open:
             self._changes.remote_restarts.send_order(worker)
 

@@ -17,23 +17,23 @@ class Readiness:
 
     def __init__(self, pools: Pools) -> None:
         self._pools = pools
-        self._served: set[Pool] = set()
-        self._is_start_over = False
+        self._pools_once_ready: set[Pool] = set()
+        self._has_started = False
         """True once every pool has had a ready worker, which ends the cluster's start."""
 
     def on_worker_changed(self) -> None:
-        if not self._is_start_over:
-            self._served.update(pool for pool in self._pools if pool.serving)
-            self._is_start_over = bool(self._served) and not self._is_starting()
+        if not self._has_started:
+            self._pools_once_ready.update(pool for pool in self._pools if pool.serving)
+            self._has_started = bool(self._pools_once_ready) and not self._is_starting()
 
     def is_ready(self) -> bool:
-        if not self._is_start_over and self._is_starting():
+        if not self._has_started and self._is_starting():
             return False
         return any(pool.serving or _starts_on_demand(pool) for pool in self._pools)
 
     def _is_starting(self) -> bool:
         """Return True if some pool still waits for its first ready worker."""
-        new = [pool for pool in self._pools if pool.workers and pool not in self._served]
+        new = [pool for pool in self._pools if pool.workers and pool not in self._pools_once_ready]
         return not all(map(_starts_on_demand, new))
 
 

@@ -77,13 +77,13 @@ class RemoteRestarts:
         self._since = self._asked_at = 0.0
         """``_since`` is when the launcher got the latest restart command, and identifies that
         command. ``_asked_at`` is when the command reached this balancer."""
-        self._due: list[str] = []
+        self._slots_to_restart: list[str] = []
         """The slots whose workers the current restart command has yet to restart."""
-        self._left_out: dict[str, str] = {}
+        self._skipped: dict[str, str] = {}
         """The slots that the current restart command has skipped, each with the reason."""
         self._recycle_at: dict[str, float] = {}
         """For each pool in which a restart has failed: the earliest time for its next recycling."""
-        self._unlimited: set[tuple[str, str]] = set()
+        self._warned_of_limits: set[tuple[str, str]] = set()
         """The warnings already logged about workers that cannot be told their limits. Each entry
         has the worker's address and the names of the limits. It keeps the warning from being
         repeated."""
@@ -94,7 +94,7 @@ class RemoteRestarts:
         report when that has ended. A repetition of the same command is ignored."""
         if command["since"] != self._since:
             self._since, self._asked_at = command["since"], monotonic()
-            self._due, self._left_out = command["slots"], {}
+            self._slots_to_restart, self._skipped = command["slots"], {}
             self._waits_since = self._asked_at
             self._check_soon()
 
@@ -115,9 +115,11 @@ class RemoteRestarts:
             self._transport.links.needs_check[link] = None
             self._check_soon()
             return
-        names = " and ".join(name for name, one in zip(PROCESS_LIMITS, limits, strict=True) if one)
-        if names and (link.target.configured_address, names) not in self._unlimited:
-            self._unlimited.add((link.target.configured_address, names))
+        names = " and ".join(
+            name for name, limit in zip(PROCESS_LIMITS, limits, strict=True) if limit
+        )
+        if names and (link.target.configured_address, names) not in self._warned_of_limits:
+            self._warned_of_limits.add((link.target.configured_address, names))
             self._log("warning", worker.slot, f"runs without {names}: {link.why_no_orders}")
 
     def _check_soon(self) -> None:
@@ -138,11 +140,11 @@ class RemoteRestarts:
         # New code may pass the import test and still fail to start. Such code should take down only
         # one worker, so the command restarts no further worker while one is starting.
         if not self._awaits_start(problems):
-            self._follow_command(links, problems)
-        limited = [one for one in links.values() if one.answer is None or one.answer.is_limited]
-        limited = [one for one in limited if not one.why_no_orders]
+            self._continue_command(links, problems)
+        limited = [link for link in links.values() if link.answer is None or link.answer.is_limited]
+        limited = [link for link in limited if not link.why_no_orders]
         self._recycle(limited, {self._slots.pools[slot].name for slot in failing})
-        if self._turns or self._due or limited:
+        if self._turns or self._slots_to_restart or limited:
             self._check_soon()
 
     def _awaits_start(self, problems: dict[str, str]) -> bool:
@@ -150,7 +152,7 @@ class RemoteRestarts:
         reason, such as its own death or a restart of the balancer. If that worker does not become
         ready in time, end the command with an error."""
         starting = (LossCause.CANNOT_START, LossCause.NO_HANDSHAKE)
-        waiting = (one for one in self._due if one not in self._slots.vacated)
+        waiting = (one for one in self._slots_to_restart if one not in self._slots.vacated)
         slot = next((one for one in waiting if problems.get(one) in starting), "")
         config = self._slots.configs.get(slot)
         if config is None:
@@ -159,23 +161,23 @@ class RemoteRestarts:
             self._end_command(slot, problems[slot])
         return config is not None
 
-    def _follow_command(self, links: dict[str, Link], problems: dict[str, str]) -> None:
+    def _continue_command(self, links: dict[str, Link], problems: dict[str, str]) -> None:
         """Begin the turn of each pool's next worker, and skip workers that cannot be restarted."""
         may_connect = monotonic() < self._asked_at + CONNECT_GRACE_S
-        if may_connect and set(self._due) - links.keys() - self._slots.vacated:
+        if may_connect and set(self._slots_to_restart) - links.keys() - self._slots.vacated:
             # Wait for the workers that are not connected. A balancer that has just started does not
             # know yet which of them are only starting.
             return
-        for slot in self._due.copy():
+        for slot in self._slots_to_restart.copy():
             link = links.get(slot)
             if slot not in self._slots.configs:
-                self._cross_off(slot)
+                self._finish_slot(slot)
             elif link is not None and link.why_no_orders:
-                self._cross_off(slot, link.why_no_orders)
+                self._finish_slot(slot, link.why_no_orders)
             elif link is not None:
                 self._begin_turn(link, "restart asked for")
             elif not (slot in self._slots.vacated or slot in self._slots.restarting):
-                self._cross_off(slot, problems.get(slot, "it is not connected"))
+                self._finish_slot(slot, problems.get(slot, "it is not connected"))
 
     def _recycle(self, limited: list[Link], failing_pools: set[str]) -> None:
         """Begin the turn of a worker that has reached a limit. Send the order again to the other
@@ -226,31 +228,31 @@ class RemoteRestarts:
 
     def _end_turn(self, pool: str, trouble: str = "") -> None:
         turn = self._turns.pop(pool)
-        is_for_command = turn.slot in self._due and turn.began_at >= self._asked_at
+        is_for_command = turn.slot in self._slots_to_restart and turn.began_at >= self._asked_at
         if trouble:
             self._recycle_at[pool] = monotonic() + RETRY_S
         if is_for_command and trouble:
             self._end_command(turn.slot, trouble)
         elif is_for_command:
-            self._cross_off(turn.slot)
+            self._finish_slot(turn.slot)
         elif trouble:
             self._log("error", turn.slot, f"cannot be restarted ({trouble}): {turn.why}")
 
-    def _cross_off(self, slot: str, why_left_out: str = "") -> None:
+    def _finish_slot(self, slot: str, why_skipped: str = "") -> None:
         """Remove a slot from the command's list. End the command if that was the last slot."""
-        self._due.remove(slot)
-        if why_left_out:
-            self._left_out[slot] = why_left_out
-        if not self._due:
+        self._slots_to_restart.remove(slot)
+        if why_skipped:
+            self._skipped[slot] = why_skipped
+        if not self._slots_to_restart:
             self._end_command("", "")
 
     def _end_command(self, slot: str, trouble: str) -> None:
-        self._due = []
+        self._slots_to_restart = []
         self._launcher.send(
             {
                 "op": "restarted",
                 "since": self._since,
-                "left_out": self._left_out,
+                "left_out": self._skipped,
                 "slot": slot,
                 "trouble": trouble,
             }

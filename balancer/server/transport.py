@@ -130,12 +130,12 @@ class Transport:
             self.after,
             self.frontend.open_requests.__contains__,
         )
-        self._lost: LostAttempts | None = None
+        self._lost_attempts: LostAttempts | None = None
         """The source of the trace context that goes with each request. None without ``--otel``."""
         self._events: list[Event] = []
         """The events that ``emit`` has queued for the next ``poll``, such as those for the
         launcher's commands."""
-        self._unread_until = 0.0
+        self._clients_unread_until = 0.0
         """The time until which client sockets may be left unread, if all workers are busy."""
         self._timers = TimerQueue()
         """The delayed calls of ``after``. The core keeps its own timers."""
@@ -213,8 +213,8 @@ class Transport:
         or of a large request.
         """
         timeout_s = self._poll_timeout_s(until)
-        left_s = self._unread_until - time.monotonic() if has_no_idle_worker else 0.0
-        wait_s = left_s if timeout_s is None or left_s < timeout_s else timeout_s
+        left_s = self._clients_unread_until - time.monotonic() if has_no_idle_worker else 0.0
+        wait_s = left_s if timeout_s is None else min(left_s, timeout_s)
         if wait_s <= 0:
             self.selector.run_callbacks(timeout_s)
             return False
@@ -254,7 +254,7 @@ class Transport:
         if events:
             # Only a complete message starts a new pause in reading. A large request takes many
             # reads, and would be delayed by a pause after each of them.
-            self._unread_until = time.monotonic() + NAP_S
+            self._clients_unread_until = time.monotonic() + NAP_S
         return events
 
     def _take_emitted(self) -> list[Event]:
@@ -277,7 +277,7 @@ class Transport:
         if wakes_at == math.inf:
             return None
         left_s = wakes_at - time.monotonic()
-        return left_s if left_s > 0 else 0.0  # as in ``_wait``, faster than max()
+        return max(left_s, 0.0)
 
     # --- performing actions -----------------------------------------------------------------------
 
@@ -309,7 +309,7 @@ class Transport:
         """Turn on OpenTelemetry tracing: from now on, send workers the caller's trace context with
         each request, together with the attempts in ``lost`` that no worker has recorded yet. Call
         this before the first worker is connected."""
-        self._lost = lost
+        self._lost_attempts = lost
         self.links.trace_for_ping = lost.trace_for_ping
 
     def flush(self) -> None:
@@ -330,22 +330,23 @@ class Transport:
         """
         _, _, header, payload = self.frontend.open_requests[action.request]
         if not header.once or self._may_run_once(action, header, len(payload)):
-            name = f"{self._boot}-{action.request}"  # an inlined ``request_name``
-            if header.caller_id:
-                name = self.request_name(action.request)
+            name = self.request_name(action.request)
             route = header.route
             # A client may send a route of any length, but the header for a worker has a size limit.
             # A route that is too long is left out.
             if route is not None and len(route) > ROUTE_CHARACTERS_MAX:
                 route = None
-            trace = None if self._lost is None else self._lost.trace_for(action.request, route)
+            lost = self._lost_attempts
+            trace = None if lost is None else lost.trace_for(action.request, route)
             self.links.forward(action, name, payload, route, trace)
 
     def _forward_batch(self, action: ForwardBatch) -> None:
         """Send several requests to one worker immediately, in one message."""
         boot = self._boot
         open_requests = self.frontend.open_requests
-        names = [f"{boot}-{one.request}" for one in action.forwards]  # as in ``_forward``
+        # Without a caller's id, this is what ``request_name`` returns. Building the names here
+        # saves three calls for each request of the batch.
+        names = [f"{boot}-{one.request}" for one in action.forwards]
         kept = [open_requests[one.request] for one in action.forwards]
         _, _, headers, payloads = zip(*kept, strict=True)
         if any(map(_CALLER_ID, headers)):
@@ -354,7 +355,8 @@ class Transport:
         has_routes = any(routes)
         if has_routes:
             routes = [one if one and len(one) <= ROUTE_CHARACTERS_MAX else None for one in routes]
-        traces = () if self._lost is None else self._lost.traces_for(action.forwards, routes)
+        lost = self._lost_attempts
+        traces = () if lost is None else lost.traces_for(action.forwards, routes)
         self.links.forward_batch(action, names, payloads, routes if has_routes else (), traces)
 
     def _ask_next(self, action: Continue) -> None:
@@ -382,9 +384,9 @@ class Transport:
 
     # --- delayed calls and closing ----------------------------------------------------------------
 
-    def after(self, delay_s: float, what: Callable[[], None]) -> None:
-        """Have ``poll`` call ``what`` once ``delay_s`` has passed."""
-        self._timers.add(time.monotonic() + delay_s, what)
+    def after(self, delay_s: float, callback: Callable[[], None]) -> None:
+        """Have ``poll`` call ``callback`` once ``delay_s`` has passed."""
+        self._timers.add(time.monotonic() + delay_s, callback)
 
     def close(self) -> None:
         """Close all sockets. Wait at most half a second for replies that are still on their way to

@@ -118,8 +118,9 @@ class WorkerChanges:
         """Report a lost worker. This must happen before the core handles the event, because the
         core then forgets which requests the worker held."""
         worker = self._dispatcher.pools.find(event.worker)
-        held = [one.assignment for one in worker.at_work()] if worker is not None else []
-        names = self._monitoring.names([id for one in held if one for id in one.requests])
+        holders = worker.at_work() if worker is not None else []
+        assignments = [holder.assignment for holder in holders]
+        names = self._monitoring.names([id for one in assignments if one for id in one.requests])
         self._launcher.send(
             {
                 "op": "lost",

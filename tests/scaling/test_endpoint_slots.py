@@ -22,10 +22,10 @@ def test_a_configuration_from_before_the_stop_does_not_connect_it_again():
     transport = Mock(add_action_listener=listeners.__setitem__)
     transport.links.open = {}
     slots = EndpointSlots(transport)
-    slots.follow(config_with(OLD))
+    slots.configure(config_with(OLD))
     listeners[StopWorker](StopWorker(WorkerId("a-1", 1)))
     for address in (OLD, "", NEW):
-        slots.follow(config_with(address))
+        slots.configure(config_with(address))
     assert transport.links.endpoints.mock_calls == [
         call.add("a-1", OLD, False),
         call.remove("a-1"),

@@ -148,8 +148,8 @@ class ClientConnection:
         except WireError as error:
             if isinstance(error, FrameTooLarge) or not self.is_greeted:
                 self.refusal = error
-                # Send the client what the protocol has to say about the error. Its libzmq then does
-                # not connect again.
+                # Still send our part of the handshake, which tells the client what kind of socket
+                # this is. Its libzmq then does not connect again.
                 self._send_protocol_bytes()
             self.has_ended = True
             return []
@@ -315,7 +315,7 @@ def _find_last_head(chunk: bytes, framing: Framing) -> tuple[int, Head]:
     at = 0
     while True:
         head = framing.read(chunk, at)
-        assert head is not None, "what was said is whole"
+        assert head is not None, "a queued reply has complete frame heads"
         if not head.flags:
             return at, head
         at = head.start + head.size_bytes

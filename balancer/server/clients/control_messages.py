@@ -90,8 +90,8 @@ class ControlMessages:
         is_direct = len(frames) <= 4
         if fields.get("recall") is True and is_direct and not is_ready:
             self.events.append(RequestsRecalled(hello.connection.id))
-        told = limits.max_body_bytes, limits.deadline_s, is_ready
-        welcome = reply_encoding.encode_welcome(self._cluster_run_id, hello.header.id, *told)
+        facts = limits.max_body_bytes, limits.deadline_s, is_ready
+        welcome = reply_encoding.encode_welcome(self._cluster_run_id, hello.header.id, *facts)
         return None, welcome
 
     def _begin_stream(
@@ -101,9 +101,7 @@ class ControlMessages:
             raise WireError("stream may be true only after a frame with the id")
         connection, envelope, header, payload = hello
         data = StreamedPayload(payload if isinstance(payload, bytes) else payload.buffer)
-        self._open_requests[request] = tuple.__new__(
-            ClientRequest, (connection, envelope, header, data)
-        )
+        self._open_requests[request] = ClientRequest(connection, envelope, header, data)
         return _to_arrival(request, hello, sender, self._boot, stream)
 
 

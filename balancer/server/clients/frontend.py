@@ -105,16 +105,15 @@ class Frontend:
         self._answers: deque[Answer] = deque()
         """The workers' results that are not encoded yet. The next ``flush`` encodes and sends
         them."""
-        self.answer = self._answers.append
-        """Call this with an ``Answer`` to end a request with a worker's result. It only queues the
-        result. Encoding is left to ``flush``, so that the worker gets its next request first."""
 
         self.recent = RecentRequests(self.open_requests)
         self.control = ControlMessages(cluster_run_id, self.open_requests, boot)
         self._refusal_log = RefusalLog(log_refusal)
         self._returning = ReturningClients(
             after,
-            have_open=lambda: {request.connection.id for request in self.open_requests.values()},
+            waiting_clients=lambda: {
+                request.connection.id for request in self.open_requests.values()
+            },
             on_reply_queued=lambda connection: self.connections.to_flush.setdefault(connection),
         )
         self.connections: ClientConnections = ClientConnections(
@@ -175,8 +174,7 @@ class Frontend:
         header, payload = decoded
         if header.caller_id or header.begins_stream:
             self.recent.keep(request, header.caller_id, payload)
-        # This takes half the time of ClientRequest(…), which runs Python code.
-        kept = tuple.__new__(ClientRequest, (connection, envelope, header, payload))
+        kept = ClientRequest(connection, envelope, header, payload)
         # Every control message, such as a cancellation, is marked as a hello.
         if header.hello:
             self._on_control_message(request, kept, frames)
@@ -265,6 +263,11 @@ class Frontend:
 
     # --- from actions to replies ------------------------------------------------------------------
 
+    def answer(self, action: Answer) -> None:
+        """End a request with a worker's result. The result is only queued here, and is encoded in
+        ``flush``, so that the worker gets its next request first."""
+        self._answers.append(action)
+
     def refuse(self, action: Refuse) -> None:
         """End a request with an error reply."""
         connection, envelope, header, _ = self.open_requests.pop(action.request)
@@ -275,9 +278,6 @@ class Frontend:
                 "", action.attempts, id, may_have_run=action.may_have_run
             )
         self._queue_reply(connection, envelope, body, self._wanted_until(action.arrived_at, header))
-
-    # The third way to end a request is ``answer``. It is not a method, but an attribute that
-    # ``__init__`` sets to the queue's ``append``, which saves a Python call for each reply.
 
     def forget(self, action: Forget) -> None:
         """End a request without a reply."""
@@ -296,6 +296,7 @@ class Frontend:
             body = reply_encoding.encode_answer(
                 action.reply, slot, action.attempts, action.tried, header.id, action.sticky, name
             )
+            # In the usual case the client is connected and reads, and the reply is just queued.
             if connection.queue_reply(envelope, body):  # as in _queue_reply
                 to_flush[connection] = None
                 continue

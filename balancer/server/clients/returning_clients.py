@@ -54,14 +54,14 @@ class ReturningClients:
     def __init__(
         self,
         after: Callable[[float, Callable[[], None]], None],
-        have_open: Callable[[], Iterable[ClientId]],
+        waiting_clients: Callable[[], Iterable[ClientId]],
         on_reply_queued: Callable[[ClientConnection], None],
     ) -> None:
-        """Create an empty registry. ``after`` schedules a delayed call, ``have_open`` returns the
-        clients with open requests, and ``on_reply_queued`` gets each connection that has a new
+        """Create an empty registry. ``after`` schedules a delayed call, ``waiting_clients`` returns
+        the clients with open requests, and ``on_reply_queued`` gets each connection that has a new
         reply to flush."""
         self._after = after
-        self._have_open = have_open
+        self._waiting_clients = waiting_clients
         self._on_reply_queued = on_reply_queued
         self._identities: dict[ClientConnection, Identity] = {}
         """Identities of all open connections that have one."""
@@ -186,13 +186,13 @@ class ReturningClients:
         """Drop expired replies, and forget disconnected clients without replies or open
         requests."""
         self._is_check_scheduled = False
-        have_open = set(self._have_open())
+        waiting_clients = set(self._waiting_clients())
         for client in [one for one in self._by_id.values() if one.connection is None]:
             for _ in range(len(client.answers)):
                 ends_at, envelope, body = self._take(client)
                 # Put the reply back. ``_keep`` drops it if it has expired.
                 self._keep(client, envelope, body, ends_at)
-            if client.answers or client.id in have_open:
+            if client.answers or client.id in waiting_clients:
                 self._schedule_check()
             else:
                 self._forget(client)

@@ -45,7 +45,7 @@ back, because descriptors may run out while all workers are being connected."""
 EXIT_GRACE_S = 0.05
 """How long a worker's connection may stay open after its process exited, so that its last reply can
 be read. If it stays open longer, a child process of the worker still holds it."""
-KILL_ORDER_TRIES = 5
+KILL_ORDER_ATTEMPTS = 5
 KILL_ORDER_PAUSE_S = 1.0
 
 
@@ -224,8 +224,8 @@ class Links:
         """Emit the event that a request certainly did not reach its worker. ``link`` is None if
         there is no connection to the worker."""
         cause = link.loss_cause if link is not None else None
-        told = (LossCause.KEY_REMOVED, LossCause.ASKED_FOR_REPLACEMENT, LossCause.STOPPED)
-        if cause is None or cause not in told:
+        exact_causes = (LossCause.KEY_REMOVED, LossCause.ASKED_FOR_REPLACEMENT, LossCause.STOPPED)
+        if cause is None or cause not in exact_causes:
             cause = LossCause.ALREADY_DISCONNECTED
         if worker.lane:
             process = WorkerId(worker.slot, worker.incarnation)
@@ -321,15 +321,15 @@ class Links:
             self._close(link)
             self._emit(WorkerLost(link.worker, LossCause.GIVEN_UP))
             order = encode_order(link.target.kill_token, may_unwind=action.may_unwind)
-            self._order_kill(link.target.address, order, KILL_ORDER_TRIES)
+            self._order_kill(link.target.address, order, KILL_ORDER_ATTEMPTS)
 
-    def _order_kill(self, address: str, order: bytes, tries_left: int) -> None:
+    def _order_kill(self, address: str, order: bytes, attempts_left: int) -> None:
         """Send a kill order on a connection of its own, and repeat it if that connection fails."""
 
         def on_result(result: object) -> None:
-            if isinstance(result, str) and tries_left > 1:
+            if isinstance(result, str) and attempts_left > 1:
                 self._after(
-                    KILL_ORDER_PAUSE_S, lambda: self._order_kill(address, order, tries_left - 1)
+                    KILL_ORDER_PAUSE_S, lambda: self._order_kill(address, order, attempts_left - 1)
                 )
 
         Diagnosis(self._selector, self._after, on_result, has_key=True, order=order).start(address)

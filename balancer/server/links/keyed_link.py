@@ -71,7 +71,7 @@ class KeyedLink(Link):
         the previous message."""
         self._is_ordering = False
         """True while an order has been sent and the worker has not answered it."""
-        self._held: tuple[Sequence[Any], int] | None = None
+        self._waiting_message: tuple[Sequence[Any], int] | None = None
         """A message that is held back until the worker has answered an order: its frames, and the
         number of requests in it. None if there is no such message."""
 
@@ -92,16 +92,18 @@ class KeyedLink(Link):
         self.is_used = True
         if not self._is_ordering:
             return super().send(frames, requests)
-        self._held = frames, requests
+        self._waiting_message = frames, requests
         return self.loss_cause is None
 
     def _on_answer(self, frames: Sequence[Part]) -> None:
         """Store the worker's answer to an order, and send the message that has waited for it."""
         self.answer = supervisor_messages.decode(Answer, frames)
-        held, self._held, self._is_ordering, self._expected_replies = self._held, None, False, 0
-        if held is None:
+        self._is_ordering = False
+        self._expected_replies = 0
+        message, self._waiting_message = self._waiting_message, None
+        if message is None:
             self._send_waiting_order()
-        elif not super().send(*held):
+        elif not super().send(*message):
             self._lose(LossCause.ALREADY_DISCONNECTED)
 
     def send_request(

@@ -218,8 +218,8 @@ class LaneLink(Link):
                 return ChunkArrived(lane, event.reply, is_progress=True)
             return event
         is_open = self.is_open(attempt.request)
-        no = worker_messages.encode_close(attempt.remaining_s)
-        self._offer(lane_frame(lane.lane), worker_messages.WAIT_MESSAGE if is_open else no)
+        close = worker_messages.encode_close(attempt.remaining_s)
+        self._offer(lane_frame(lane.lane), worker_messages.WAIT_MESSAGE if is_open else close)
         return None
 
     def _is_progress(self, chunk: ChunkArrived) -> bool:

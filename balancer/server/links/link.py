@@ -104,7 +104,7 @@ class Link:
         self._max_body_bytes = max_body_bytes
         self.is_accepted = False
         """True once the ZeroMQ handshake with the worker has succeeded."""
-        self._is_new = False
+        self._has_just_connected = False
         """True if the worker has connected, but ``read`` has not yielded WorkerConnected yet."""
         self._is_pinging = False
         """True while the worker has a ping to answer: either the first ping after connecting, or
@@ -195,8 +195,13 @@ class Link:
             frames = [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
         else:
             headers = [
-                (name, one.attempt, one.remaining_s, one.expires_at if self._is_ours else None)
-                for name, one in zip(names, attempts, strict=True)
+                (
+                    name,
+                    forward.attempt,
+                    forward.remaining_s,
+                    forward.expires_at if self._is_ours else None,
+                )
+                for name, forward in zip(names, attempts, strict=True)
             ]
             declined = [*map(_DECLINED, attempts)] if has_declined else []
             is_deadline = self._is_supervised and all(one.is_until_deadline for one in attempts)
@@ -354,8 +359,8 @@ class Link:
         self.watch()
         if self._exit_cause is not None:
             self._lose(LossCause.EXITED)
-        if self._is_new:
-            self._is_new = False
+        if self._has_just_connected:
+            self._has_just_connected = False
             target = self.target
             host = target.address.rpartition(":")[0] if target.address.startswith("tcp://") else ""
             yield WorkerConnected(
@@ -424,7 +429,7 @@ class Link:
         elif event in worker_socket.LOSS_CAUSES:
             self._lose(worker_socket.LOSS_CAUSES[event])
         else:
-            self._is_new = True
+            self._has_just_connected = True
 
     def record_exit(self, cause: str) -> None:
         """Record that the worker's process has ended. No further reply will come, and the next

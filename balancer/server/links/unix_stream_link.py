@@ -81,11 +81,7 @@ class StreamLink(Link):
         message = pack_message(
             name, attempt.attempt, attempt.remaining_s, attempt.expires_at, flags, payload, route
         )
-        is_sent = stream.offer_message(message)
-        # An inlined ``_on_sent``: this runs for every request.
-        self._expected_replies = 1 if is_sent else 0
-        self._was_undelivered = not is_sent
-        return is_sent
+        return self._on_sent(stream.offer_message(message), 1)
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
         if not self._may_send():

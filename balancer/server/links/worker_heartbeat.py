@@ -16,12 +16,12 @@ HEARTBEAT_TIMEOUT_MS = 1500
 SILENCE_MAX_S = (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
 
 
-def enable(request: zmq.Socket[bytes], address: str, capabilities: Capabilities) -> None:
+def enable(socket: zmq.Socket[bytes], address: str, capabilities: Capabilities) -> None:
     """Switch on ZeroMQ's heartbeat for a worker's socket, if that worker supports it."""
     if capabilities.answers_heartbeats:
-        request.heartbeat_ivl = HEARTBEAT_IVL_MS
+        socket.heartbeat_ivl = HEARTBEAT_IVL_MS
         by_bytes = counts_bytes(address, capabilities)
-        request.heartbeat_timeout = (
+        socket.heartbeat_timeout = (
             tcp_liveness.FRAME_TIMEOUT_MS if by_bytes else HEARTBEAT_TIMEOUT_MS
         )
 

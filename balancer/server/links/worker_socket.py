@@ -86,51 +86,51 @@ def connect(
     connects and disconnects. Raise ZMQError if no file descriptors are left."""
     address = target.address
     capabilities = target.capabilities
-    request = context.socket(zmq.DEALER if target.has_lanes else zmq.REQ)
+    socket = context.socket(zmq.DEALER if target.has_lanes else zmq.REQ)
     if target.has_lanes:
-        request.hwm = lane_messages.MESSAGES_MAX
-    _configure(request, capabilities, max_body_bytes)
+        socket.hwm = lane_messages.MESSAGES_MAX
+    _configure(socket, capabilities, max_body_bytes)
     if target.secret is not None:
-        _configure_for_network(request, target.secret)
+        _configure_for_network(socket, target.secret)
     if target.kill_token:
-        request.routing_id = target.kill_token
+        socket.routing_id = target.kill_token
     usable = zmq.EVENT_HANDSHAKE_SUCCEEDED if capabilities.sends_ready else zmq.EVENT_CONNECTED
     events = int(usable) | sum(LOSS_CAUSES)
-    worker_heartbeat.enable(request, address, capabilities)
+    worker_heartbeat.enable(socket, address, capabilities)
     if worker_heartbeat.counts_bytes(address, capabilities):
         # This event carries the descriptor of the TCP connection. The link needs it to read the
         # connection's byte counters, which show whether the worker has gone silent.
         events |= int(zmq.EVENT_CONNECTED)
     try:
-        monitor = Monitor(context, request, events)
+        monitor = Monitor(context, socket, events)
     except zmq.ZMQError:
-        request.close(0)
+        socket.close(0)
         raise
     # libzmq connects to an IPv6 address, which is written in brackets, only with this option.
-    request.ipv6 = "[" in address
-    request.connect(address)
-    return request, monitor
+    socket.ipv6 = "[" in address
+    socket.connect(address)
+    return socket, monitor
 
 
-def _configure_for_network(request: zmq.Socket[bytes], secret: bytes) -> None:
+def _configure_for_network(socket: zmq.Socket[bytes], secret: bytes) -> None:
     """Encrypt the connection to a remote worker, and set the time limits that a network needs."""
-    protect_client(request, secret)
-    request.handshake_ivl = CURVE_HANDSHAKE_IVL_MS
-    request.connect_timeout = CONNECT_TIMEOUT_MS
+    protect_client(socket, secret)
+    socket.handshake_ivl = CURVE_HANDSHAKE_IVL_MS
+    socket.connect_timeout = CONNECT_TIMEOUT_MS
     # An older worker may not answer ZeroMQ's heartbeats. TCP keepalive still detects that its host
     # has vanished.
-    request.tcp_keepalive = 1
-    request.tcp_keepalive_idle = 15
-    request.tcp_keepalive_intvl = 5
-    request.tcp_keepalive_cnt = 3
+    socket.tcp_keepalive = 1
+    socket.tcp_keepalive_idle = 15
+    socket.tcp_keepalive_intvl = 5
+    socket.tcp_keepalive_cnt = 3
 
 
-def _configure(request: zmq.Socket[bytes], capabilities: Capabilities, max_body_bytes: int) -> None:
-    request.linger = 0
-    request.immediate = 0
-    request.reconnect_ivl = _NEVER_RECONNECT_MS
-    request.maxmsgsize = size_limits.worker_frame_bytes_max(max_body_bytes)
+def _configure(socket: zmq.Socket[bytes], capabilities: Capabilities, max_body_bytes: int) -> None:
+    socket.linger = 0
+    socket.immediate = 0
+    socket.reconnect_ivl = _NEVER_RECONNECT_MS
+    socket.maxmsgsize = size_limits.worker_frame_bytes_max(max_body_bytes)
     # A worker with a ZeroMQ protocol before version 3 sends no READY command, so libzmq does not
     # report the end of its handshake. Such a worker gets requests as soon as it is connected, and
     # their timeout takes the place of a limit for the handshake (0 means none).
-    request.handshake_ivl = HANDSHAKE_IVL_MS if capabilities.sends_ready else 0
+    socket.handshake_ivl = HANDSHAKE_IVL_MS if capabilities.sends_ready else 0

@@ -35,7 +35,7 @@ class InnerCalls:
         messages = []
         for pool in dispatcher.pools:
             outers = set() if pool.idle or pool.spares else {*_outers_waiting_for(pool, dispatcher)}
-            if outers and self._hold_all_workers(outers, pool):
+            if outers and self._occupy_all_workers(outers, pool):
                 self._deadlocked[pool.name] = outers
                 if self._once_a_minute.allows(pool.name, now):
                     messages.append(log_messages.deadlocked(pool.name))
@@ -47,17 +47,17 @@ class InnerCalls:
         firsts = {*map(self._first_of, requests)}
         return any(firsts & outers for outers in self._deadlocked.values())
 
-    def _hold_all_workers(self, outers: set[int], pool: Pool) -> bool:
+    def _occupy_all_workers(self, outers: set[int], pool: Pool) -> bool:
         """Return True if every worker of the pool is busy, and only with these outer requests."""
         at_work = [worker.at_work() for worker in pool.workers.values()]
-        held = [
-            one.assignment.requests
+        running = [
+            lane.assignment.requests
             for lanes in at_work
-            for one in lanes
-            if one.assignment is not None
+            for lane in lanes
+            if lane.assignment is not None
         ]
         are_all_busy = bool(at_work) and all(at_work)
-        return are_all_busy and all(outers & {*map(self._first_of, ids)} for ids in held)
+        return are_all_busy and all(outers & {*map(self._first_of, ids)} for ids in running)
 
 
 def _outers_waiting_for(pool: Pool, dispatcher: Dispatcher) -> Iterator[int]:

@@ -70,8 +70,8 @@ class LaneReports:
                 # has ended it because the worker is to stop.
                 messages += self._record_ended_stream(action.worker, now)
         if type(event) is WorkerBlocked and (process := self._process_with_lanes(event.worker)):
-            held = [one.assignment for one in process.at_work() if one.id.lane == event.lane]
-            blocker = self._names([id for one in held if one for id in one.requests])
+            assignments = [one.assignment for one in process.at_work() if one.id.lane == event.lane]
+            blocker = self._names([id for one in assignments if one for id in one.requests])
             messages.append(concurrency_messages.blocked(event, blocker))
         elif type(event) is WorkerUnblocked and self._process_with_lanes(event.worker):
             messages.append(concurrency_messages.unblocked(event.worker.slot))

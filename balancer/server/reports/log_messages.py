@@ -94,7 +94,7 @@ class Throttle:
         return suppressed
 
 
-def failed_try(
+def failed_attempt(
     name: str, action: AttemptFailed, following: Sequence[Action], *, is_logged: bool
 ) -> LogMessage:
     """Return the log message for a failed attempt at a request. ``following`` has the balancer's

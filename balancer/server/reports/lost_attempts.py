@@ -134,8 +134,8 @@ class LostAttempts:
         """Return the ``trace`` field for each request of a batch, or an empty list if none has one.
         Only the first request of the batch carries lost attempts."""
         traces = [
-            self.trace_for(one.request, route, has_room=one is batch[0])
-            for one, route in zip(batch, routes, strict=True)
+            self.trace_for(forward.request, route, has_room=forward is batch[0])
+            for forward, route in zip(batch, routes, strict=True)
         ]
         return traces if any(traces) else []
 

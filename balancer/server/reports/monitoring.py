@@ -159,7 +159,7 @@ class Monitoring:
                 if self.log.has_access_log:
                     messages.append(self.log.reply_message(now, action, is_logged=True))
             elif type(action) is Forward and action.attempt == 1:
-                self._counters.first_tries += 1
+                self._counters.first_attempts += 1
             elif type(action) is ForwardBatch:
                 self._count_batch(action.forwards)
             else:
@@ -179,11 +179,11 @@ class Monitoring:
 
     def _count_batch(self, batch: Sequence[Forward]) -> None:
         totals = self._counters.totals
-        first_tries = [one.attempt for one in batch].count(1)
-        self._counters.first_tries += first_tries
+        first_attempts = [one.attempt for one in batch].count(1)
+        self._counters.first_attempts += first_attempts
         totals["batches"] += 1
         totals["batched"] += len(batch)
-        totals["failovers"] += len(batch) - first_tries
+        totals["failovers"] += len(batch) - first_attempts
 
     def _count(self) -> None:
         """Add the successful requests collected since the last call to counters and traces."""
@@ -219,7 +219,7 @@ class Monitoring:
                 self._attempts.add_failure(now, action)
                 is_follower = self._attempts.is_follower(action.request)
                 self._count()
-                self._counters.count_failed_try(action, now, is_follower=is_follower)
+                self._counters.count_failed_attempt(action, now, is_follower=is_follower)
             case Refuse():
                 self._count_refusal(now, action)
             case Hedge():
@@ -234,9 +234,9 @@ class Monitoring:
                 self._counters.totals["late_replies"] += 1
             case Forget(request, _, is_cancelled):
                 self._counters.totals["clients_gone"] += 1
-                tries = self._attempts.failed(request)
+                attempts = self._attempts.failed(request)
                 state = "cancelled" if is_cancelled else "gone"
-                self._traces.keep(RequestTrace(request, state, action.arrived_at, now, tries))
+                self._traces.keep(RequestTrace(request, state, action.arrived_at, now, attempts))
 
     def _count_reply(self, now: float, action: Answer) -> None:
         """Count and trace a reply that is not a plain success: it is an error, it follows failed
@@ -250,9 +250,9 @@ class Monitoring:
         error = log_messages.shortened(reply.error)
         ended = "error" if reply.status >= 300 else "answer"
         last = AttemptTrace(slot, action.attempts, action.started_at, now, ended)
-        tries = continued(self._attempts.failed(request), last)
+        attempts = continued(self._attempts.failed(request), last)
         end = shown_status(reply), reason, error, action.sticky, action.route
-        trace = RequestTrace(request, "answered", action.arrived_at, now, tries, *end)
+        trace = RequestTrace(request, "answered", action.arrived_at, now, attempts, *end)
         self._traces.keep(trace, is_troubled=bool(reason) or has_trouble(action))
 
     def _count_refusal(self, now: float, action: Refuse) -> None:
@@ -260,9 +260,9 @@ class Monitoring:
         reason = action.reason.value
         self._counters.count_refusal(status, reason, now - action.arrived_at)
         request = action.request
-        tries = self._attempts.failed(action.request)
+        attempts = self._attempts.failed(action.request)
         self._traces.keep(
-            RequestTrace(request, "refused", action.arrived_at, now, tries, status, reason)
+            RequestTrace(request, "refused", action.arrived_at, now, attempts, status, reason)
         )
 
     # --- queries ----------------------------------------------------------------------------------
@@ -342,11 +342,11 @@ class Monitoring:
                 yield RequestTrace(first.request, "open", first.arrived_at, None, attempts)
         for request in dispatcher.requests():
             if is_called(self._request_name(request.id), name):
-                tries = [*self._attempts.failed(request.id)]
+                failed = self._attempts.failed(request.id)
                 running = (
                     AttemptTrace(
                         worker.slot,
-                        len(tries) + 1,
+                        len(failed) + 1,
                         worker.assignment.limits.started_at,
                         None,
                         "running",
@@ -357,4 +357,6 @@ class Monitoring:
                     and request.id in worker.assignment.requests
                     and worker.state not in (State.OVERDUE, State.CANCELLED)
                 )
-                yield RequestTrace(request.id, "open", request.arrived_at, None, (*tries, *running))
+                yield RequestTrace(
+                    request.id, "open", request.arrived_at, None, (*failed, *running)
+                )

@@ -12,7 +12,11 @@ from collections.abc import Sequence
 from balancer.core.events import Action, AttemptFailed, AttemptFailure, Hedge, RequestId
 from balancer.server.reports.traces import AttemptTrace, continued
 
-_OF_WHOLE_BATCH = {AttemptFailure.DIED, AttemptFailure.TIMEOUT, AttemptFailure.UNDELIVERED}
+_FAILURES_OF_WHOLE_WORKER = {
+    AttemptFailure.DIED,
+    AttemptFailure.TIMEOUT,
+    AttemptFailure.UNDELIVERED,
+}
 """Failures that hit all requests of a worker at once."""
 
 
@@ -54,7 +58,7 @@ class OpenAttempts:
         failure = worker.slot, worker.incarnation, action.why
         self._followers.discard(request)
         self._lane_followers.discard(request)
-        if failure in self._last_failures and action.why in _OF_WHOLE_BATCH:
+        if failure in self._last_failures and action.why in _FAILURES_OF_WHOLE_WORKER:
             self._followers.add(request)
             if worker.lane:
                 self._lane_followers.add(request)
@@ -87,7 +91,7 @@ class OpenAttempts:
 def count_neighbours(failed: AttemptFailed, following: Sequence[Action]) -> int:
     """Return how many other requests in the lanes of the same worker process fail together with
     this attempt, and for the same reason. ``following`` are the later actions of the same event."""
-    if not failed.worker.lane or failed.why not in _OF_WHOLE_BATCH:
+    if not failed.worker.lane or failed.why not in _FAILURES_OF_WHOLE_WORKER:
         return 0
     alike = [one for one in following if type(one) is AttemptFailed and one.why is failed.why]
     return [one.worker[:2] for one in alike].count(failed.worker[:2])

@@ -97,7 +97,7 @@ class Counters:
 
     def __init__(self) -> None:
         self.requests = 0
-        self.first_tries = 0
+        self.first_attempts = 0
         self._unsettled = 0
         """How many durations were recorded since the histograms last sorted theirs into buckets
         (``settle``). No histogram has more unsorted durations than this."""
@@ -138,14 +138,9 @@ class Counters:
                 pool = worker.pool
                 record_latency = pool.latency.record
                 record_queue_time = pool.queue_time.record
-                # The next lines do the work of ``record_busy`` without a call, because this loop
-                # runs for every successful reply.
-                busy_until = worker.busy_until
                 # For a worker with ``--concurrency``, this period has already been counted.
-                if ended_at > busy_until:
-                    since = started_at if started_at > busy_until else busy_until
-                    worker.busy_s += ended_at - since
-                    worker.busy_until = ended_at
+                if ended_at > worker.busy_until:
+                    worker.record_busy(started_at, ended_at)
             record_took(ended_at - started_at)
             record_latency(ended_at - arrived_at)
             record_queue_time(started_at - arrived_at)
@@ -170,7 +165,7 @@ class Counters:
             worker.errors += shown_status(reply) >= 500
         self._settle_if_many(1)
 
-    def count_failed_try(
+    def count_failed_attempt(
         self, failed: AttemptFailed, ended_at: float, *, is_follower: bool
     ) -> None:
         """Count a worker's failed attempt at a request.
@@ -228,7 +223,7 @@ class Counters:
     def snapshot(self) -> dict[str, Any]:
         return {
             "requests": self.requests,
-            "tries": self.first_tries + self.totals["failovers"] + self.totals["hedged"],
+            "tries": self.first_attempts + self.totals["failovers"] + self.totals["hedged"],
             **{name: self.totals[name] for name in _TOTALS},
             "answered": sum(self.by_status.values()),
             "by_status": {str(status): n for status, n in sorted(self.by_status.items())},

@@ -40,9 +40,9 @@ def continued(earlier: Sequence[AttemptTrace], ended: AttemptTrace) -> tuple[Att
     A slow attempt may already be among the earlier ones, because it timed out and another worker
     was asked. If it ends after all, it keeps the number that it started with.
     """
-    for one in earlier:
-        if one.worker == ended.worker and abs(one.started_at - ended.started_at) < CLOSE_S:
-            ended = ended._replace(attempt=one.attempt)
+    for attempt in earlier:
+        if attempt.worker == ended.worker and abs(attempt.started_at - ended.started_at) < CLOSE_S:
+            ended = ended._replace(attempt=attempt.attempt)
     return (*earlier, ended)
 
 
@@ -51,7 +51,7 @@ class RequestTrace(NamedTuple):
     state: str
     arrived_at: float
     ended_at: float | None
-    tries: Sequence[AttemptTrace]
+    attempts: Sequence[AttemptTrace]
     status: int | None = None
     reason: str = ""
     error: str = ""
@@ -122,7 +122,7 @@ class TraceHistory:
         1970."""
         arrived_at = trace.arrived_at
         date = datetime.fromtimestamp(date_s - (now - arrived_at), UTC)
-        first = trace.tries[0].started_at if trace.tries else None
+        first = trace.attempts[0].started_at if trace.attempts else None
         return {
             "request": self._name_of(trace),
             **({"http": self._http(trace)} if self._method_and_path else {}),
@@ -138,13 +138,15 @@ class TraceHistory:
             "took_ms": ms((now if trace.ended_at is None else trace.ended_at) - arrived_at),
             "tries": [
                 {
-                    "worker": one.worker,
-                    "attempt": one.attempt,
-                    "after_ms": ms(one.started_at - arrived_at),
-                    "took_ms": ms((now if one.ended_at is None else one.ended_at) - one.started_at),
-                    "ended": one.ended,
+                    "worker": attempt.worker,
+                    "attempt": attempt.attempt,
+                    "after_ms": ms(attempt.started_at - arrived_at),
+                    "took_ms": ms(
+                        (now if attempt.ended_at is None else attempt.ended_at) - attempt.started_at
+                    ),
+                    "ended": attempt.ended,
                 }
-                for one in trace.tries
+                for attempt in trace.attempts
             ],
         }
 
@@ -153,8 +155,8 @@ def _to_trace(answer: Answered | RequestTrace) -> RequestTrace:
     if isinstance(answer, RequestTrace):
         return answer
     request, worker, arrived_at, started_at, ended_at, route = answer
-    tries = (AttemptTrace(worker.slot, 1, started_at, ended_at, "answer"),)
-    return RequestTrace(request, "answered", arrived_at, ended_at, tries, 200, route=route)
+    attempts = (AttemptTrace(worker.slot, 1, started_at, ended_at, "answer"),)
+    return RequestTrace(request, "answered", arrived_at, ended_at, attempts, 200, route=route)
 
 
 def _pool_to_json(pool: Pool) -> dict[str, Any]:

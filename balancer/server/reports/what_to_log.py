@@ -111,7 +111,7 @@ class ActionLog:
             case Answer():
                 return self._about_answer(now, action)
             case AttemptFailed():
-                return self._about_failed_try(action, following)
+                return self._about_failed_attempt(action, following)
             case Refuse():
                 return self._about_refusal(now, action)
             case Forget() if self.has_access_log:
@@ -151,21 +151,21 @@ class ActionLog:
         is_error = log_messages.reason_of(action.reply) in (HANDLER_ERROR, APP_ERROR)
         return is_error and self.config.on is None and self.is_endpoint(action.worker.slot)
 
-    def _about_failed_try(
+    def _about_failed_attempt(
         self, action: AttemptFailed, following: Sequence[Action]
     ) -> list[LogMessage]:
         is_logged = action.why is not AttemptFailure.EMPTY
         if not (is_logged or self.is_watched) or self._attempts.is_lane_follower(action.request):
             return []
         name = self._request_name(action.request)
-        message = log_messages.failed_try(name, action, following, is_logged=is_logged)
+        message = log_messages.failed_attempt(name, action, following, is_logged=is_logged)
         message = self._with_path(message, action.request)
         message = concurrency_messages.with_neighbours(message, count_neighbours(action, following))
         return [_as_repeat(message) if self._attempts.is_follower(action.request) else message]
 
     def _about_refusal(self, now: float, action: Refuse) -> list[LogMessage]:
         messages = []
-        is_logged = self.has_access_log or self._is_news(action, now)
+        is_logged = self.has_access_log or self._is_worth_logging(action, now)
         if is_logged or self.is_watched:
             name = self._request_name(action.request)
             took_s = now - action.arrived_at
@@ -190,7 +190,7 @@ class ActionLog:
         of this worker."""
         return self.config.pool_named(slot.rpartition("-")[0]).where_to_set(option)
 
-    def _is_news(self, refusal: Refuse, now: float) -> bool:
+    def _is_worth_logging(self, refusal: Refuse, now: float) -> bool:
         """Return True if this refusal is to be logged even without ``--access-log``. While a
         cluster has no workers, every request is refused for that reason, so it is logged once a
         minute."""
