@@ -45,7 +45,8 @@ class Limits:
     """How long a request waits for a worker to come back if no other is left to ask. None: until
     the request's deadline for a worker that our launcher starts, otherwise UNSEEN_GRACE_S."""
     hang_kill_after_s: float = 2.0
-    """How long after its timeout a worker may hold a request before it is killed."""
+    """How long a worker may go on after its attempt has timed out. It is then killed, or with
+    ``overtime`` a new process is started beside it."""
     scale_down_after_s: float = 60.0
     """How long a worker of a pool with a range is idle before it stops."""
     ejection_tries: int = 3
@@ -74,7 +75,7 @@ class Limits:
     def deadline(self, arrived_at: float, timeout_s: float | None) -> float:
         """Return the deadline of a request, from its arrival and the timeout that it asked for."""
         wanted_s = self.deadline_s if timeout_s is None else timeout_s
-        return arrived_at + (wanted_s if wanted_s < self.deadline_max_s else self.deadline_max_s)
+        return arrived_at + min(wanted_s, self.deadline_max_s)
 
     @property
     def reclaim_after_s(self) -> float:

@@ -23,6 +23,7 @@ from balancer.core.health.failing_workers import FailingWorkers
 from balancer.core.outcomes.cancellation import Cancellation
 from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.lane_faults import LaneFaults
+from balancer.core.outcomes.later_attempts import LaterAttempts
 from balancer.core.outcomes.replies import Replies
 from balancer.core.outcomes.streams import Streams
 from balancer.core.outcomes.timeouts import Timeouts
@@ -68,9 +69,10 @@ class Dispatcher:
         waits = WaitTimers(core, requests, attempts)
         own_process = OwnProcess(core, requests.queue, attempts)
         suspects = Suspects(core, requests, scheduler, own_process)
-        failover = Failover(core, requests, suspects)
+        failover = Failover(core, requests, scheduler, suspects)
+        later_attempts = LaterAttempts(core, requests, failover)
         workers = Workers(core, requests, failover)
-        replies = Replies(core, requests, scheduler, failover, workers, failing)
+        replies = Replies(core, requests, scheduler, failover, later_attempts, workers, failing)
         timeouts = Timeouts(core, requests, failover, workers)
         lane_faults = LaneFaults(core, workers, timeouts)
         cancellation = Cancellation(core, requests, workers)
@@ -116,7 +118,7 @@ class Dispatcher:
             ev.SuspectsDue: lambda event, now: None,  # ``_serve_waiting_requests`` serves them
             ev.StickyWaitEnded: waits.on_sticky_wait_ended,
             ev.BatchWaitEnded: self._on_batch_wait_ended,
-            ev.RetryDue: failover.on_retry_due,
+            ev.RetryDue: later_attempts.on_retry_due,
             ev.EjectionEnded: workers.on_ejection_ended,
             ev.HedgeDue: self._hedging.on_due,
             ev.DrainTimedOut: self._on_drain_timed_out,

@@ -82,7 +82,6 @@ def instants(
     A run that no client awaits any more has the limit of a new call. So a second run can finish
     after the first has answered. No worker loses the time for which the balancer was paused.
     """
-    # This runs for every attempt, and a comparison takes a fifth of the time of min() or max().
     limits = attempt.configured
     started_at = attempt.started_at
     deadline = attempt.deadline
@@ -100,11 +99,11 @@ def instants(
     limit_at = started_at + limit_s
     if (attempt.is_exclusive or attempt.is_next_chunk) and attempt.stays_with_worker:
         limit_at = max(limit_at, deadline)
-    move_on_at = limit_at if limit_at < deadline else deadline
-    if limits.keeps_slow_workers and attempt.keeps_slow_worker:
+    move_on_at = min(limit_at, deadline)
+    if attempt.keeps_slow_worker:
         limit_at = started_at + _app_time_s(attempt)
     replace_at = limit_at + limits.hang_kill_after_s + paused_s
-    end_at = deadline if has_overtime and is_awaited and deadline > replace_at else replace_at
+    end_at = max(deadline, replace_at) if has_overtime and is_awaited else replace_at
 
     task_ends_at = started_at + attempt.task_timeout_s
     if task_ends_at < end_at:
@@ -126,7 +125,7 @@ def given_up_at(
         elif has_supervisor:
             at = min(at, move_on_at + attempt.configured.hang_kill_after_s)
     task_ends_at = attempt.started_at + attempt.task_timeout_s
-    return at if at < task_ends_at else task_ends_at
+    return min(at, task_ends_at)
 
 
 def limits_of_closing(limits: Limits, now: float) -> AttemptLimits:

@@ -14,7 +14,7 @@ from balancer.client.streams import ClientStreamSteps
 from balancer.config.cluster import Config
 from balancer.config.pools import with_reported_routes
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater, WorkerReply
-from balancer.core.outcomes.failover import FIRST_DELAY_S
+from balancer.core.outcomes.later_attempts import FIRST_DELAY_S
 from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import Routes
 from balancer.core.requests.error_texts import explain_empty_result

@@ -166,8 +166,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FAILOVER,
-                "elif request.suspicion.strikes >= self._core.limits.strikes",
-                "elif request.suspicion.strikes",
+                "if self._is_poison(request):",
+                "if request.suspicion.strikes:",
             ),
         ),
     ),
@@ -188,9 +188,10 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FAILOVER,
-                "            self._fail_over(request, failure, now, is_silent)\n",
-                "            if failure is not AttemptFailure.DIED:\n"
-                "                self._fail_over(request, failure, now, is_silent)\n",
+                "        if no_worker_left(request):\n",
+                "        if failure is AttemptFailure.DIED:\n"
+                "            return\n"
+                "        if no_worker_left(request):\n",
             ),
             # All workers are busy, so each kill hits a request.
             Edit("tests/chaos/request_kinds.py", "WORK_MAX_S = 0.008", "WORK_MAX_S = 0.2"),
@@ -205,8 +206,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FAILOVER,
-                "elif request.suspicion.strikes >= self._core.limits.strikes",
-                "elif False",
+                "if self._is_poison(request):",
+                "if False:",
             ),
         ),
     ),

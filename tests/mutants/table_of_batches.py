@@ -95,8 +95,8 @@ BATCHES: dict[str, Slips] = {
             "failure is AttemptFailure.TIMEOUT",
         ),
         "a timeout in company excludes the slot": (
-            "(is_to_blame and not history.overrun)",
-            "not history.overrun",
+            "request.runs.was_shared or is_silent or bool(",
+            "bool(",
         ),
         "company is sought again after a death": (
             "placement.must_run_alone or request.history.may_have_run",

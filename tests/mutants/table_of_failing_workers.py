@@ -49,12 +49,15 @@ FAILING_WORKERS: dict[str, Slips] = {
         "a worker on probation gets no test": ("return -1 if streak", "return 1 if streak"),
     },
     "requests/failed_attempts.py": {
-        "a lost host is a strike": ("not runs.was_shared and not is_silent", "not runs.was_shared"),
+        "a lost host is a strike": (
+            "    if not is_silent:\n        _blame(",
+            "    if True:\n        _blame(",
+        ),
     },
     "scheduling/worker_choice.py": {
         "the next attempt stays on the lost host": (
-            "if placement.lost_hosts:",
-            "if not placement.lost_hosts:",
+            "if placement.lost_hosts else",
+            "if not placement.lost_hosts else",
         ),
     },
 }

@@ -66,8 +66,10 @@ HEDGES: dict[str, Slips] = {
     },
     "outcomes/failover.py": {
         "a third worker is asked when one of two has failed": (
-            "        if request.runs.worker is None:\n            self._fail_over(",
-            "        self._fail_over(",
+            "        if request.runs.has_running_attempt:\n"
+            "            return  # the request was hedged, and the second worker goes on with it\n"
+            "        request.move(",
+            "        if not request.runs.has_running_attempt:\n            request.move(",
         ),
     },
 }

@@ -131,7 +131,7 @@ LANES: dict[str, Slips] = {
             "pass",
         ),
     },
-    "outcomes/failover.py": {
+    "outcomes/lane_failover.py": {
         "lanes: a second run goes to the process of the first": (
             "request.placement.excluded |= {lane.slot}",
             "pass",
@@ -151,7 +151,7 @@ LANES: dict[str, Slips] = {
             "lanes.blocker is lane",
         ),
         "lanes: suspects stay alone when the cause is found": (
-            "self._suspects.clear_all_but(request)",
+            "suspects.clear_all_but(request)",
             "pass",
         ),
         "lanes: a blocker shares the next process": (

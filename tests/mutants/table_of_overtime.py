@@ -55,8 +55,8 @@ OVERTIME: dict[str, Slips] = {
             "replace(request.history, may_have_run=True)",
         ),
         "a request is refused for want of budget while its first run goes on": (
-            "elif request.runs.overdue:",
-            "elif False:",
+            "if not request.runs.overdue:",
+            "if True:",
         ),
         "the budget is not asked for a second run": (
             "request.runs.limit = len(request.runs.overdue)",
@@ -135,13 +135,12 @@ OVERTIME: dict[str, Slips] = {
     },
     "outcomes/replies.py": {
         "a request waits for a worker that has declined late": (
-            "        if worker_id in request.runs.overdue:\n",
-            "        if worker_id in request.runs.overdue and reply.outcome is not "
-            "Outcome.EMPTY:\n",
+            "if worker.id in request.runs.overdue:",
+            "if worker.id in request.runs.overdue and reply.outcome is not Outcome.EMPTY:",
         ),
         "work that is done late waits for the second copy": (
-            "if is_done and self",
-            "if is_done and request.runs.worker == worker_id and self",
+            "Outcome.DONE and self",
+            "Outcome.DONE and request.runs.worker == worker.id and self",
         ),
     },
     "time_limits.py": {

@@ -33,8 +33,8 @@ REQUESTS: dict[str, Slips] = {
             "if not arrival.once and not (",
         ),
         "a drain takes newcomers": (
-            "elif self.is_draining and event.outer is None:",
-            "elif self.is_draining and 0:",
+            "if self.is_draining and event.outer is None:",
+            "if False:",
         ),
         "a client may have one more": (">= limits.client_limit:", "> limits.client_limit:"),
         "a body may be one byte too large": (
@@ -89,8 +89,8 @@ REQUESTS: dict[str, Slips] = {
             "STRIKES = {AttemptFailure.DIED}",
         ),
         "a death in a request's past is forgotten": (
-            "history.may_have_run or failure in MAY_HAVE_RUN",
-            "failure in MAY_HAVE_RUN",
+            "history.may_have_run or attempt.why in MAY_HAVE_RUN",
+            "attempt.why in MAY_HAVE_RUN",
         ),
     },
     "requests/fair_order.py": {
@@ -137,16 +137,19 @@ REQUESTS: dict[str, Slips] = {
             "                    return worker",
         ),
         "a busy pool is passed over": (
-            "(pool.serving and _has_untried_serving(pool, excluded)):",
-            "(not excluded and _has_untried_serving(pool, excluded)):",
+            "return pool.serving > 0 and any(",
+            "return not excluded and any(",
         ),
         "an ejected worker is never the last resort": (
             "    if last_resort is not None:\n",
             "    if last_resort is not None and is_down:\n",
         ),
         "an ejected worker is asked before the next pool": (
-            "            last_resort = next(_untried(unavailable.ejected, excluded), None)\n",
-            "            return next(_untried(unavailable.ejected, excluded), None) or _GIVE_UP\n",
+            "            return pool\n",
+            "            return pool\n"
+            "        if pool.unavailable().ejected:\n"
+            "            return next(_untried(pool.unavailable().ejected, excluded), None) "
+            "or _GIVE_UP\n",
         ),
         "whoever is many was not tried": (
             "return len(workers) > len(excluded) or",

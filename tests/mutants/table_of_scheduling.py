@@ -42,16 +42,21 @@ SCHEDULING: dict[str, Slips] = {
     },
     "outcomes/failover.py": {
         "poison is never stopped": (
-            "elif request.suspicion.strikes >= self",
-            "elif request.suspicion.strikes > self",
+            "request.suspicion.strikes >= self",
+            "request.suspicion.strikes > self",
         ),
         "replicas are asked after an empty reply": (
-            "if failure is AttemptFailure.EMPTY and "
-            "worker.pool.settings.is_left_after_empty(limits):",
-            "if failure is AttemptFailure.GARBLED and "
-            "worker.pool.settings.is_left_after_empty(limits):",
+            "if failure is AttemptFailure.EMPTY:",
+            "if failure is AttemptFailure.GARBLED:",
         ),
-        "the retry budget is not asked": ("is_free = is_silent or", "is_free = True or"),
+        "the retry budget is not asked": (
+            "if not is_silent and not self._spend",
+            "if False and not self._spend",
+        ),
+        "a failed try strands its request": (
+            "self._scheduler.schedule(request, now)",
+            "self._requests.queue.add(request, None)",
+        ),
     },
     "requests/queue.py": {
         "a group may hold one more than the queue": (
@@ -87,7 +92,7 @@ SCHEDULING: dict[str, Slips] = {
     },
     "time_limits.py": {
         "a try may outlive its request": (
-            "limit_at if limit_at < deadline else deadline",
+            "min(limit_at, deadline)",
             "limit_at",
         ),
     },
@@ -95,10 +100,6 @@ SCHEDULING: dict[str, Slips] = {
         "the end of a suspect's try is no news to the next suspect": (
             "request.phase is Phase.RUNNING or request.id in self._requests.queue",
             "True",
-        ),
-        "a failed try strands its request": (
-            "            self._scheduler.schedule(request, now)\n",
-            "            self._requests.queue.add(request, None)\n",
         ),
     },
 }

@@ -53,12 +53,11 @@ WORKERS: dict[str, Slips] = {
             "Outcome.EXPIRED:",
         ),
         "an empty reply does not exclude the slot": (
-            "        else:\n            request.placement.excluded |=",
-            "        elif reply.outcome is not Outcome.EMPTY:\n"
-            "            request.placement.excluded |=",
+            "    else:\n        request.placement.excluded |=",
+            "    elif reply.outcome is not Outcome.EMPTY:\n        request.placement.excluded |=",
         ),
         "a late bad reply fails the try of another": (
-            "        if request.runs.is_tried_by(worker_id):\n",
+            "        if request.runs.is_tried_by(worker.id):\n",
             "        if request.runs.worker is not None:\n",
         ),
         "a busy retired worker is never released": ("self._workers.release(worker)", "pass"),
@@ -93,22 +92,16 @@ WORKERS: dict[str, Slips] = {
             "min(limits.ejection_max_s, first_s * factor)",
             "first_s * factor",
         ),
+        "a short try counts against the worker": ("if had_full_timeout and not", "if not"),
     },
     "outcomes/timeouts.py": {
         "a reply does not stop its timeout": (
             "if now < assignment.instants.move_on_at:",
             "if False:",
         ),
-        "a short try counts against the worker": ("if had_full_timeout and not", "if not"),
         "a hanging static worker is killed": (
-            "        if worker.can_be_killed and now < assignment.instants.replace_at:\n"
-            "            worker.attempt_timer = "
-            "self._core.timers.set(assignment.instants.replace_at, event)\n"
-            "        elif worker.can_be_killed:",
-            "        if now < assignment.instants.replace_at:\n"
-            "            worker.attempt_timer = "
-            "self._core.timers.set(assignment.instants.replace_at, event)\n"
-            "        else:",
+            "if not worker.can_be_killed:\n            return  #",
+            "if False:\n            return  #",
         ),
     },
     "pools/pool.py": {

@@ -10,6 +10,7 @@ replaced when three attempts have reached their *end*, with no answer since the 
 from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
 from balancer.core.events import Ejected, EjectionEnded, Outcome, WorkerFailing
+from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.time_limits import AttemptLimits
@@ -29,6 +30,18 @@ def update_record(worker: Worker, outcomes: set[Outcome], now: float, *, is_late
         worker.ejections = 0
         if worker.lanes is not None:
             worker.lanes.answered_at = now
+
+
+def count_timeout(worker: Worker, assignment: Assignment) -> None:
+    """Count a timeout against the worker, unless a client had asked for a shorter time.
+
+    With overtime a slow job is no failure. In a lane, ``record_end`` counts the timeout later.
+    """
+    limits = assignment.limits
+    full_timeout_at = limits.started_at + limits.configured.try_timeout_s
+    had_full_timeout = assignment.instants.move_on_at >= full_timeout_at
+    if had_full_timeout and not limits.has_overtime and not worker.is_lane:
+        worker.bad_attempts += 1
 
 
 def record_end(core: CoreState, holder: Worker, limits: AttemptLimits) -> None:

@@ -21,17 +21,18 @@ from balancer.core.events import (
 from balancer.core.health.failing_workers import FailingWorkers
 from balancer.core.health.worker_ejection import eject_if_bad, record_end, update_record
 from balancer.core.outcomes.failover import Failover
+from balancer.core.outcomes.later_attempts import LaterAttempts
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pool_settings import Policy
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.policies import record_speed
-from balancer.core.pools.pool import Worker
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.failed_attempts import record_not_begun, record_returned_none
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.scheduler import Scheduler
-from balancer.core.scheduling.worker_choice import pools_with_same_work
+from balancer.core.scheduling.worker_choice import no_worker_left, pools_with_same_work
 
 _FAILURES = {
     Outcome.EMPTY: AttemptFailure.EMPTY,
@@ -53,6 +54,7 @@ class Replies:
         requests: Requests,
         scheduler: Scheduler,
         failover: Failover,
+        later_attempts: LaterAttempts,
         workers: Workers,
         failing: FailingWorkers,
     ) -> None:
@@ -60,6 +62,7 @@ class Replies:
         self._requests = requests
         self._scheduler = scheduler
         self._failover = failover
+        self._later_attempts = later_attempts
         self._workers = workers
         self._failing = failing
 
@@ -72,9 +75,11 @@ class Replies:
         if worker.state is State.CANCELLED:
             self.on_cancelled(worker, now)
         elif len(assignment.requests) == 1:
-            self._handle(worker, assignment, (event.reply,), event.took_s, now)
+            self._take_replies(worker, assignment, (event.reply,), event.took_s, now)
         else:
-            self._handle(worker, assignment, (_GARBLED,) * len(assignment.requests), None, now)
+            self._take_replies(
+                worker, assignment, (_GARBLED,) * len(assignment.requests), None, now
+            )
 
     def on_batch_reply(self, event: BatchReplied, now: float) -> None:
         """Handle the replies to a batch. If their number is wrong, all are invalid."""
@@ -85,7 +90,72 @@ class Replies:
         replies = event.replies
         if len(replies) != len(assignment.requests):
             replies = (_GARBLED,) * len(assignment.requests)
-        self._handle(worker, assignment, replies, event.took_s, now)
+        self._take_replies(worker, assignment, replies, event.took_s, now)
+
+    def _take_replies(
+        self,
+        worker: Worker,
+        assignment: Assignment,
+        replies: tuple[WorkerReply, ...],
+        took_s: float | None,
+        now: float,
+    ) -> None:
+        """Free the worker, judge it, pass each reply to its request, and give the worker its next
+        request. There is one reply for each request of the assignment."""
+        is_late = worker.state is State.OVERDUE
+        self._free(worker, assignment, took_s, now)
+        self._judge(worker.process, assignment, replies, is_late, now)
+        started_at = assignment.limits.started_at
+        for place, reply in enumerate(replies):
+            id = assignment.requests[place]
+            request = self._core.open_requests.get(id)
+            if request is None:  # it has ended meanwhile, for example at its deadline
+                self._core.actions.append(ReplyDropped(worker.id, id, started_at))
+            elif reply.outcome is Outcome.ANSWER:
+                self._requests.answer(request, worker.id, reply, started_at)
+            elif isinstance(reply, RetryLater) and request.runs.is_tried_by(worker.id):
+                self._later_attempts.retry_later(request, worker, reply, now)
+            else:
+                self._fail_over(request, worker, assignment, reply, now)
+        self._serve_next(worker.process, now)
+
+    def _fail_over(
+        self,
+        request: Request,
+        worker: Worker,
+        assignment: Assignment,
+        reply: WorkerReply,
+        now: float,
+    ) -> None:
+        """Fail the attempt after a reply that is no answer: it is empty, invalid or expired."""
+        failure = _FAILURES.get(reply.outcome, AttemptFailure.UNDELIVERED)
+        _avoid_worker(request, worker, assignment, reply)
+        if worker.id in request.runs.overdue:
+            is_alone = len(assignment.requests) == 1
+            self._failover.end_overdue(request, worker.id, failure, now, is_alone=is_alone)
+        if reply.outcome is Outcome.DONE and self._answer_if_done(request, worker.pool, now):
+            return
+        if request.runs.is_tried_by(worker.id):
+            self._failover.fail_attempt(request, worker, failure, now)
+        else:  # the reply is late, and the request has failed over at the timeout already
+            started_at = assignment.limits.started_at
+            self._core.actions.append(ReplyDropped(worker.id, request.id, started_at))
+
+    def _answer_if_done(self, request: Request, pool: Pool, now: float) -> bool:
+        """Answer None to a request that a handler without a return value has run, and return True.
+
+        Return False instead if a pool with another handler may still give a result.
+        """
+        same = pools_with_same_work(pool, request.placement.pools)
+        self._requests.recall_overdue(request, same)
+        worker_id = request.runs.worker
+        holder = self._core.pools.find(worker_id) if worker_id is not None else None
+        if holder is not None and holder.pool.name not in same:
+            return False
+        if not no_worker_left(request):
+            return False
+        self._requests.give_up(request, now)
+        return True
 
     def on_stream_closed(self, worker: Worker, now: float) -> None:
         """Handle the reply of a worker that has closed a stream for which no client waits."""
@@ -111,30 +181,6 @@ class Replies:
         self._core.pools.move(lane, Signal.REPLIED)
         eject_if_bad(self._core, lane.process, now)
         self._serve_next(lane.process, now)
-
-    def _handle(
-        self,
-        worker: Worker,
-        assignment: Assignment,
-        replies: tuple[WorkerReply, ...],
-        took_s: float | None,
-        now: float,
-    ) -> None:
-        """Take the four steps. There is one reply for each request of the assignment."""
-        is_late = worker.state is State.OVERDUE
-        self._free(worker, assignment, took_s, now)
-        self._judge(worker.process, assignment, replies, is_late, now)
-        started_at = assignment.limits.started_at
-        for place, reply in enumerate(replies):
-            id = assignment.requests[place]
-            request = self._core.open_requests.get(id)
-            if request is None:
-                self._core.actions.append(ReplyDropped(worker.id, id, started_at))
-            elif reply.outcome is Outcome.ANSWER:
-                self._requests.answer(request, worker.id, reply, started_at)
-            else:
-                self._fail_attempt(request, worker, assignment, reply, now)
-        self._serve_next(worker.process, now)
 
     def _free(
         self, worker: Worker, assignment: Assignment, took_s: float | None, now: float
@@ -174,48 +220,27 @@ class Replies:
             eject_if_bad(self._core, worker, now)
         self._failing.judge(worker, replies, now)
 
-    def _fail_attempt(
-        self,
-        request: Request,
-        worker: Worker,
-        assignment: Assignment,
-        reply: WorkerReply,
-        now: float,
-    ) -> None:
-        """Handle a reply that is no answer: it is empty, invalid or expired, or asks for a
-        retry."""
-        worker_id = worker.id
-        if isinstance(reply, RetryLater) and request.runs.is_tried_by(worker_id):
-            self._failover.retry_later(request, worker, reply, now)
-            return
-        lanes = worker.process.lanes
-        is_turned_away = lanes is not None and (lanes.is_closing or assignment.late_s is not None)
-        if reply.outcome is Outcome.EXPIRED and is_turned_away:
-            record_not_begun(request, worker_id)
-        else:
-            request.placement.excluded |= {worker.slot}  # it would only reply the same again
-        same = pools_with_same_work(worker.pool, request.placement.pools)
-        is_done = reply.outcome is Outcome.DONE
-        if reply.outcome in _RETURNED_NONE:
-            record_returned_none(
-                request, same, worker_id, assignment.limits.started_at, is_done=is_done
-            )
-        failure = _FAILURES.get(reply.outcome, AttemptFailure.UNDELIVERED)
-        if worker_id in request.runs.overdue:
-            is_alone = len(assignment.requests) == 1
-            self._failover.end_overdue(request, worker_id, failure, now, is_alone=is_alone)
-        if is_done and self._failover.answer_if_done(request, same, now):
-            return
-        if request.runs.is_tried_by(worker_id):
-            self._failover.fail_attempt(request, worker, failure, now)
-        else:
-            self._core.actions.append(
-                ReplyDropped(worker_id, request.id, assignment.limits.started_at)
-            )
-
     def _serve_next(self, worker: Worker, now: float) -> None:
         """Send waiting requests to the worker, or release it if it was retired."""
         if worker.state is State.DOWN:
             self._workers.release(worker)
         elif not self._core.pools.must_reschedule:  # else the dispatcher does that
             self._scheduler.serve(worker, now)
+
+
+def _avoid_worker(
+    request: Request, worker: Worker, assignment: Assignment, reply: WorkerReply
+) -> None:
+    """Keep the request away from a worker that gave no answer, because it would reply the same
+    again. If the handler has run and returned None, the request may avoid whole pools."""
+    lanes = worker.process.lanes
+    is_turned_away = lanes is not None and (lanes.is_closing or assignment.has_timed_out)
+    if reply.outcome is Outcome.EXPIRED and is_turned_away:
+        record_not_begun(request, worker.id)
+    else:
+        request.placement.excluded |= {worker.slot}
+    if reply.outcome in _RETURNED_NONE:
+        same = pools_with_same_work(worker.pool, request.placement.pools)
+        is_done = reply.outcome is Outcome.DONE
+        started_at = assignment.limits.started_at
+        record_returned_none(request, same, worker.id, started_at, is_done=is_done)

@@ -18,7 +18,7 @@ from dataclasses import replace
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import AttemptFailure, AttemptTimedOut, HangConfirmed
-from balancer.core.health.worker_ejection import record_end
+from balancer.core.health.worker_ejection import count_timeout, record_end
 from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.assignment import Assignment
@@ -44,53 +44,60 @@ class Timeouts:
         self._workers = workers
 
     def on_attempt_timed_out(self, event: AttemptTimedOut, now: float) -> None:
-        """Do what is due for a worker's attempt, and set the timer for its next instant."""
+        """Fail an attempt that takes too long. Later, replace or kill the worker that hangs in it.
+
+        The worker's timer calls this at each of the three instants.
+        """
         worker = self._core.pools.find(event.worker)
         assert worker is not None
         worker.attempt_timer = None
         assignment = worker.assignment
         if assignment is None:
-            return
+            return  # the worker has replied in time, and is idle
         if now < assignment.instants.move_on_at:  # the timer was set for an earlier attempt
             worker.attempt_timer = self._core.timers.set(assignment.instants.move_on_at, event)
             return
-        exceeds_task_limit = assignment.limits.exceeds_task_limit(now)
-        if exceeds_task_limit:
-            self._record_overrun(worker, assignment)
-        if exceeds_task_limit and worker.can_be_killed:
-            record_end(self._core, worker, assignment.limits)
-            self._workers.kill(worker, AttemptFailure.TIMEOUT, now)
+        if self._kill_at_task_limit(worker, assignment, now):
             return
-        if assignment.late_s is None:
+        if not assignment.has_timed_out:
             self.move_on(worker, assignment, now)
-        if worker.can_be_killed and now < assignment.instants.replace_at:
+        if not worker.can_be_killed:
+            return  # somebody else has started the worker, so it stays overdue until it replies
+        if now < assignment.instants.replace_at:
             worker.attempt_timer = self._core.timers.set(assignment.instants.replace_at, event)
-        elif worker.can_be_killed:
+        else:
             self._replace_or_end(worker, assignment, now)
 
-    def _record_overrun(self, worker: Worker, assignment: Assignment) -> None:
-        overrun = Overrun(worker.slot, assignment.limits.task_timeout_s)
-        for request in self._requests.open_of(assignment):
-            request.history = replace(request.history, overrun=overrun)
-
     def move_on(self, worker: Worker, assignment: Assignment, now: float) -> None:
-        """Fail the attempt as timed out. If that happens early, the later instants stay."""
+        """Mark the worker as overdue, and fail the attempts of its requests as timed out.
+
+        ``lane_faults.py`` may call this before *move on*. *Replace* and *end* then keep their time.
+        """
         limits = assignment.limits
         assignment.late_s = max(0.0, now - assignment.instants.move_on_at)
         assignment.instants = instants(limits, assignment.longest_s, paused_s=assignment.late_s)
         self._core.pools.move(worker, Signal.TIMED_OUT)
-        # A worker that exceeds only a client's shorter time is not counted as failing.
-        had_full_timeout = (
-            assignment.instants.move_on_at >= limits.started_at + limits.configured.try_timeout_s
-        )
-        if had_full_timeout and not limits.has_overtime and not worker.is_lane:
-            worker.bad_attempts += 1
+        count_timeout(worker, assignment)
         may_answer = limits.has_overtime and not limits.exceeds_task_limit(now)
         for request in self._requests.tried_by(worker.id, assignment):
             is_overdue = may_answer and now < request.deadline
             self._failover.fail_attempt(
                 request, worker, AttemptFailure.TIMEOUT, now, is_overdue=is_overdue
             )
+
+    def _kill_at_task_limit(self, worker: Worker, assignment: Assignment, now: float) -> bool:
+        """Kill the worker at once if its function has exceeded ``@task(try_timeout=…)``. Return
+        True if the worker was killed, which has also failed the attempt."""
+        if not assignment.limits.exceeds_task_limit(now):
+            return False
+        overrun = Overrun(worker.slot, assignment.limits.task_timeout_s)
+        for request in self._requests.open_of(assignment):
+            request.history = replace(request.history, overrun=overrun)
+        if not worker.can_be_killed:
+            return False
+        record_end(self._core, worker, assignment.limits)
+        self._workers.kill(worker, AttemptFailure.TIMEOUT, now)
+        return True
 
     def _replace_or_end(self, worker: Worker, assignment: Assignment, now: float) -> None:
         """Judge a late run by what is known now: whether a client still waits for it, and how long

@@ -22,3 +22,7 @@ class Assignment:
     """Set when the attempt has timed out: how late the balancer has noticed that."""
     is_replaced: bool = False
     """True if another process was requested for the worker's slot. The worker may finish."""
+
+    @property
+    def has_timed_out(self) -> bool:
+        return self.late_s is not None

@@ -28,18 +28,41 @@ def record_failure(
     is_overdue: bool = False,
     is_silent: bool = False,
 ) -> None:
-    """Record that the current attempt has failed. The request gets no strike if the worker may
-    still answer (``is_overdue``) or its host was lost (``is_silent``)."""
-    history = request.history
-    placement = request.placement
-    runs = request.runs
+    """Record that the current attempt has failed.
 
-    # In a batch or beside other lanes, another request may be the cause.
-    is_to_blame = not runs.was_shared and not is_silent
-    is_strike = is_to_blame and failure in STRIKES and not is_overdue
-    is_death = (
-        failure is AttemptFailure.DIED and not is_silent and (is_to_blame or worker_id.lane > 0)
+    The request is not blamed if the worker's host has stopped answering (``is_silent``). It gets no
+    strike yet if the worker has timed out, but may still answer (``is_overdue``).
+    """
+    runs = request.runs
+    _add_to_history(request, FailedAttempt(worker_id.slot, failure, took_s))
+    if not is_silent:
+        _blame(request, worker_id, failure, is_overdue=is_overdue)
+    _narrow_placement(request, worker_id.slot, failure, is_silent=is_silent)
+    if is_overdue:
+        runs.overdue = (*runs.overdue, worker_id)
+    runs.end_current()
+
+
+def _add_to_history(request: Request, attempt: FailedAttempt) -> None:
+    """Add the attempt to the list that the client gets, and note whether the request may have
+    run."""
+    history = request.history
+    request.history = replace(
+        history,
+        tried=(*_without_hedge(history.tried, attempt.worker), attempt),
+        may_have_run=history.may_have_run or attempt.why in MAY_HAVE_RUN,
     )
+
+
+def _blame(
+    request: Request, worker_id: WorkerId, failure: AttemptFailure, *, is_overdue: bool
+) -> None:
+    """Count a death or a timeout against the request, as far as the request may be its cause."""
+    # If the worker had a batch, or requests in other lanes, any of these may be the cause. A death
+    # in a lane is still counted, because repeated deaths begin the search for the guilty request.
+    is_to_blame = not request.runs.was_shared
+    is_strike = is_to_blame and failure in STRIKES and not is_overdue
+    is_death = failure is AttemptFailure.DIED and (is_to_blame or worker_id.lane > 0)
     suspicion = request.suspicion
     request.suspicion = replace(
         suspicion,
@@ -47,28 +70,25 @@ def record_failure(
         has_hung=suspicion.has_hung or (is_to_blame and failure is AttemptFailure.TIMEOUT),
         strikes=suspicion.strikes + int(is_strike),
     )
-    request.history = replace(
-        history,
-        tried=(
-            *_without_hedge(history.tried, worker_id.slot),
-            FailedAttempt(worker_id.slot, failure, took_s),
-        ),
-        may_have_run=history.may_have_run or failure in MAY_HAVE_RUN,
-    )
 
+
+def _narrow_placement(
+    request: Request, slot: str, failure: AttemptFailure, *, is_silent: bool
+) -> None:
+    """Settle which workers may still get the request after it has failed in this slot."""
+    placement = request.placement
     placement.must_run_alone = placement.must_run_alone or request.history.may_have_run
     placement.is_final = request.arrival.once and failure not in SAFE_FOR_ONCE
+    # A worker whose host is cut off may go on running the request. An exclusive request must never
+    # run twice at once, so it gets no further attempt.
     if is_silent and request.arrival.exclusive and failure is AttemptFailure.DIED:
-        placement.is_final = True  # a worker that is cut off continues
-    # After a timeout in a batch or at a task's limit, the slot's next process may succeed.
-    if failure in EXCLUDES_SLOT and (
-        failure is not AttemptFailure.TIMEOUT or (is_to_blame and not history.overrun)
-    ):
-        placement.excluded |= {worker_id.slot}
-
-    if is_overdue:
-        runs.overdue = (*runs.overdue, worker_id)
-    runs.end_current()
+        placement.is_final = True
+    # After a timeout the request normally avoids the slot. It does not if another request may have
+    # caused the timeout, or if the limit of a task has ended the process: the slot's next process
+    # may then succeed.
+    may_succeed_later = request.runs.was_shared or is_silent or bool(request.history.overrun)
+    if failure in EXCLUDES_SLOT and not (failure is AttemptFailure.TIMEOUT and may_succeed_later):
+        placement.excluded |= {slot}
 
 
 def record_slow(request: Request, worker_id: WorkerId, slow_s: float) -> None:

@@ -102,8 +102,13 @@ class Runs:
         """How many workers may be busy with the request at once. Another one is asked only when one
         of them has ended."""
 
+    @property
+    def has_running_attempt(self) -> bool:
+        """Return True if a worker has an attempt of the request that has not timed out."""
+        return self.worker is not None
+
     def is_tried_by(self, worker_id: WorkerId) -> bool:
-        """Return True if the worker has an attempt of the request that has not timed out."""
+        """Return True if this worker has an attempt of the request that has not timed out."""
         return worker_id == self.worker or (
             self.other_attempt is not None and worker_id == self.other_attempt.worker
         )

@@ -94,22 +94,13 @@ class Requests:
 
     def admit(self, event: RequestArrived, now: float) -> Request | None:
         """Accept the request and return it, not queued yet. Return None if it is refused."""
-        limits = self._core.limits
-        reason: Reason | None = None
-        if event.size_bytes > limits.max_body_bytes:
-            reason = Reason.TOO_LARGE
-        elif self.is_draining and event.outer is None:
-            reason = Reason.DRAINING
-        elif event.once and self.once_ids.has(event):
-            reason = Reason.DUPLICATE
-        elif len(self._clients.get(event.client, ())) >= limits.client_limit:
-            reason = Reason.CLIENT_LIMIT
+        reason = self._reason_not_to_admit(event)
         if reason is not None:
             self._refuse_new(event, reason, now)
             return None
         affinity = None
         if event.key is not None:
-            affinity = Affinity(event.key, may_wait=limits.sticky_wait_s != 0)
+            affinity = Affinity(event.key, may_wait=self._core.limits.sticky_wait_s != 0)
         routes = self.routes
         pools = routes.pools if routes.are_all_equal else routes.assign(event.route, affinity)
         request = self._add(event, now, pools, affinity)
@@ -119,6 +110,19 @@ class Requests:
         if event.once:
             self.once_ids.add(request)
         return request
+
+    def _reason_not_to_admit(self, event: RequestArrived) -> Reason | None:
+        """Return the reason to refuse a new request at once, or None if it is accepted."""
+        limits = self._core.limits
+        if event.size_bytes > limits.max_body_bytes:
+            return Reason.TOO_LARGE
+        if self.is_draining and event.outer is None:
+            return Reason.DRAINING
+        if event.once and self.once_ids.has(event):
+            return Reason.DUPLICATE
+        if len(self._clients.get(event.client, ())) >= limits.client_limit:
+            return Reason.CLIENT_LIMIT
+        return None
 
     def admit_next(self, event: RequestArrived, now: float) -> Request:
         """Accept a request for the next chunk of a stream, even during a shutdown. It gets no pool,

@@ -150,7 +150,6 @@ class Attempts:
         """Record a new attempt for each request, and return the actions that send them."""
         worker_id = worker.id
         now = assignment.limits.started_at
-        last_deadline = assignment.limits.deadline
         move_on_at = assignment.instants.move_on_at
         last_told_at = given_up_at(
             assignment.limits, move_on_at, worker.is_ours, worker.has_supervisor
@@ -163,9 +162,9 @@ class Attempts:
             attempt = request.begin_attempt(worker_id, now, is_batch)
             expires_at, told_at = move_on_at, last_told_at
             deadline = request.deadline
-            if deadline < last_deadline:  # in a batch; two calls of min() would be slower
-                expires_at = deadline if deadline < expires_at else expires_at
-                told_at = deadline if deadline < told_at else told_at
+            if deadline < assignment.limits.deadline:  # others of its batch have more time
+                expires_at = min(expires_at, deadline)
+                told_at = min(told_at, deadline)
             declined = count_declined(request, worker.pool) if request.history.tried else 0
             forwards.append(
                 Forward(

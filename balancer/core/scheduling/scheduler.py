@@ -13,7 +13,8 @@ So a request waits only if no idle worker may take it. Three additions make exce
 - ``Batches.next_for``: which waiting requests an idle worker gets together, and whether they wait
   for more. A request that may wait for that passes through the queue.
 - ``sheds``: whether an overloaded pool refuses a request that has waited too long.
-- ``Suspects.schedule``: whether a request that may kill workers is held back before it comes here.
+- ``Suspects.hold_back_if_suspect``: whether a request that may kill workers has to wait before it
+  comes here.
 """
 
 from collections.abc import Iterable, Sequence
@@ -35,7 +36,7 @@ from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
 
 
 class Scheduler:
-    """Sends requests to workers, or queues them. A ``Worker`` is the record of one worker."""
+    """Sends requests to workers, or queues them."""
 
     def __init__(self, core: CoreState, requests: Requests, attempts: Attempts) -> None:
         self._core = core
@@ -47,21 +48,28 @@ class Scheduler:
     # --- 1. a request needs a worker --------------------------------------------------------------
 
     def schedule(self, request: Request, now: float, *, has_room: bool = False) -> None:
-        """Send a request to a worker, queue it, or end it with a 503. With ``has_room`` it has
-        waited already, so the limits of the queue do not refuse it."""
+        """Send a request to an idle worker, let it wait for one, or end it with a 503.
+
+        ``has_room`` means that the request was waiting already, so a full queue does not refuse it.
+        """
         choice = choose(request)
         if isinstance(choice, GiveUp):
             self._requests.give_up(request, now)
         elif isinstance(choice, Worker) and not self._batches.may_wait(request, choice):
             self._attempts.start(request, choice, now)
-        elif not (has_room or self._queue.has_room_for(request, self._core)):
+        elif has_room or self._queue.has_room_for(request, self._core):
+            self._let_wait(request, choice, now)
+        else:
             self._divert_or_refuse(request, choice, now)
+
+    def _let_wait(self, request: Request, choice: Worker | Pool | AwaitWorker, now: float) -> None:
+        """Queue a request, and set the timers that limit its wait."""
+        if isinstance(choice, Pool):  # the pool's workers are busy
+            self.enqueue(choice, (request,), now)
         elif isinstance(choice, AwaitWorker):  # no worker is in rotation, but one may come back
             self._queue.add(request, None)
             set_wait_timers(self._core, request, choice, now)
-        elif isinstance(choice, Pool):  # its workers are busy
-            self.enqueue(choice, (request,), now)
-        else:
+        else:  # a worker is idle, but the request waits for others to share a batch with
             self.enqueue(choice.pool, (request,), now)
             self._batches.set_timer(request, choice.pool)
             self.serve(choice, now)  # the batch may be full now

@@ -66,12 +66,16 @@ class Suspects:
         self.is_active = False
         """True if ``serve`` must be called after each event."""
 
-    def schedule(self, request: Request, now: float) -> None:
-        """Schedule the next attempt of a request, or hold it back if it is a suspect."""
+    def hold_back_if_suspect(self, request: Request, now: float) -> bool:
+        """Take over a request that needs its next attempt, if it is a suspect, and return True.
+
+        The suspect then waits here for its turn, or is refused because the queue is full. Return
+        False for any other request, which the caller schedules.
+        """
         self._admitted.pop(request, None)
         if not request.suspicion.is_suspect:
-            self._scheduler.schedule(request, now)
-        elif self._requests.queue.has_room_for(request, self._core):
+            return False
+        if self._requests.queue.has_room_for(request, self._core):
             self._requests.queue.set_aside(request)
             limits = awaited_limits(self._core, request, choose(request))
             ends_at = request.wait_ends_at(now, limits.try_timeout_s)
@@ -79,6 +83,7 @@ class Suspects:
             self.is_active = True
         else:
             self._requests.refuse(request, Reason.QUEUE_FULL, now)
+        return True
 
     def clear_all_but(self, culprit: Request) -> None:
         """Clear the unproven suspects, because one that ran alone has taken its process down. That

@@ -44,36 +44,65 @@ _AWAITS_OVERDUE = AwaitWorker(is_alive=True)
 
 
 def choose(request: Request) -> Choice:
-    """Return where the request should go now, regardless of other requests."""
+    """Return where the request should go now, regardless of other requests.
+
+    The first pool decides that has a worker which the request does not avoid: the request goes to
+    that worker if it is idle, and otherwise waits for the pool.
+    """
     placement = request.placement
     if request.awaits_overdue:
         return _AWAITS_OVERDUE
-    if placement.is_final:
+    if placement.is_final:  # for example, the request is marked ``once`` and may have run
         return _GIVE_UP
     excluded = placement.excluded
-    is_down = False
-    is_alive = False
-    is_starting = False
-    last_resort: Worker | None = None
     for pool in placement.pools:
         if pool.name in placement.excluded_pools:
             continue
         if pool.idle:
-            # After a failed attempt any worker will do: that of the key may die again and again.
-            if placement.affinity is not None and not request.runs.attempts:
-                idle: Iterable[Worker] = idle_by_key(placement.affinity, pool)
-            else:
-                idle = by_preference(pool)
-            if placement.lost_hosts:
-                idle = other_hosts_first(idle, request)
-            for worker in idle:
+            for worker in _idle_in_order(request, pool):
                 if worker.slot not in excluded:
                     return worker
-        if pool.serving > len(excluded) or (pool.serving and _has_untried_serving(pool, excluded)):
+        if _has_untried_serving(pool, excluded) or _may_provide_worker(request, pool):
             return pool
-        if _may_provide_worker(request, pool):
-            return pool
+    return _choose_among_unavailable(request)
+
+
+def no_worker_left(request: Request) -> bool:
+    """Return True if no worker can take the request, neither now nor after a wait."""
+    return isinstance(choose(request), GiveUp)
+
+
+def _idle_in_order(request: Request, pool: Pool) -> Iterable[Worker]:
+    """Return the pool's idle workers in the order in which the request asks them."""
+    placement = request.placement
+    idle: Iterable[Worker]
+    # A session key counts only for the first attempt. The key's worker may die again and again, so
+    # after a failure any worker will do.
+    if placement.affinity is not None and not request.runs.attempts:
+        idle = idle_by_key(placement.affinity, pool)
+    else:
+        idle = by_preference(pool)
+    return other_hosts_first(idle, request) if placement.lost_hosts else idle
+
+
+def _choose_among_unavailable(request: Request) -> Choice:
+    """Decide about a request for which no worker is idle or busy that it has not tried.
+
+    The request goes to an ejected worker as its last resort. Without one, it waits for a late
+    answer, or for a worker that may come back. Only if there is nothing to wait for is it given up.
+    """
+    placement = request.placement
+    excluded = placement.excluded
+    is_down = False
+    is_alive = False
+    is_starting = False
+    for pool in placement.pools:
+        if pool.name in placement.excluded_pools:
+            continue
         unavailable = pool.unavailable()
+        last_resort = next(_untried(unavailable.ejected, excluded), None)
+        if last_resort is not None:
+            return last_resort
         is_down = is_down or _has_untried(unavailable.down, excluded)
         is_starting = is_starting or any(
             worker.is_ours for worker in _untried(unavailable.down, excluded)
@@ -83,10 +112,6 @@ def choose(request: Request) -> Choice:
             or _has_untried(unavailable.unresponsive, excluded)
             or _has_untried(unavailable.last_resorts, excluded)
         )
-        if last_resort is None and unavailable.ejected:
-            last_resort = next(_untried(unavailable.ejected, excluded), None)
-    if last_resort is not None:
-        return last_resort
     if request.runs.overdue:
         return _AWAITS_OVERDUE
     if is_down or is_alive:
@@ -115,7 +140,11 @@ def _has_untried(workers: Collection[Worker], excluded: Set[str]) -> bool:
 
 
 def _has_untried_serving(pool: Pool, excluded: Set[str]) -> bool:
-    return any(worker.state in IN_ROTATION for worker in _untried(pool.workers.values(), excluded))
+    """Return True if the pool has an idle or busy worker whose slot is not in ``excluded``."""
+    if pool.serving > len(excluded):
+        return True
+    untried = _untried(pool.workers.values(), excluded)
+    return pool.serving > 0 and any(worker.state in IN_ROTATION for worker in untried)
 
 
 def has_unasked_pool(request: Request) -> bool:

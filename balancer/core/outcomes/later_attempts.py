@@ -1,0 +1,54 @@
+"""Give a request another attempt after a delay, because its handler has raised ``Retry``."""
+
+from balancer.core.core_state import CoreState
+from balancer.core.events import AttemptFailure, Reason, RetryDue, RetryLater
+from balancer.core.outcomes.failover import Failover
+from balancer.core.pools.pool import Worker
+from balancer.core.requests.request_lifecycle import Request, Step
+from balancer.core.requests.requests import Requests
+
+FIRST_DELAY_S = 0.1
+"""The delay after a request's first ``Retry``, if the handler names none."""
+DELAY_MAX_S = 5.0
+"""The delay doubles with each further ``Retry``, up to this limit."""
+
+
+class LaterAttempts:
+    """Lets a request wait outside the queue until the delay is over, and then schedules it."""
+
+    def __init__(self, core: CoreState, requests: Requests, failover: Failover) -> None:
+        self._core = core
+        self._requests = requests
+        self._failover = failover
+
+    def retry_later(self, request: Request, worker: Worker, reply: RetryLater, now: float) -> None:
+        """End an attempt whose handler raised ``Retry``, and set the timer for the next one.
+
+        The request is refused instead if it must not run twice, or if the delay would pass its
+        deadline.
+        """
+        self._requests.record_failed_attempt(request, worker.id, AttemptFailure.RETRY, now)
+        if request.runs.has_running_attempt:
+            return  # the request was hedged, and the second worker goes on with it
+        request.move(Step.ATTEMPT_FAILED)
+        due_at = now + (reply.delay_s or _delay_s(request))
+        if (
+            request.placement.is_final
+            or due_at + self._core.limits.try_start_min_s > request.deadline
+        ):
+            detail = f"the handler asked for a later attempt: {reply.error}"
+            self._requests.refuse(request, Reason.EXHAUSTED, now, detail)
+        else:
+            timer = self._core.timers.set(due_at, RetryDue(request.id))
+            request.waits = request.waits._replace(grace_timer=timer)
+
+    def on_retry_due(self, event: RetryDue, now: float) -> None:
+        """Schedule a request again when the delay after its handler's ``Retry`` is over."""
+        request = self._requests[event.request]
+        request.waits = request.waits._replace(grace_timer=None)
+        self._failover.send_to_next_worker(request, now)
+
+
+def _delay_s(request: Request) -> float:
+    times = [tried.why for tried in request.history.tried].count(AttemptFailure.RETRY)
+    return float(min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(times - 1, 10)))
