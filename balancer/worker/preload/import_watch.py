@@ -145,7 +145,7 @@ class _WatchedFunction:
 def _watch_environment(record: ImportRecord) -> Iterator[None]:
     usual = type(os.environ)
 
-    class Watched(usual):  # type: ignore[valid-type,  # the class has no public name
+    class Watched(usual):  # type: ignore[valid-type, misc]  # the class has no public name
         def __getitem__(self, name: str) -> str:
             # The template's environment has no WORKER_NUMBER, and this method only pretends that it
             # is "1". So code that copies the whole environment does not ask for it, and does not
