@@ -55,7 +55,8 @@ def run(flag: str, load: Callable[[], Serve]) -> int:
     try:
         serve, access = load(), Access(configuration, hosts, launcher)
     except ModuleNotFoundError as error:
-        text = f"{flag} needs {error.name}: {how_to_install(str(error.name))}"
+        install = how_to_install(str(error.name))
+        text = f"{flag} needs the extra failover-cluster[web]: {install}"
     except ValueError as error:
         text = str(error)
     else:

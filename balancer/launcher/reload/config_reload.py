@@ -44,8 +44,8 @@ def missing_package() -> str:
     if importlib.util.find_spec("watchfiles") is not None:
         return ""
     return (
-        "reload needs the package watchfiles; start without --reload, or install it: "
-        f"{how_to_install('watchfiles')}"
+        "reload needs the extra failover-cluster[reload]; start without --reload, or install the "
+        f"missing package: {how_to_install('watchfiles')}"
     )
 
 

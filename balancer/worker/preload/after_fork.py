@@ -104,7 +104,10 @@ class NativeThreads:
             self._libraries = ThreadpoolController().lib_controllers
         elif re.search(r"/lib\w*(omp|blas|blis|mkl)", Path("/proc/self/maps").read_text("latin-1")):
             install = how_to_install("threadpoolctl")
-            self.problem = f"the threads of its libraries need threadpoolctl; run {install}"
+            self.problem = (
+                "the threads of its libraries need threadpoolctl, from the extra "
+                f"failover-cluster[preload]; run {install}"
+            )
 
     def set_from_environment(self) -> None:
         """Set each library to as many threads as variables such as OMP_NUM_THREADS say. If the
