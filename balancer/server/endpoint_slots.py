@@ -158,7 +158,7 @@ class EndpointSlots:
 
         config = self.configs.get(worker.slot)
         # A remote worker runs under a supervisor only if it was started with a key file
-        # (``--key``). Nothing would restart any other worker.
+        # (``--key``). For any other worker, the balancer cannot count on a restart.
         if config is not None and config.key and worker in self._ready:
             self.restarting[worker.slot] = worker
             self._transport.after(config.startup_timeout_s, give_up)

@@ -244,7 +244,7 @@ class LaneLink(Link):
         return WorkerReady(self.worker, task_timeouts_s=ready.task_timeouts_s, lanes=lanes)
 
     def _on_notice(self, frames: list[Part]) -> Event | None:
-        # The answer to ``ask_idle`` has one frame, whereas every other message in lane 0 has two.
+        # The answer to ``ask_idle`` has one frame, whereas the worker's notices have two.
         if self._is_asking_idle and len(frames) == 1:
             return self._on_idle_answer(frames)
         notice = lane_messages.decode_notice(frames)
