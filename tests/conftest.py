@@ -50,12 +50,16 @@ RUNNERS = 4
 """Most tests wait for processes, so more of them than cores fit side by side."""
 
 LONG_FILES = (
-    "tests/docs/test_examples.py",
-    "tests/structure/test_style.py",
-    "tests/packaging/",
-    "tests/simulation/test_many_seeds.py",
-    "tests/chaos/",
-    "tests/cluster/",
+    "tests/system/manual/test_examples.py",
+    "tests/system/style/test_style.py",
+    "tests/system/packaging/",
+    "tests/faults/simulation/test_many_seeds.py",
+    "tests/faults/chaos/",
+    "tests/system/guarantees/",
+    "tests/system/operations/",
+    "tests/system/time_limits/",
+    "tests/system/protocol/",
+    "tests/system/configuration/",
 )
 """The longest first: what begins last is waited for by everybody who has nothing left to do."""
 

@@ -1,0 +1,96 @@
+"""Targets for the decoders of whole messages."""
+
+import math
+import re
+
+from balancer.core.events import Outcome, WorkerId, WorkerReply
+from balancer.errors import error_for
+from balancer.values.payloads import unpack_typed, unpack_value
+from balancer.wire import typed_payload, worker_messages, worker_reply
+from balancer.wire.client_request import Unreadable, decode_request
+from balancer.wire.encoding import WireError
+from balancer.wire.reply import decode_reply, read_welcome
+from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
+from balancer.wire.request_names import suffix_for
+from balancer.wire.worker_messages import continues_stream, time_limit
+from tests.faults.fuzz import samples
+from tests.faults.fuzz.damage import damage_frame, damage_message
+
+BODY_BYTES_MAX = 1 << 20
+
+
+def requests(dice):
+    """Check that a request is refused, or has valid options and reaches a worker unchanged."""
+    frames = damage_message(dice, samples.request(dice))
+    found = decode_request(frames)
+    if isinstance(found, Unreadable):
+        return False
+    header, payload = found
+    assert header.priority in (0, 1, 2), header
+    for duration_s in (header.timeout_s, header.try_timeout_s):
+        assert duration_s is None or 0 <= duration_s < math.inf, header
+    assert decode_reply(encode_welcome("run", header.id)).id == header.id
+    if header.caller_id:
+        assert re.fullmatch(r"@[\w.~%=+:-]{1,128}", suffix_for(header.caller_id), re.ASCII)
+    task = worker_messages.decode_task(worker_messages.encode_task("id", 1, 1.0, None, payload))
+    assert task.payload == frames[-1]
+    return True
+
+
+def workers(dice):
+    """Check the messages between balancer and worker, in both directions."""
+    return dice.choice((_read_task, _read_worker_reply))(dice)
+
+
+def _read_task(dice):
+    frames = damage_message(dice, samples.task(dice))
+    continues_stream(frames)
+    time_limit(frames)
+    try:
+        if len(frames) > worker_messages.LONE_FRAMES_MAX:
+            tasks = worker_messages.decode_batch(frames)
+        else:
+            tasks = [worker_messages.decode_task(frames)]
+        for task in tasks:
+            unpack_value(task.payload)
+    except WireError as error:
+        worker_messages.encode_error(400, str(error))
+        return False
+    return True
+
+
+def _read_worker_reply(dice):
+    """Check that the client can read each answer that the balancer accepts."""
+    frames = damage_message(dice, samples.worker_reply(dice))
+    worker_reply.decode_pong(WorkerId("a", 1), frames)
+    worker_reply.decode_took_s(frames)
+    single = worker_reply.decode_worker_reply(frames, BODY_BYTES_MAX, False)
+    batch, _ = worker_reply.decode_batch_reply(frames, 2, BODY_BYTES_MAX, False)
+    worker_reply.decode_worker_reply(frames, BODY_BYTES_MAX, True)
+    worker_reply.decode_batch_reply(frames, 2, BODY_BYTES_MAX, True)
+    answers = [reply for reply in (single, *batch) if reply.outcome is Outcome.ANSWER]
+    for answer in answers:
+        frame = encode_answer(answer, "a-1", 1, (), dice.choice((None, b"id")))
+        reply = decode_reply(frame, unpack_typed)
+        assert (reply.worker, reply.status) in (("a-1", answer.status), ("a-1", 502)), reply
+        assert decode_reply(shorten(frame)).reason == "unread"
+    return bool(answers)
+
+
+def replies(dice):
+    """Check that a client makes a result or an error of any reply, also with typed values."""
+    types, plain = typed_payload.split(dice.choice(samples.payloads()))
+    if dice.random() < 0.2:  # the types of one value with the body of another
+        _, plain = typed_payload.split(dice.choice(samples.payloads()))
+    answer = WorkerReply(Outcome.ANSWER, 200, typed_payload.join(types, plain))
+    frames = [encode_answer(answer, "a-1", 1, (), None), samples.REFUSAL]
+    [frame] = dice.choices([*frames, encode_welcome("run", None, 100)], (8, 1, 1))
+    frame = damage_frame(dice, frame)
+    read_welcome(frame)
+    try:
+        reply = decode_reply(frame, unpack_typed)
+    except WireError:
+        return False
+    if reply.status != 200:
+        str(error_for(reply))
+    return reply.reason != "garbled"

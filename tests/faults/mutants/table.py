@@ -1,0 +1,39 @@
+"""The planted bugs: each a small slip, as a person might make it."""
+
+from dataclasses import dataclass
+
+from tests.faults.mutants.table_of_batches import BATCHES
+from tests.faults.mutants.table_of_failing_workers import FAILING_WORKERS
+from tests.faults.mutants.table_of_hedges import HEDGES
+from tests.faults.mutants.table_of_lanes import LANES
+from tests.faults.mutants.table_of_overflow import OVERFLOW
+from tests.faults.mutants.table_of_overload import OVERLOAD
+from tests.faults.mutants.table_of_overtime import OVERTIME
+from tests.faults.mutants.table_of_ranges import RANGES
+from tests.faults.mutants.table_of_requests import REQUESTS
+from tests.faults.mutants.table_of_scheduling import SCHEDULING
+from tests.faults.mutants.table_of_sessions import SESSIONS
+from tests.faults.mutants.table_of_slow_requests import SLOW_REQUESTS
+from tests.faults.mutants.table_of_workers import WORKERS
+
+
+@dataclass(frozen=True, slots=True)
+class Mutant:
+    name: str
+    file: str
+    """Below ``balancer/core``."""
+    old: str
+    """Must occur in the file exactly once."""
+    new: str
+    needs_lanes: bool = False
+    """True if only a world with concurrency can show it."""
+    needs_ranges: bool = False
+
+
+_TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOW)
+MUTANTS = tuple(
+    Mutant(name, file, old, new, needs_lanes=table is LANES, needs_ranges=table is RANGES)
+    for table in (*_TABLES, OVERLOAD, FAILING_WORKERS, SLOW_REQUESTS, LANES, RANGES)
+    for file, slips in table.items()
+    for name, (old, new) in slips.items()
+)

@@ -1,0 +1,25 @@
+"""Planted bugs in the answer to overload: file of the core, name, old text, new text."""
+
+from tests.faults.mutants.table_of_requests import Slips
+
+OVERLOAD: dict[str, Slips] = {
+    "scheduling/overload.py": {
+        "a pool that is behind begins late requests": (
+            "waited_s <= backlog.share *",
+            "waited_s <=",
+        ),
+        "the last request of a priority gives way": (" and one.arrival.priority == priority", ""),
+        "a request that may have run gives way": (
+            "if request.history.may_have_run or waited_s",
+            "if waited_s",
+        ),
+        "a pool stays behind beside an idle worker": (" and pool.idle:", " and not pool.workers:"),
+    },
+    "pools/backlog.py": {
+        "a job that is too long puts its pool behind": ("<= self.share / 2 * timeout_s:", "< 0:"),
+        "an impatient request causes the refusal of patient ones": (
+            "return timeout_s <= SIMILAR * self.missed_timeout_s",
+            "return True",
+        ),
+    },
+}

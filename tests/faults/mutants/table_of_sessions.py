@@ -1,0 +1,83 @@
+"""Slips with requests that have a key: file of the core, name of the slip, old text, new text."""
+
+from tests.faults.mutants.table_of_requests import Slips
+
+SESSIONS: dict[str, Slips] = {
+    "pools/session_affinity.py": {
+        "all keys prefer the same worker": (
+            "_hash(key_hash + slot.encode())",
+            "_hash(slot.encode())",
+        ),
+        "a request with a key does not wait for its worker": (
+            "    if affinity.may_wait:\n        workers = workers[:1]\n",
+            "",
+        ),
+        "only the worker that is preferred is ever asked": (
+            "    if affinity.may_wait:\n        workers = workers[:1]\n",
+            "    workers = workers[:1]\n",
+        ),
+        "a request that waits for its worker is taken by another": (
+            "        return self.awaited_slot in (None, slot)\n",
+            "        return slot != self.key_hash\n",
+        ),
+        "a worker that is down is waited for": (
+            "for worker in workers if worker.state in IN_ROTATION]",
+            "for worker in workers]",
+        ),
+        "every answer comes from home": ("Sticky.HIT if is_home else Sticky.MOVED", "Sticky.HIT"),
+    },
+    "scheduling/scheduler.py": {
+        "who could have another worker is refused by a full queue": (
+            "self.schedule(request, now)\n",
+            "self._requests.refuse(request, Reason.QUEUE_FULL, now)\n",
+        ),
+        "a full queue moves who is to wait for ever": (
+            " or self._core.limits.sticky_wait_s is None:\n",
+            ":\n",
+        ),
+    },
+    "scheduling/arrivals.py": {
+        "requests that come together are placed as if they had no keys": (
+            "                if request.placement.affinity is not None:\n",
+            "                if request.placement.affinity is not None and False:\n",
+        ),
+    },
+    "scheduling/wait_timers.py": {
+        "the wait for a worker has no end": (
+            "affinity.timer = core.timers.set(ends_at, StickyWaitEnded(request.id))",
+            "affinity.timer = None",
+        ),
+        "the wait for a worker begins anew with every event": (
+            "    if affinity.may_wait and affinity.timer is None:\n",
+            "    if affinity.may_wait:\n        core.timers.cancel(affinity.timer)\n",
+        ),
+        "who has waited for his worker is not sent to another": (
+            "            self._requests.queue.remove(request)\n"
+            "            self._attempts.start(request, choice, now)\n",
+            "            pass\n",
+        ),
+        "who has waited for his worker among batches is not looked at": (
+            "self._core.pools.must_reschedule = True",
+            "pass",
+        ),
+    },
+    "scheduling/attempts.py": {
+        "after a failed attempt a request waits for its worker again": (
+            "affinity.reset(may_wait=False)",
+            "affinity.reset(may_wait=self._core.limits.sticky_wait_s != 0)",
+        ),
+    },
+    "pools/routes.py": {
+        "sessions take turns among pools with weights": (
+            "_starting_with(pool_of_key(affinity, match.sharing), match)",
+            "_starting_with(self._turns.next(match.sharing), match)",
+        ),
+    },
+    "requests/requests.py": {
+        "the wait for a worker outlives its request": (
+            "            if request.placement.affinity is not None:\n"
+            "                self._core.timers.cancel(request.placement.affinity.timer)\n",
+            "",
+        ),
+    },
+}

@@ -1,0 +1,167 @@
+"""P12: a worker that keeps failing where others succeed is replaced, and no other."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from balancer.core import events as ev
+from balancer.core.events import Outcome
+from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.records import PROBATION_FROM, TINY_S, State, Violation, Worker
+
+_PROMISE = "P12 spoilt worker"
+_ROUNDS_MIN, _POINTS = 6, 18
+_FIRST_PAUSE_S = 0.125
+
+
+@dataclass
+class Probation:
+    """What happened since the first of a worker's errors in a row."""
+
+    rounds: int = 0
+    points: int = 0
+    passed: int = 0
+    """Requests that others took in this round, while it was free."""
+    ends: list[bool] = field(default_factory=list)
+    """For each reply of the others in this round, whether it was a success."""
+    was_paused: bool = False
+    is_reported: bool = False
+
+    @property
+    def is_due(self) -> bool:
+        return self.passed >= self.rounds
+
+
+class SpoiltWatch:
+    """Counts the errors of each worker's handler, and judges what follows from them. Where requests
+    have keys, it cannot tell which of them pass a worker, and checks less."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+        self._probations: defaultdict[ev.WorkerId, Probation] = defaultdict(Probation)
+        self._replaced: set[str] = set()
+        """The slots without a success since their worker was reported."""
+        self._recovered: set[str] = set()
+        """The pools in which a success has ended a probation."""
+        self._failed: Worker | None = None
+        """The worker whose handler has failed in the latest reply."""
+
+    def on_replies(self, id: ev.WorkerId, actions: Sequence[ev.Action]) -> None:
+        """Call it before the ledger takes note of the actions."""
+        roster, self._failed = self._ledger.roster, None
+        worker = roster.find(id)
+        ends = {(one.outcome, one.status) for one in roster.replies.values()}
+        if worker is None or self._ledger.limits.ejection_s is None:
+            return
+        if ends & {(Outcome.ANSWER, 200), (Outcome.DONE, 200)}:
+            if worker.errors >= PROBATION_FROM:
+                self._recovered.add(worker.pool)
+            worker.errors = 0
+            self._probations.pop(id, None)
+            self._replaced.discard(id.slot)
+            for other in self._others_with_errors(worker):
+                self._probations[other.id].ends.append(True)
+        elif (Outcome.ANSWER, 500) in ends:
+            self._note_error(worker, actions)
+
+    def _note_error(self, worker: Worker, actions: Sequence[ev.Action]) -> None:
+        own, self._failed, is_test = self._probations[worker.id], worker, self._is_tested(worker)
+        for other in () if is_test else self._others_with_errors(worker):
+            self._probations[other.id].ends.append(False)
+        is_test |= own.was_paused and self._is_only_free_worker(worker)
+        if is_test:
+            own.points += 3 if all(own.ends) else 2 * sum(own.ends) >= len(own.ends)
+        worker.errors += 1
+        if is_test or worker.errors == PROBATION_FROM:
+            own.rounds, own.passed, own.ends = own.rounds + 1, 0, []
+        is_reported = any(isinstance(action, ev.WorkerFailing) for action in actions)
+        is_spoilt = own.points >= _POINTS and not own.is_reported
+        if is_reported != is_spoilt and not self._ledger.has_keys:
+            raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
+        own.is_reported |= is_reported
+        is_first_pause = worker.errors == PROBATION_FROM and not self._others_with_errors(worker)
+        is_first_pause &= worker.pool not in self._recovered
+        is_ejected = own.was_paused = any(isinstance(action, ev.Ejected) for action in actions)
+        if (is_first_pause or own.is_reported) and self._has_peer(worker) and not is_ejected:
+            raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")
+
+    def on_action(self, action: ev.Action) -> None:
+        """Call it before the ledger takes note of the action."""
+        match action:
+            case ev.Forward() | ev.ForwardBatch() if self._probations:
+                self._note_attempt(self._ledger.roster.find(action.worker), action)
+            case ev.Hedge() if self._probations:
+                self._note_attempt(self._ledger.roster.find(action.forward.worker), action)
+            case ev.Ejected(after_errors=True):
+                self._check_ejection(action)
+            case ev.WorkerFailing():
+                self._check_report(action)
+
+    def on_end_of_step(self) -> None:
+        """A pause ends with its round."""
+        ledger = self._ledger
+        for id, own in self._probations.items():
+            worker = ledger.roster.find(id)
+            if worker is None or worker.state is not State.EJECTED or worker.bad_attempts:
+                continue
+            if own.is_due and not own.is_reported and not ledger.has_keys:
+                raise Violation(_PROMISE, f"{id} is still paused after {own}")
+
+    def _note_attempt(self, chosen: Worker, action: ev.Action) -> None:
+        if isinstance(action, ev.Forward):
+            self._check_order(chosen, action)
+        for other in self._others_with_errors(chosen):
+            if other.attempt is None and (self._ledger.has_keys or not self._is_tested(chosen)):
+                self._probations[other.id].passed += 1
+
+    def _check_order(self, chosen: Worker, action: ev.Forward) -> None:
+        """A new request goes to a worker whose test is due, and last to others on probation."""
+        ledger = self._ledger
+        is_new = ledger.event is ledger.cases[action.request].arrived
+        if is_new and not ledger.has_keys and not ledger.limits.batch_wait_s:
+            for other in ledger.roster.workers.values():
+                is_idle = other.pool == chosen.pool and other.state is State.IDLE
+                if is_idle and self._rank(other) < self._rank(chosen):
+                    raise Violation(_PROMISE, f"{chosen.id} goes before {other.id}")
+
+    def _check_ejection(self, action: ev.Ejected) -> None:
+        worker, own = self._failed, self._probations[action.worker]
+        if worker is None or worker.errors < PROBATION_FROM or not self._has_peer(worker):
+            raise Violation(_PROMISE, f"{action} of {worker}")
+        limits = self._ledger.limits
+        longest_s = _FIRST_PAUSE_S * 2 ** min(16, worker.errors - PROBATION_FROM)
+        longest_s = min(longest_s, limits.ejection_s)
+        if not own.is_reported and action.duration_s > longest_s + TINY_S:
+            raise Violation(_PROMISE, f"{action} is longer than {longest_s} s")
+        if not own.is_reported and all(one.errors for one in self._others(worker)):
+            raise Violation(_PROMISE, f"{action}, and all other workers fail, too")
+
+    def _check_report(self, action: ev.WorkerFailing) -> None:
+        if self._failed is None or self._failed.errors < PROBATION_FROM + _ROUNDS_MIN:
+            raise Violation(_PROMISE, f"{action} of {self._failed}")
+        if action.is_repeat != (action.worker.slot in self._replaced):
+            raise Violation(_PROMISE, f"{action}, and {self._replaced} were replaced in vain")
+        if action.is_ours:
+            self._replaced.add(action.worker.slot)
+
+    def _is_tested(self, worker: Worker) -> bool:
+        return worker.errors >= PROBATION_FROM and self._probations[worker.id].is_due
+
+    def _is_only_free_worker(self, worker: Worker) -> bool:
+        """Whether the others are all busy, and the latest reply of one of them was no error."""
+        others = self._others(worker)
+        is_one_healthy = any(one.state is State.BUSY and not one.errors for one in others)
+        return is_one_healthy and not any(one.state is State.IDLE for one in others)
+
+    def _rank(self, worker: Worker) -> int:
+        return -1 if self._is_tested(worker) else worker.errors >= PROBATION_FROM
+
+    def _others(self, worker: Worker) -> list[Worker]:
+        workers = self._ledger.roster.workers.values()
+        return [one for one in workers if one.pool == worker.pool and one is not worker]
+
+    def _others_with_errors(self, worker: Worker) -> list[Worker]:
+        return [one for one in self._others(worker) if one.errors]
+
+    def _has_peer(self, worker: Worker) -> bool:
+        return any(one.state in (State.IDLE, State.BUSY) for one in self._others(worker))

@@ -1,0 +1,114 @@
+"""Checks of workers that take longer than a try should: Replace, Kill, and the dates of both."""
+
+from balancer.core import events as ev
+from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.records import NEVER, TINY_S, Attempt, State, Violation, Worker
+
+_LOOK_EVERY_S = 1.0
+
+
+def check_kill(ledger: Ledger, now: float, action: ev.Kill) -> None:
+    worker = ledger.roster.find(action.worker)
+    if worker is None:
+        raise Violation("P9 hang", f"{action} of a worker that is gone or killed already")
+    attempt = worker.attempt
+    if action.requests != (attempt.requests if attempt is not None else ()):
+        raise Violation("P9 hang", f"{action}, but it holds {attempt}")
+    if worker.state is State.ASKED:
+        return  # see ``range_checks``
+    if attempt is not None and ledger.awaited(attempt):
+        raise Violation("overtime", f"{action}, and {ledger.awaited(attempt)} wait for it")
+    kill_at = _kill_at(worker)
+    if attempt is not None and worker.is_ours:
+        kill_at = ledger.replace_at(attempt, now) if attempt.is_over else NEVER
+    if now < kill_at - TINY_S:
+        raise Violation("P9 hang", f"{action} before {kill_at}")
+
+
+def _kill_at(worker: Worker) -> float:
+    """When to lose patience with the worker at the latest, if it stays as it is."""
+    if not worker.is_ours:
+        return NEVER
+    if worker.attempt is not None:
+        return worker.attempt.kill_at
+    return worker.ready_until if worker.state is State.CONNECTING else NEVER
+
+
+def check_replace(ledger: Ledger, now: float, action: ev.Replace) -> None:
+    worker = ledger.roster.find(action.worker)
+    attempt = worker.attempt if worker is not None else None
+    if worker is None or attempt is None or action.requests != attempt.requests:
+        raise Violation("replace", f"{action}, but it is {worker}")
+    if attempt.is_kept:
+        raise Violation("slow is not dead", f"{action} of a worker that keeps its slot")
+    if not attempt.may_run_over or attempt.is_replaced or not _may_be_replaced(worker):
+        raise Violation("replace", f"{action} is not called for: {worker}")
+    if now < ledger.replace_at(attempt, now) - TINY_S:
+        raise Violation("replace", f"{action} before {ledger.replace_at(attempt, now)}")
+    if not ledger.awaited(attempt):
+        raise Violation("replace", f"{action}, and no request waits for it")
+    if ledger.roster.replaced(worker.pool) >= len(ledger.roster.slots[worker.pool]):
+        raise Violation("replace", f"{action}, and the pool has one beside each slot")
+
+
+def _may_be_replaced(worker: Worker) -> bool:
+    return worker.is_ours and worker.state is not State.DRAINING
+
+
+def note_late_workers(ledger: Ledger, now: float) -> None:
+    """The dates of a late worker move when its client leaves, and when its pool learns."""
+    for worker in ledger.roster.all():
+        attempt = worker.attempt
+        if attempt is not None and attempt.is_over:
+            attempt.kill_at = max(attempt.kill_at, ledger.replace_at(attempt, now))
+            attempt.look_at = max(attempt.look_at, attempt.kill_at)
+            if attempt.kill_at <= now and not _has_room(ledger, worker.pool):
+                attempt.look_at = now + _LOOK_EVERY_S
+
+
+def check_replaced(ledger: Ledger, now: float) -> None:
+    """After all dates up to now: each worker whose slot is wanted back is replaced, if that may be.
+    Whoever is not is looked at again later."""
+    for worker in ledger.roster.all():
+        attempt = worker.attempt
+        if attempt is None or not attempt.is_over or attempt.look_at > now:
+            continue
+        is_due = _is_to_be_looked_at(worker, attempt) and ledger.awaited(attempt)
+        # Where a worker was killed at the same time, the other may have been looked at before.
+        if is_due and _has_room(ledger, worker.pool) and worker.pool not in ledger.roster.killed_in:
+            raise Violation("replace", f"{worker} keeps its slot since {attempt.look_at}")
+        attempt.look_at = now + _LOOK_EVERY_S
+
+
+def _has_room(ledger: Ledger, pool: str) -> bool:
+    return _beside(ledger, pool) < len(ledger.roster.slots[pool])
+
+
+def _beside(ledger: Ledger, pool: str) -> int:
+    """How many finish beside their slot, those included that were retired for another reason."""
+    retired = [
+        worker.attempt
+        for worker in ledger.roster.aside.values()
+        if worker.pool == pool and worker.state is State.DRAINING
+    ]
+    late = [one for one in retired if one is not None and one.may_run_over and one.is_over]
+    return ledger.roster.replaced(pool) + sum(not attempt.is_replaced for attempt in late)
+
+
+def _is_to_be_looked_at(worker: Worker, attempt: Attempt) -> bool:
+    return attempt.may_run_over and not attempt.is_replaced and _may_be_replaced(worker)
+
+
+def next_date(ledger: Ledger, worker: Worker) -> float:
+    """When something is due for it, if it stays as it is."""
+    attempt = worker.attempt
+    if attempt is None:
+        kill_at = _kill_at(worker)
+        return kill_at if kill_at < worker.ejected_until else worker.ejected_until
+    if not attempt.is_over:
+        return attempt.times_out_at
+    waiting = ledger.awaited(attempt)
+    if not waiting:
+        return _kill_at(worker)
+    ends_at = max(case.deadline for case in waiting)
+    return min(ends_at, attempt.look_at) if _is_to_be_looked_at(worker, attempt) else ends_at

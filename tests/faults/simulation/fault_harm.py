@@ -1,0 +1,138 @@
+"""Checks that slow and bad requests, and broken workers, do no harm to other requests. Each plays
+the load of a seed, and returns the requests that were harmed."""
+
+from dataclasses import replace
+from random import Random
+
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.pool_settings import Policy
+from tests.support.core.faulty_traffic import BLOCK_NOTICED_S, Call, FaultyTraffic, Kind, Setup
+from tests.support.core.traffic import Job, Traffic, arrivals
+
+FAILED_MAX = 16
+"""How many requests a worker that always raises may cost."""
+_NEVER_S = 1e7
+
+
+def lost_to_memory(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
+    """Whatever jobs a pool has seen, a request whose worker hangs reaches an idle one in time, if
+    it would in a new pool. In time means with half of what the longest job leaves of its time."""
+    dice = Random(f"memory {seed}")
+    setup = Setup(dice.choice((2, 4, 8)), dice.choice((1, 1, 4)), dice.random() < 0.5)
+    jobs_s = [dice.uniform(1, dice.choice((15, 28, 100))) for _ in range(dice.randint(1, 4))]
+    past = [Call(400 * place, job_s, timeout_s=300) for place, job_s in enumerate(jobs_s)]
+    timeout_s = dice.choice((12, 20, 30, 30, 60, 200))
+    spare_s = timeout_s - max(jobs_s) if max(jobs_s) < timeout_s else timeout_s
+    unlucky = Call(2000, dice.uniform(0, spare_s / 2), Kind.UNLUCKY, timeout_s)
+    new, used = (
+        FaultyTraffic(setup, calls, core).calls[-1] for calls in ([unlucky], [*past, unlucky])
+    )
+    return [used] if new.status == 200 and used.status != 200 else []
+
+
+def lost_to_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
+    """At a light load with slow and hanging requests, W workers of N lanes answer the harmless
+    requests that W x N plain workers answer. Light means that one lane is enough for those."""
+    dice = Random(f"lanes {seed}")
+    setup = Setup(dice.choice((1, 2, 3)), dice.choice((2, 4, 8)), dice.random() < 0.5)
+    setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
+    places = setup.workers * setup.lanes
+    timeout_s = dice.choice((5, 30))
+    calls = [Call(at, 0.05, timeout_s=timeout_s) for at in arrivals(dice, 2, 0, 90)]
+    if setup.workers > 1:  # a second run needs another process
+        calls.append(Call(dice.uniform(30, 60), 0.05, Kind.UNLUCKY, 60))
+    harmless = len(calls)
+    # More of them would take all plain workers, too, for longer than a short timeout.
+    count = dice.randint(1, places if timeout_s == 30 else max(1, places // 2))
+    spread_s = dice.choice((0.1, 30))
+    for _ in range(count):
+        kind = dice.choice((Kind.GOOD, Kind.HANG))
+        calls.append(Call(5 + dice.uniform(0, spread_s), dice.uniform(11, 28), kind, 120))
+    plain = FaultyTraffic(replace(setup, workers=places, lanes=1), calls, core).calls[:harmless]
+    shared = FaultyTraffic(setup, calls, core).calls[:harmless]
+    pairs = zip(plain, shared, strict=True)
+    return [one for alone, one in pairs if alone.status == 200 and one.status != 200]
+
+
+def lost_to_search(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
+    """In a pool with room, a request that never shared a process with a bad one is answered."""
+    dice = Random(f"search {seed}")
+    setup = Setup(dice.choice((1, 1, 2, 4)), dice.choice((4, 8, 32)), dice.random() < 0.5)
+    setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
+    job_s = dice.choice((0.2, 1, 4))
+    per_s = min(20, dice.uniform(0.2, 0.5) * setup.workers * setup.lanes / job_s)
+    bad = Call(5, dice.uniform(0, job_s), dice.choice((Kind.CRASH, Kind.BLOCK)))
+    # While its only process is blocked, a pool has no room.
+    timeouts_s = (30,) if bad.kind is Kind.BLOCK and setup.workers == 1 else (15, 30)
+    calls = [
+        Call(at, job_s * dice.uniform(0.5, 1.5), timeout_s=dice.choice(timeouts_s))
+        for at in arrivals(dice, per_s, 0, 45)
+    ]
+    played = FaultyTraffic(setup, [*calls, bad], core).calls[:-1]
+    return [one for one in played if one.status != 200 and not one.was_neighbour]
+
+
+def lost_to_stuck_process(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
+    """A process in whose lanes all requests hang gets none that is sent after the end of the third
+    and the start of its replacement. The requests are marked ``once``, so each hang costs one."""
+    dice = Random(f"stuck {seed}")
+    setup = Setup(dice.choice((1, 2, 2, 4)), dice.choice((4, 32, 128)))
+    setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
+    timeout_s, job_s = dice.choice((5, 30)), dice.choice((0.01, 0.5))
+    times = arrivals(dice, dice.choice((0.05, 0.3, 1)), 0, 300)
+    calls = [Call(at, job_s, timeout_s=timeout_s, once=True) for at in times]
+    played = FaultyTraffic(setup, [*calls, Call(5, job_s, Kind.LEAK)], core).calls[:-1]
+    # An attempt counts only if it began after the last answer, which is that of the leaking call.
+    failed = [one for one in played if one.status != 200 and one.sent_at > 5 + job_s]
+    run_s = max(timeout_s, 1.2 * setup.try_timeout_s) + setup.start_s
+    return [one for one in failed[3:] if one.sent_at > failed[2].sent_at + run_s]
+
+
+def lost_to_failing_worker(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Job]:
+    """A worker that raises at once costs at most 16 requests, beside jobs of 10 ms to 10 minutes.
+    The jobs arrive at once, or keep the healthy workers more or less busy."""
+    dice = Random(f"failing {seed}")
+    workers, usual_s = dice.randint(2, 8), 0.01 * 60_000 ** dice.random()
+    per_s = dice.choice((0.2, 0.7, 1, 1000)) * workers / usual_s
+    spread = dice.choice((0, 0.9))
+    times = arrivals(dice, per_s, 0, 200 / per_s)
+    jobs = [Job(at, usual_s * dice.uniform(1 - spread, 1)) for at in times]
+    broken, since = (f"w{dice.randrange(workers)}", 1), dice.choice((0, 3)) * usual_s
+    times_s = dict.fromkeys(("deadline_s", "deadline_max_s", "try_timeout_s"), _NEVER_S)
+    options = {"policy": dice.choice([*Policy]), "core": core, **times_s}
+    Traffic(workers, jobs, lambda worker, now: worker[:2] == broken and now >= since, **options)
+    return [job for job in jobs if job.status != 200][FAILED_MAX:]
+
+
+def lost_to_block(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
+    """Beside a worker with room, the neighbours of a request that blocks the loop are answered, if
+    they have the time for two runs and for noticing the block."""
+    dice = Random(f"block {seed}")
+    setup = Setup(dice.choice((2, 3, 4)), 64, overtime=dice.random() < 0.7)
+    job_s = dice.choice((0.2, 1, 3))
+    timeout_s = 2 * job_s + BLOCK_NOTICED_S + dice.uniform(0.1, 5)
+    calls = [Call(at, job_s, timeout_s=timeout_s) for at in arrivals(dice, 8 / job_s**0.5, 0, 15)]
+    played = FaultyTraffic(setup, [*calls, Call(5, 0, Kind.BLOCK, once=True)], core).calls[:-1]
+    return [one for one in played if one.status != 200]
+
+
+def lost_to_kills(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
+    """Harmless calls that lose two processes to kills from outside are answered, if there are
+    enough lanes and the calls take at most a quarter of their time."""
+    dice = Random(f"kills {seed}")
+    job_s, timeout_s = dice.uniform(1, 5), dice.choice((20, 30, 120))
+    kills = ((dice.uniform(0.1, 0.4), "w0"), (dice.uniform(0.5, 0.9), "w1"))
+    setup = Setup(2, 64, dice.random() < 0.5, dice.choice((0.3, 2)), kills=kills)
+    calls = [Call(0, job_s, timeout_s=timeout_s) for _ in range(dice.randint(2, 60))]
+    return [one for one in FaultyTraffic(setup, calls, core).calls if one.status != 200]
+
+
+CHECKS = (
+    lost_to_memory,
+    lost_to_lanes,
+    lost_to_search,
+    lost_to_stuck_process,
+    lost_to_failing_worker,
+    lost_to_block,
+    lost_to_kills,
+)

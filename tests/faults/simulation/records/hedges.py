@@ -1,0 +1,60 @@
+"""What is known of second tries beside slow ones: when they may begin, and how many there were."""
+
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from balancer.core.default_limits import HEDGE_P95, Limits
+from tests.faults.simulation.records.records import TINY_S
+
+_BURST = 10
+_SHORTEST_S = 0.001
+_SAMPLES, _UPDATE_EVERY = 200, 20
+
+
+@dataclass(slots=True)
+class PoolBook:
+    took_s: list[float] = field(default_factory=list)
+    tries: int = 0
+    hedged_after: list[int] = field(default_factory=list)
+    """For each hedge, how many other tries there had been."""
+
+
+class HedgeBook:
+    """The books of all pools. There are new ones after each change of the configuration."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._after, self._cost = limits.hedge_after, limits.tries_per_hedge
+        self.after_s = self._after if isinstance(self._after, float) else None
+        """After how long a try is slow, if that is always the same."""
+        self._pools: defaultdict[str, PoolBook] = defaultdict(PoolBook)
+
+    def note_try(self, pool: str) -> None:
+        self._pools[pool].tries += 1
+
+    def note_hedge(self, pool: str) -> None:
+        self._pools[pool].hedged_after.append(self._pools[pool].tries)
+
+    def note_end(self, pool: str, took_s: float) -> None:
+        self._pools[pool].took_s.append(took_s)
+
+    def is_slow(self, pool: str, took_s: float) -> bool:
+        """Whether a try that has taken so long may have another one beside it."""
+        if self._after == HEDGE_P95:
+            others = self._pools[pool].took_s
+            known = others[: len(others) // _UPDATE_EVERY * _UPDATE_EVERY][-_SAMPLES:]
+            shorter = sum(one <= took_s + TINY_S for one in known)
+            return took_s >= _SHORTEST_S and bool(known) and shorter >= 0.95 * len(known)
+        return self.after_s is not None and took_s >= self.after_s - TINY_S
+
+    def allows_one(self, pool: str) -> bool:
+        """Whether one more is at most the agreed share of the tries: from the beginning, and but
+        for a burst since any of the hedges before."""
+        book = self._pools[pool]
+        hedged: Sequence[int] = book.hedged_after
+        if (len(hedged) + 1) * self._cost > book.tries:
+            return False
+        return all(
+            (len(hedged) - number + 1) * self._cost <= book.tries - before + _BURST * self._cost
+            for number, before in enumerate(hedged)
+        )

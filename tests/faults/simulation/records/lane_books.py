@@ -1,0 +1,574 @@
+"""What must be true in a world with lanes, by the events and actions so far.
+
+The ``Ledger`` of other worlds predicts each decision, and rests on one attempt for each process.
+These books know only what the rules for lanes need. Where they cannot tell, they keep both bounds.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from balancer.core import events as ev
+from balancer.core.events import AttemptFailure, Outcome, RequestId, WorkerId
+from tests.faults.simulation.records.ledger import arrivals_of
+from tests.faults.simulation.records.records import NEVER, TINY_S
+from tests.faults.simulation.records.spare_book import SpareBook
+from tests.faults.simulation.worlds.scenario import Scenario
+from tests.faults.simulation.worlds.tasks import process_of, replies_in
+
+
+@dataclass(slots=True, eq=False)
+class Run:
+    """What a lane, or a process without lanes, holds until it replies."""
+
+    worker: WorkerId
+    requests: tuple[RequestId, ...]
+    expires_at: float
+    task_ends_at: float = NEVER
+    is_isolated: bool = False
+    """It began as a suspect."""
+    began_at: float = 0.0
+    is_streaming: bool = False
+    is_paused: bool = False
+    """Its stream waits for the client to ask for a chunk."""
+    is_late: bool = False
+    """The balancer has certainly seen its timeout, or has cancelled it."""
+    cancelled_at: float = NEVER
+    ignored_at: float = NEVER
+    """From then on, the worker has ignored its cancellation."""
+    streams_end_at: float = NEVER
+    """From then on, its process may be killed although other lanes have streams."""
+    is_last_resort: bool = False
+    ends_at: float = NEVER
+    """It is not replaced or cancelled before, unless its client says so."""
+    is_replaced: bool = False
+    has_full_time: bool = True
+    """False if its call has asked for a shorter attempt than the cluster gives."""
+    hangs_from: float = NEVER
+    """From then on, an end without any chunk counts like the end of the attempt."""
+    is_kept: bool = False
+    """It stays taken after the reply to its cancellation, so that its process is killed."""
+
+    def is_doubtful(self, now: float) -> bool:
+        """Whether it may keep its process out of rotation."""
+        return self.is_late or self.is_last_resort or min(self.expires_at, self.task_ends_at) <= now
+
+
+@dataclass(slots=True, eq=False)
+class Worker:
+    """A process that the balancer believes to be alive."""
+
+    id: WorkerId
+    pool: str
+    can_be_killed: bool
+    lanes: int = 0
+    """0 until it is ready."""
+    task_timeout_s: float = NEVER
+    runs: dict[WorkerId, Run] = field(default_factory=dict)
+    errors: int = 0
+    bad_attempts: int = 0
+    """How many attempts in a row have reached their end, or have got an invalid reply."""
+    replied_at: float = -NEVER
+    """When it last gave a valid reply."""
+    report: ev.WorkerFailing | None = None
+    """Set from the report that it hangs until the cancellation that is the cause."""
+    is_retired: bool = False
+    is_ejected: bool = False
+    is_closing: bool = False
+    is_stuck: bool = False
+    """The balancer has certainly seen that it ignores a cancellation."""
+    is_seen_late: bool = False
+    """After a block or a late reply, the balancer may look at its cancelled lanes a second late."""
+    blocked_until: float | None = None
+    """While its loop is blocked: when it is to be killed, if it has no request."""
+    blocker: Run | None = None
+    emptied_at: float = -NEVER
+    is_asked: bool = False
+    """It has not said yet whether it can stop."""
+    answers_until: float = NEVER
+    answered_at: float = -NEVER
+    """When it has said that, unless it has had a request since."""
+
+    @property
+    def is_blocked(self) -> bool:
+        return self.blocked_until is not None
+
+    @property
+    def is_replaced(self) -> bool:
+        return any(run.is_replaced for run in self.runs.values())
+
+    @property
+    def is_in_rotation(self) -> bool:
+        is_out = self.is_retired or self.is_ejected or self.is_closing or self.is_blocked
+        return self.lanes > 0 and not is_out and not self.is_asked
+
+    def ignored_runs(self, now: float) -> list[Run]:
+        return [run for run in self.runs.values() if run.ignored_at <= now]
+
+    def has_room(self, now: float) -> bool:
+        """Whether it certainly takes another request, unless it is reserved for suspects."""
+        return self.is_in_rotation and len(self.runs) < self.lanes and not self.ignored_runs(now)
+
+
+@dataclass(slots=True, eq=False)
+class Case:
+    """A request that has no outcome yet."""
+
+    arrived: ev.RequestArrived
+    deadline: float
+    waits_until: float
+    """From then on, no process may be kept from it for suspects."""
+    is_next_chunk: bool = False
+    attempts: int = 0
+    current: set[WorkerId] = field(default_factory=set)
+    """Where it has an attempt that has not failed."""
+    overdue: set[WorkerId] = field(default_factory=set)
+    """Where an attempt has timed out and may still answer."""
+    avoided: set[str] = field(default_factory=set)
+    """The slots that it may not want to ask again."""
+    refused_slots: set[str] = field(default_factory=set)
+    """The slots that it certainly does not ask again."""
+    is_usual: bool = True
+    """False once a rule may hold it back that is not about lanes."""
+    was_shared: bool = False
+    """Another request may be the cause of its latest failure."""
+    strikes_min: int = 0
+    strikes_max: int = 0
+    deaths_min: int = 0
+    deaths_max: int = 0
+    has_blocked: bool = False
+    is_suspect: bool = False
+    """It certainly needs a process of its own."""
+    may_be_suspect: bool = False
+    is_suspected_of_block: bool = False
+    alone_until: float = NEVER
+    """From then on, two deaths are no reason for a process of its own."""
+
+    @property
+    def may_be_proven(self) -> bool:
+        return self.strikes_max > 0 or self.has_blocked
+
+
+class LaneBooks:
+    """Tell it each event before the actions, each action in order, and the end of the step."""
+
+    def __init__(self, scenario: Scenario) -> None:
+        self.limits = scenario.limits
+        self.slots: dict[str, str] = {}
+        """The pool of each slot."""
+        self.spares = SpareBook(scenario.ranges)
+        self.reconfigured_at = -NEVER
+        self.workers: dict[WorkerId, Worker] = {}
+        self.lost: dict[WorkerId, Worker] = {}
+        """The processes that were lost in this step."""
+        self.replied: Run | None = None
+        """What the event of this step is the reply to."""
+        self.cases: dict[RequestId, Case] = {}
+        self.used_lanes: set[WorkerId] = set()
+        self.event: ev.Event | None = None
+        self.has_streams = False
+        self.drain_ends_at = NEVER
+        self.may_wait_for_batch = scenario.limits.batch_wait_s > 0
+        self._scenario = scenario
+        self._has_only_lanes = True
+        """False once a plain worker was ready. A suspect may wait in the queue for such a one."""
+        self._static: set[str] = set()
+        self._replaced_in: set[str] = set()
+        """The pools in which a process has gone on beside its slot."""
+        self._owners: dict[str, Worker] = {}
+        """The process that fills each slot, or did so last."""
+        self._latest: dict[str, int] = {}
+
+    # --- what can be asked --------------------------------------------------------------------
+
+    @property
+    def has_first_limits(self) -> bool:
+        return self.limits is self._scenario.limits
+
+    def slots_of(self, pool: str) -> list[str]:
+        return [slot for slot, name in self.slots.items() if name == pool]
+
+    def count_own_slots(self, pool: str) -> int:
+        return len([slot for slot in self.slots_of(pool) if slot not in self._static])
+
+    def may_lack_place(self, worker: Worker) -> bool:
+        """Whether its pool may have had an old process beside each slot lately."""
+        return worker.id.slot not in self._static and worker.pool in self._replaced_in
+
+    def may_be_needed(self, pool: str, now: float) -> bool:
+        """Whether the pool may have no process to spare for suspects."""
+        serving = [one for one in self.in_rotation(pool) if not one.ignored_runs(now)]
+        waiting = [one for one in self.cases.values() if not (one.current or one.is_suspect)]
+        has_queue_timeout = self.limits.queue_timeout_s is not None or not self.has_first_limits
+        is_overdue = any(has_queue_timeout or one.waits_until <= now + TINY_S for one in waiting)
+        return is_overdue or len(serving) < min(2, len(self.slots_of(pool)))
+
+    def process(self, id: WorkerId) -> Worker | None:
+        """The process of this lane, also if it was lost in this step."""
+        return self.workers.get(process_of(id)) or self.lost.get(process_of(id))
+
+    def run(self, id: WorkerId) -> Run | None:
+        worker = self.workers.get(process_of(id))
+        return worker.runs.get(id) if worker is not None else None
+
+    def is_cancelled(self, id: WorkerId) -> bool:
+        run = self.run(id)
+        return run is not None and run.cancelled_at < NEVER
+
+    def cases_of(self, run: Run) -> list[Case]:
+        return [self.cases[request] for request in run.requests if request in self.cases]
+
+    def in_rotation(self, pool: str) -> list[Worker]:
+        return [one for one in self.workers.values() if one.pool == pool and one.is_in_rotation]
+
+    def pools_for(self, case: Case) -> Iterator[str]:
+        """The pools that serve its route. Without any routes, all serve all."""
+        settings, route = self._scenario.settings, case.arrived.route
+        has_routes = any(one.routes for one in settings.values())
+        for pool in self._scenario.pools:
+            if not has_routes or route in (settings[pool].routes or (None,)):
+                yield pool
+
+    # --- events -------------------------------------------------------------------------------
+
+    def note_event(self, now: float, event: ev.Event | None) -> None:
+        self.event = event
+        self.replied = None
+        self.lost = {}
+        is_next_chunk = isinstance(event, ev.ChunkAsked)
+        for arrived in (event.arrival,) if is_next_chunk else arrivals_of(event):
+            self.has_streams |= is_next_chunk or arrived.stream is not None
+            deadline = self.limits.deadline(now, arrived.timeout_s)
+            quarter_at = now + (deadline - now) / 4
+            self.cases[arrived.request] = Case(arrived, deadline, quarter_at, is_next_chunk)
+        match event:
+            case ev.Reconfigured():
+                self.limits = event.limits
+                self.reconfigured_at = now
+                self.spares.note_reconfigured(event)
+                self.may_wait_for_batch |= event.limits.batch_wait_s > 0
+            case ev.DrainStarted():
+                self.drain_ends_at = now + event.timeout_s
+            case ev.SlotAdded() if event.slot not in self.slots:
+                self._add_slot(event.slot, event.pool)
+                self._static |= set() if event.is_ours else {event.slot}
+            case ev.SlotRemoved() | ev.SlotRetired():
+                self._note_slot_gone(event)
+            case ev.SlotSpare():
+                self._note_spare(event)
+            case ev.WorkerConnected():
+                self._note_connected(event)
+            case ev.ReplyArrived() | ev.BatchReplied() | ev.ChunkArrived():
+                self._note_reply(now, event)
+            case _ if (worker := self.workers.get(getattr(event, "worker", None))) is not None:
+                self._note_news(now, worker, event)
+        for case in self.cases.values():
+            is_unlucky = case.deaths_min == 2 and not (
+                case.strikes_min or case.is_suspected_of_block
+            )
+            case.is_suspect &= not is_unlucky or now < case.alone_until - TINY_S
+
+    def _in_slot(self, slot: str) -> list[Worker]:
+        """Its process, and those that are to succeed it."""
+        return [one for one in self.workers.values() if one.id.slot == slot and not one.is_retired]
+
+    def _add_slot(self, slot: str, pool: str) -> None:
+        self.slots[slot] = pool
+        self.spares.note_added(slot)
+
+    def _note_spare(self, event: ev.SlotSpare) -> None:
+        self._note_slot_gone(event)
+        self.spares.note_spare(event.slot, event.pool, is_free=event.is_free)
+
+    def _note_slot_gone(self, event: ev.SlotRemoved | ev.SlotRetired | ev.SlotSpare) -> None:
+        self.spares.forget(event.slot)
+        self.slots.pop(event.slot, None)
+        for worker in self._in_slot(event.slot):
+            if isinstance(event, ev.SlotRemoved):
+                self._lose(worker)
+            else:
+                worker.is_retired = True
+                self._replaced_in.add(worker.pool)
+
+    def _note_connected(self, event: ev.WorkerConnected) -> None:
+        slot = event.worker.slot
+        if slot not in self.slots or event.worker.incarnation <= self._latest.get(slot, 0):
+            return
+        self._latest[slot] = event.worker.incarnation
+        for older in () if event.beside_older else self._in_slot(slot):
+            self._lose(older)
+        can_be_killed = slot not in self._static or event.takes_kill_orders
+        worker = Worker(event.worker, self.slots[slot], can_be_killed)
+        if not self._in_slot(slot):
+            self._owners[slot] = worker
+        self.workers[event.worker] = worker
+
+    def _note_news(self, now: float, worker: Worker, event: ev.Event) -> None:
+        match event:
+            case ev.WorkerReady() if not worker.lanes:
+                self._note_ready(worker, event)
+            case ev.WorkerLost():
+                self._lose(worker)
+            case ev.WorkerClosing() if worker.lanes > 1:
+                worker.is_closing = True
+                worker.is_asked = False
+            case ev.IdleAnswered() if worker.is_asked:
+                worker.is_asked = False
+                worker.answered_at = now
+            case ev.WorkerBlocked() if worker.lanes > 1 and not worker.is_blocked:
+                worker.blocked_until = now + self.limits.first_ping_timeout_s
+                worker.blocker = worker.runs.get(worker.id._replace(lane=event.lane))
+                worker.is_seen_late = True
+                worker.is_asked = False
+                worker.is_ejected = False
+            case ev.WorkerUnblocked():
+                worker.blocked_until = None
+                worker.blocker = None
+
+    def _note_ready(self, worker: Worker, event: ev.WorkerReady) -> None:
+        owner = self._owners[worker.id.slot]
+        if owner is not worker:
+            self._replaced_in |= {worker.pool} if owner.runs else set()
+            owner.is_retired = True
+            self._owners[worker.id.slot] = worker
+        worker.lanes = event.lanes
+        if event.lanes == 1:
+            self._has_only_lanes = False
+            for case in self.cases.values():
+                case.is_suspect = False
+        self.spares.forget(worker.id.slot)
+        worker.task_timeout_s = (event.task_timeouts_s or {}).get("", NEVER)
+
+    def _lose(self, worker: Worker) -> None:
+        self.lost[worker.id] = self.workers.pop(worker.id)
+        for run in worker.runs.values():
+            self._end_overdue(run, may_be_strike=len(worker.runs) == 1)
+        successors = self._in_slot(worker.id.slot)
+        if successors and self._owners[worker.id.slot] is worker:
+            self._owners[worker.id.slot] = successors[-1]
+
+    def _end_overdue(self, run: Run, *, may_be_strike: bool) -> None:
+        for case in self.cases_of(run):
+            if run.worker in case.overdue:
+                case.overdue.remove(run.worker)
+                case.strikes_max += 1 if may_be_strike else 0
+
+    def _note_reply(
+        self, now: float, event: ev.ReplyArrived | ev.BatchReplied | ev.ChunkArrived
+    ) -> None:
+        run = self.run(event.worker)
+        self.replied = run
+        if run is None or run.is_kept:
+            return
+        worker = self.process(event.worker)
+        is_chunk = isinstance(event, ev.ChunkArrived)
+        if run.cancelled_at == NEVER and run.worker.lane:
+            self._note_health(now, worker, run, event)
+        if is_chunk and event.reply.status == ev.CHUNK_STATUS:
+            run.is_streaming = True
+            run.is_paused = run.cancelled_at == NEVER
+            run.is_late = run.cancelled_at < NEVER
+            return
+        del worker.runs[event.worker]
+        worker.emptied_at = now
+        if run.cancelled_at < NEVER:
+            worker.is_stuck = False
+            worker.is_seen_late = any(one.cancelled_at < NEVER for one in worker.runs.values())
+        self._end_overdue(run, may_be_strike=False)
+        replies = replies_in(event)
+        worker.errors += [reply.status for reply in replies].count(500)
+        is_expired = replies[0].outcome is Outcome.EXPIRED
+        for case in (
+            self.cases_of(run) if is_expired and (run.is_doubtful(now) or worker.is_closing) else ()
+        ):
+            case.is_suspect &= case.deaths_min >= 2  # it has not blocked the loop
+            case.has_blocked = case.is_suspected_of_block = False
+        is_turned_away = worker.is_closing and is_expired
+        for case in self.cases_of(run) if not is_turned_away else ():
+            case.avoided.add(worker.id.slot)
+            case.is_usual &= all(reply.outcome is Outcome.EXPIRED for reply in replies)
+
+    def _note_health(
+        self, now: float, worker: Worker, run: Run, event: ev.ReplyArrived | ev.ChunkArrived
+    ) -> None:
+        """A valid reply clears the record of its process. A later chunk of a stream does not, nor
+        does the end of a stream for which no client waits."""
+        outcome, is_chunk = event.reply.outcome, isinstance(event, ev.ChunkArrived)
+        if is_chunk and event.reply.status == ev.CHUNK_STATUS:
+            if not run.is_streaming:
+                worker.bad_attempts, worker.replied_at = 0, now
+        elif is_chunk and not self.cases_of(run):
+            is_hang = now >= run.hangs_from and not run.is_streaming
+            is_ours = worker.id.slot not in self._static
+            worker.bad_attempts += is_hang and is_ours and self._shows_hang(worker, run)
+        elif outcome is Outcome.GARBLED:
+            worker.bad_attempts += 1
+        elif outcome in (Outcome.ANSWER, Outcome.EMPTY, Outcome.NOTHING, Outcome.DONE):
+            worker.bad_attempts, worker.replied_at = 0, now
+
+    def counts_as_hang(self, order: ev.Cancel) -> bool:
+        """Whether the attempt has reached its end after its full time, while the loop runs."""
+        worker, run = self.process(order.worker), self.run(order.worker)
+        return self.event is None and self._shows_hang(worker, run)
+
+    def _shows_hang(self, worker: Worker, run: Run) -> bool:
+        is_silent = worker.replied_at <= run.began_at and not worker.is_blocked
+        return is_silent and run.has_full_time and self.limits.ejection_s is not None
+
+    # --- actions ------------------------------------------------------------------------------
+
+    def note_action(self, now: float, action: ev.Action) -> None:
+        match action:
+            case ev.Forward():
+                self._begin(now, action.worker, (action,))
+            case ev.Hedge() | ev.Continue():
+                self._begin(now, action.forward.worker, (action.forward,))
+            case ev.ForwardBatch():
+                self._begin(now, action.worker, action.forwards)
+            case ev.AttemptFailed():
+                self._note_failure(now, action)
+            case ev.Answer() | ev.Refuse() | ev.Forget():
+                self.cases.pop(action.request, None)
+            case ev.Cancel():
+                run, worker = self.run(action.worker), self.process(action.worker)
+                worker.bad_attempts += self.counts_as_hang(action)
+                is_first = not any(one.is_kept for one in worker.runs.values())
+                run.is_kept = is_first and bool(worker.report and worker.report.will_be_killed)
+                worker.report = None
+                run.is_late = True
+                run.cancelled_at = now
+                run.streams_end_at = now + self.limits.deadline_s
+                run.ignored_at = now if worker.is_blocked else now + self.limits.hang_kill_after_s
+                self._end_overdue(run, may_be_strike=run.task_ends_at < NEVER)
+            case ev.CloseStream() if (run := self.run(action.worker)) is not None:
+                run.is_paused = False
+                run.has_full_time = True
+                run.began_at = now
+            case ev.WorkerFailing(has_hung=True) if self.event is None:
+                self.workers[action.worker].report = action
+            case ev.Kill():
+                self._lose(self.workers[action.worker])
+            case ev.Released():
+                del self.workers[action.worker]
+            case ev.StartWorker(slot):
+                self._add_slot(slot, self.spares.pool_of[slot])
+            case ev.AskIdle():
+                worker = self.workers[action.worker]
+                worker.is_asked = True
+                worker.answers_until = now + self.limits.first_ping_timeout_s
+            case ev.StopWorker(id):
+                self._note_spare(ev.SlotSpare(id.slot, self.slots[id.slot], is_free=False))
+            case ev.Replace():
+                self._replaced_in.add(self.workers[action.worker].pool)
+                runs = self.workers[action.worker].runs.values()
+                # A process may also hold the next attempt of the late request.
+                for run in [one for one in runs if one.requests == action.requests][:1]:
+                    run.is_replaced = True
+            case ev.Ejected() | ev.Readmitted():
+                self.workers[action.worker].is_ejected = isinstance(action, ev.Ejected)
+
+    def _begin(self, now: float, id: WorkerId, tries: tuple[ev.Forward, ...]) -> None:
+        worker = self.process(id)
+        run = Run(id, tuple(one.request for one in tries), max(one.expires_at for one in tries))
+        worker.answered_at = -NEVER
+        run.began_at = now
+        run.is_last_resort = worker.is_ejected
+        run.task_ends_at = now + worker.task_timeout_s
+        run.ends_at = min(run.expires_at + self.limits.hang_kill_after_s, run.task_ends_at)
+        for case in self.cases_of(run):
+            case.attempts += 1
+            case.current.add(id)
+            run.is_streaming = case.is_next_chunk
+            run.is_isolated = case.is_suspect
+            run.hangs_from = max(case.deadline, now + self.limits.try_timeout_s)
+            usual_s = min(self.limits.try_timeout_s, worker.task_timeout_s)
+            run.has_full_time = (case.arrived.try_timeout_s or NEVER) >= usual_s
+        if worker.blocker is not None and worker.blocker.worker == id:
+            worker.blocker = run  # it is asked for its next chunk
+        worker.runs[id] = run
+        if not run.is_streaming:
+            worker.is_ejected = False
+        self.used_lanes.add(id)
+
+    def _note_failure(self, now: float, action: ev.AttemptFailed) -> None:
+        case, worker, why = self.cases[action.request], self.process(action.worker), action.why
+        case.current.remove(action.worker)
+        case.was_shared = False
+        case.alone_until = now + min(self.limits.try_timeout_s, (case.deadline - now) / 2)
+        if action.is_overdue:
+            case.overdue.add(action.worker)
+        if why in (AttemptFailure.EMPTY, AttemptFailure.GARBLED):
+            case.refused_slots.add(worker.id.slot)
+        if why is AttemptFailure.TIMEOUT:
+            case.avoided.add(worker.id.slot)
+            if isinstance(self.event, ev.WorkerBlocked):
+                worker.runs[action.worker].is_late = True
+        if not action.worker.lane:
+            case.is_usual = False  # it may have to let others go first
+        if why not in (AttemptFailure.TIMEOUT, AttemptFailure.DIED):
+            return
+        is_silent = isinstance(self.event, ev.WorkerLost) and self.event.is_silent
+        has_ended = why is AttemptFailure.DIED and not is_silent
+        if case.arrived.once or (case.arrived.exclusive and not has_ended):
+            case.is_usual = False  # it may get no further attempt
+        if is_silent:
+            return
+        if action.worker.lane:
+            self._note_lane_failure(now, case, worker, action)
+        else:
+            case.strikes_max += 1
+            case.deaths_max += why is AttemptFailure.DIED
+            case.may_be_suspect |= case.deaths_max >= 2
+
+    def _note_lane_failure(
+        self, now: float, case: Case, worker: Worker, action: ev.AttemptFailed
+    ) -> None:
+        """A death concerns all lanes, and so does a timeout while the loop is blocked."""
+        concerns_all = action.why is AttemptFailure.DIED or worker.is_blocked
+        is_blocker = worker.blocker is not None and worker.blocker.worker == action.worker
+        case.was_shared = concerns_all and len(worker.runs) > 1 and not is_blocker
+        if concerns_all and not case.was_shared and case.may_be_suspect and not case.strikes_min:
+            # An attempt that only ends with its request, as at the deadline, explains nothing.
+            is_in_time = case.is_suspect and now < min(case.deadline, self.drain_ends_at)
+            self._note_culprit(case, is_certain=is_in_time and not case.strikes_max)
+        if not case.was_shared and not action.is_overdue:
+            case.strikes_min += 1
+            case.strikes_max += 1
+        if not case.was_shared and (action.why is AttemptFailure.TIMEOUT or case.strikes_max > 1):
+            case.is_usual = False  # second runs get only a quarter of the lanes
+        if action.why is AttemptFailure.DIED:
+            self._note_death(case)
+        elif worker.is_blocked and (is_blocker or worker.blocker is None):
+            case.has_blocked |= not case.was_shared
+            case.is_usual = False  # it does not get a pool's only process
+            case.is_suspect = case.is_suspected_of_block = self._has_only_lanes
+            case.may_be_suspect = True
+
+    def _note_death(self, case: Case) -> None:
+        case.deaths_max += 1
+        case.deaths_min += 1
+        case.is_suspect |= case.deaths_min >= 2 and self._has_only_lanes
+        case.may_be_suspect |= case.deaths_max >= 2
+
+    def _note_culprit(self, culprit: Case, *, is_certain: bool) -> None:
+        """A suspect has failed alone, so those share again against which nothing is known."""
+        for case in self.cases.values():
+            if case is not culprit and not case.strikes_min and not case.has_blocked:
+                case.is_suspect = case.is_suspected_of_block = False
+                case.deaths_min = min(1, case.deaths_min)
+                if is_certain and not (case.strikes_max or case.current) and case.is_usual:
+                    case.may_be_suspect = False
+
+    def note_needs(self, now: float) -> None:
+        """Where other requests may need the process of a suspect, they may join it."""
+        for worker in self.workers.values():
+            isolated = [run for run in worker.runs.values() if run.is_isolated]
+            for run in isolated if isolated and self.may_be_needed(worker.pool, now) else ():
+                run.is_isolated = False
+
+    def note_time(self, now: float) -> None:
+        """All dates up to now have passed."""
+        for worker in self.workers.values():
+            for run in worker.runs.values():
+                run.is_late |= run.expires_at <= now and not run.is_streaming
+            is_seen = worker.can_be_killed and not worker.is_seen_late
+            worker.is_stuck = is_seen and bool(worker.ignored_runs(now))

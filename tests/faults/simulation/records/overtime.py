@@ -1,0 +1,144 @@
+"""Tries whose time has passed and whose workers may still answer: how they begin and end."""
+
+from collections.abc import Iterable, Mapping, Sequence, Set
+
+from balancer.core import events as ev
+from balancer.core.default_limits import Limits
+from balancer.core.events import AttemptFailure, FailedAttempt, Outcome, RequestId
+from tests.faults.simulation.records.records import TINY_S, Attempt, Case, Worker
+
+_HOUR_S = 3600.0
+
+
+class LongMemory:
+    """The longest that a request of a pool took beyond the usual time of a try. It is forgotten an
+    hour after the last that took at least half as long."""
+
+    def __init__(self) -> None:
+        self._longest_s = 0.0
+        self._ends_at = 0.0
+
+    def note(self, took_s: float, now: float) -> None:
+        longest_s = self._longest_s if now <= self._ends_at else 0.0
+        if 2 * took_s >= longest_s:
+            self._longest_s, self._ends_at = max(took_s, longest_s), now + _HOUR_S
+
+    def longest_s(self, now: float) -> float:
+        """0 if nothing is remembered."""
+        return self._longest_s if now <= self._ends_at else 0.0
+
+
+def own_timeout_s(case: Case, limits: Limits) -> float | None:
+    """The call's ``try_timeout``, if it differs from that of an attempt with these limits."""
+    own_s = case.arrived.try_timeout_s
+    return own_s if own_s and own_s != limits.try_timeout_s else None
+
+
+def _limit_s(limits: Limits, own_s: float | None, left_s: float, longest_s: float) -> float:
+    """How long an attempt may take whose request has so much time left."""
+    if own_s is not None:
+        return own_s if own_s <= left_s else min(own_s, max(left_s, limits.try_timeout_s))
+    if not limits.overtime or left_s <= longest_s:
+        return limits.try_timeout_s
+    return max(limits.try_timeout_s, min(2 * longest_s, (longest_s + left_s) / 2))
+
+
+def times_out_at(case: Case, limits: Limits, memory: LongMemory, now: float) -> float:
+    """When a try that begins now is over."""
+    if case.arrived.exclusive:
+        return case.deadline
+    limit_s = _limit_s(
+        limits, own_timeout_s(case, limits), case.deadline - now, memory.longest_s(now)
+    )
+    return min(case.deadline, now + limit_s)
+
+
+def replace_at(attempt: Attempt, longest_s: float, *, is_awaited: bool) -> float:
+    """When the slot of a late worker is wanted back. If no client waits, the worker is killed."""
+    case, limits = attempt.case, attempt.limits
+    timeout_s = case.deadline - case.arrived_at
+    left_s = (
+        case.deadline - attempt.started_at if is_awaited or not attempt.may_run_over else timeout_s
+    )
+    ends_at = attempt.started_at + _limit_s(limits, own_timeout_s(case, limits), left_s, longest_s)
+    if attempt.is_kept:
+        ends_at = attempt.started_at + max(limits.deadline_s, timeout_s)
+    elif case.arrived.exclusive:
+        ends_at = max(ends_at, case.deadline)
+    paused_s = attempt.over_since - attempt.times_out_at if attempt.is_over else 0.0
+    return ends_at + limits.hang_kill_after_s + paused_s
+
+
+def last_of(cases: Iterable[Case]) -> Case:
+    """The request whose time a batch has."""
+    return max(cases, key=lambda case: case.deadline)
+
+
+def begin(
+    cases: Sequence[Case], worker: Worker, limits: Limits, ends_at: float, now: float
+) -> Attempt:
+    """The try of these requests, which is over at ``ends_at``."""
+    usual_s, own_s = limits.try_timeout_s, own_timeout_s(cases[0], limits)
+    return Attempt(
+        tuple(case.arrived.request for case in cases),
+        worker.id,
+        worker.pool,
+        now,
+        ends_at,
+        last_of(cases),
+        limits,
+        is_full=ends_at >= now + usual_s - TINY_S,
+        may_run_over=limits.overtime and own_s is None,
+        is_kept=limits.keeps_slow_workers and own_s is None,
+    )
+
+
+def awaited(cases: Mapping[RequestId, Case], attempt: Attempt) -> list[Case]:
+    """The requests that still wait for this try."""
+    found = (cases.get(request) for request in attempt.requests)
+    return [
+        case
+        for case in found
+        if case is not None and attempt in (case.holder, case.beside, *case.overdue)
+    ]
+
+
+def note_end(
+    cases: Iterable[Case], attempt: Attempt, event: ev.Event | None, strikes_max: int
+) -> bool:
+    """The worker is gone or has replied. Its death is a strike, and a new process may do; whether
+    it has died."""
+    is_dead = isinstance(event, ev.WorkerConnected | ev.SlotRemoved) or (
+        isinstance(event, ev.WorkerLost) and not event.undelivered
+    )
+    for case in cases:
+        case.overdue.remove(attempt)
+        if is_dead:
+            slot = attempt.worker.slot
+            is_silent = isinstance(event, ev.WorkerLost) and event.is_silent
+            if not attempt.is_batch and not is_silent:  # else it need not have been the cause
+                case.strikes += 1
+                case.excluded_slots -= {slot}
+            case.failed = [_as_death(one) if one.worker == slot else one for one in case.failed]
+        case.limit_runs(strikes_max)
+    return is_dead
+
+
+def _as_death(failed: FailedAttempt) -> FailedAttempt:
+    if failed.why is not AttemptFailure.TIMEOUT:
+        return failed
+    return FailedAttempt(failed.worker, AttemptFailure.DIED, failed.took_s)
+
+
+def note_in_vain(case: Case, worker: ev.WorkerId, pools: Set[str], outcome: Outcome) -> None:
+    """The worker has no answer to the request, nor will the next process of its slot have one.
+    These pools have the same work."""
+    case.excluded_slots |= {worker.slot}
+    if outcome in (Outcome.NOTHING, Outcome.DONE):
+        case.may_have_run = True
+        if outcome is Outcome.DONE:
+            case.done_by = worker
+            # Other copies of the handler are not waited for.
+            case.overdue = [attempt for attempt in case.overdue if attempt.pool not in pools]
+        if outcome is Outcome.DONE or case.arrived.once:
+            case.declined_pools |= pools

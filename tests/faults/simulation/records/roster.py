@@ -1,0 +1,364 @@
+"""Who must be up, and in which state, by the events and actions so far: no help from the core."""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Mapping
+
+from balancer.core import events as ev
+from balancer.core.default_limits import Limits
+from balancer.core.events import Outcome, RequestId, WorkerId, WorkerReply
+from tests.faults.simulation.records.overtime import LongMemory
+from tests.faults.simulation.records.records import NEVER, Attempt, Prospect, State, Worker
+from tests.faults.simulation.records.spare_book import SpareBook
+from tests.faults.simulation.records.worker_replies import (
+    note_record,
+    replies_by_request,
+    time_of_each_s,
+)
+
+Exclusion = tuple[frozenset[str], frozenset[str]]
+"""The slots and the pools that a request is done with."""
+
+_LAST = 1_000_000_000
+
+
+class Roster:
+    """The slots, and the workers that fill them or stand beside."""
+
+    def __init__(self, limits: Limits, pools: Iterable[str], spares: SpareBook) -> None:
+        self.limits = limits
+        self.spares = spares
+        self.slots: dict[str, dict[str, None]] = {pool: {} for pool in pools}
+        """The slots of each pool, the pools in the order of the sweep."""
+        self.workers: dict[str, Worker] = {}
+        """The living worker of each slot that has one."""
+        self.aside: dict[WorkerId, Worker] = {}
+        """Successors that are not ready yet, and the retired that finish what they hold."""
+        self.released: Attempt | None = None
+        """The try that this event ended: its worker has replied or is lost."""
+        self.replies: dict[RequestId, WorkerReply] = {}
+        """What this event has brought for each request of that try."""
+        self.quickest_s: dict[str, float] = {}
+        """The shortest time that a request took in each pool, of a batch its part."""
+        self.memories: defaultdict[str, LongMemory] = defaultdict(LongMemory)
+        """Of each pool, how long a request took that took longer than a try should."""
+        self.unasked: Counter[str] = Counter()
+        """Of each pool, how many lone requests in a row nobody was asked how long they took."""
+        self.killed_in: set[str] = set()
+        """The pools in which a worker was killed in this step."""
+        self.readmitted: set[WorkerId] = set()
+        """Who has come back in this step."""
+        self.to_release: set[WorkerId] = set()
+        """Who was retired and is free: the balancer must say so in this step."""
+        self.to_eject: dict[WorkerId, float] = {}
+        """Who has failed too often, and for how long he must be ejected in this step."""
+        self._static: set[str] = set()
+        self._latest: dict[str, int] = {}
+        self._order = 0
+
+    # --- what can be asked --------------------------------------------------------------------
+
+    def find(self, worker: WorkerId) -> Worker | None:
+        current = self.workers.get(worker.slot)
+        return current if current is not None and current.id == worker else self.aside.get(worker)
+
+    def all(self) -> list[Worker]:
+        return [*self.workers.values(), *self.aside.values()]
+
+    def replaced(self, pool: str) -> int:
+        """How many of the pool's workers finish beside another process in their slot."""
+        tries = (worker.attempt for worker in self.all() if worker.pool == pool)
+        return sum(attempt is not None and attempt.is_replaced for attempt in tries)
+
+    def count_coming(self, pool: str) -> int:
+        """How many of the pool's workers are down or connecting."""
+        workers = [self.workers.get(slot) for slot in self.slots[pool]]
+        return len([one for one in workers if one is None or one.state is State.CONNECTING])
+
+    def slot_count(self) -> int:
+        return sum(map(len, self.slots.values()))
+
+    def prospect(
+        self,
+        exclusion: Exclusion,
+        sweep: Iterable[tuple[str, Mapping[str, None]]],
+        may_grow: Callable[[str], bool],
+    ) -> str:
+        excluded_slots, excluded_pools = exclusion
+        seen: set[str | None] = set()
+        for pool, slots in sweep:
+            if pool in excluded_pools:
+                continue
+            states = {
+                worker.state if (worker := self.workers.get(slot)) is not None else None
+                for slot in slots
+                if slot not in excluded_slots
+            }
+            if State.IDLE in states:
+                return Prospect.IDLE
+            if State.BUSY in states or may_grow(pool):
+                return Prospect.BUSY  # the order of the pools is worth the wait
+            seen |= states
+        if State.EJECTED in seen:
+            return Prospect.EJECTED
+        if seen - {None}:
+            return Prospect.ALIVE
+        if not seen:
+            return Prospect.NOBODY
+        is_patient = self.limits.revive_grace_s is None
+        return Prospect.STARTING if is_patient and self._is_starting(exclusion) else Prospect.DOWN
+
+    def _is_starting(self, exclusion: Exclusion) -> bool:
+        """Whether our launcher starts a worker in a slot that is left."""
+        excluded_slots, excluded_pools = exclusion
+        return any(
+            slot not in self.workers and slot not in excluded_slots and slot not in self._static
+            for pool, slots in self.slots.items()
+            if pool not in excluded_pools
+            for slot in slots
+        )
+
+    def is_starting(self, pool: str) -> bool:
+        """Whether a slot of ours in the pool has no worker that is known of."""
+        slots = self.slots[pool]
+        return any(slot not in self.workers and slot not in self._static for slot in slots)
+
+    # --- slots --------------------------------------------------------------------------------
+
+    def note_slot_added(self, now: float, event: ev.SlotAdded) -> None:
+        if event.slot not in self.slots[event.pool]:
+            self.slots[event.pool][event.slot] = None
+            self.spares.note_added(event.slot)
+            if not event.is_ours:
+                self._static.add(event.slot)
+
+    def note_slot_removed(self, now: float, event: ev.SlotRemoved) -> None:
+        for worker in self._leave_slot(event.slot):
+            self.drop(worker)
+
+    def note_slot_retired(self, now: float, event: ev.SlotRetired) -> None:
+        for worker in self._leave_slot(event.slot):
+            self._retire(worker)
+
+    def note_slot_spare(self, now: float, event: ev.SlotSpare) -> None:
+        for worker in self._leave_slot(event.slot):
+            self._retire(worker)
+        self.spares.note_spare(event.slot, event.pool, is_free=event.is_free)
+
+    def note_start(self, now: float, action: ev.StartWorker) -> None:
+        self.note_slot_added(now, ev.SlotAdded(action.slot, self.spares.pool_of[action.slot]))
+
+    def note_asked(self, now: float, action: ev.AskIdle) -> None:
+        worker = self.workers[action.worker.slot]
+        worker.state = State.ASKED
+        worker.ejected_until = NEVER
+
+    def note_idle_answer(self, now: float, event: ev.IdleAnswered) -> None:
+        worker = self.find(event.worker)
+        if worker is not None and worker.state is State.ASKED:
+            self._be_idle(worker, is_known=False)
+
+    def note_stop(self, now: float, action: ev.StopWorker) -> None:
+        slot = action.worker.slot
+        self.note_slot_spare(now, ev.SlotSpare(slot, self.workers[slot].pool, is_free=False))
+
+    def _leave_slot(self, slot: str) -> list[Worker]:
+        self.spares.forget(slot)
+        for slots in self.slots.values():
+            slots.pop(slot, None)
+        self._static.discard(slot)
+        current = self.workers.get(slot)
+        return [*([current] if current is not None else []), *self._successors(slot)]
+
+    def arrange(self, pools: Iterable[str]) -> None:
+        order = dict.fromkeys([*pools, *self.slots])
+        self.slots = {pool: self.slots.get(pool, {}) for pool in order}
+
+    # --- workers come and go ------------------------------------------------------------------
+
+    def note_connected(self, now: float, event: ev.WorkerConnected) -> None:
+        slot, incarnation, _ = event.worker
+        pool = next((pool for pool, slots in self.slots.items() if slot in slots), None)
+        if pool is None or incarnation <= self._latest.get(slot, 0):
+            return
+        self._latest[slot] = incarnation
+        is_ours = slot not in self._static
+        limits = self.limits
+        busy_s = limits.deadline_s if limits.keeps_slow_workers else limits.try_timeout_s
+        patience_s = busy_s + limits.hang_kill_after_s
+        worker = Worker(event.worker, pool, is_ours, now + patience_s if is_ours else NEVER)
+        worker.host = event.host
+        if event.beside_older and slot in self.workers:
+            self.aside[worker.id] = worker
+            return
+        for successor in self._successors(slot):
+            self.drop(successor)
+        if slot in self.workers:  # a slot holds one process: the older one must be dead
+            self.drop(self.workers[slot])
+        self.workers[slot] = worker
+
+    def note_ready(self, now: float, event: ev.WorkerReady) -> None:
+        worker = self.find(event.worker)
+        if worker is None or worker.state is not State.CONNECTING:
+            return
+        if self.aside.pop(worker.id, None) is not None:
+            older = self.workers.pop(worker.id.slot)
+            self.workers[worker.id.slot] = worker
+            self._retire(older)
+        self.spares.forget(worker.id.slot)
+        worker.batching = event.batching
+        pool = [other for other in self.workers.values() if other.pool == worker.pool]
+        worker.mean_s = max(other.mean_s for other in pool)
+        self._be_idle(worker, is_known=False)
+
+    def note_lost(self, now: float, event: ev.WorkerLost) -> None:
+        worker = self.find(event.worker)
+        if worker is not None:
+            self.drop(worker)
+            self._promote(event.worker.slot)
+
+    def note_kill(self, now: float, action: ev.Kill) -> None:
+        worker = self.find(action.worker)
+        if worker is not None:
+            self.killed_in.add(worker.pool)
+            self.drop(worker)  # freed by a late reply, it would be killed with the next request
+            self._promote(action.worker.slot)
+
+    def note_replace(self, now: float, action: ev.Replace) -> None:
+        worker = self.find(action.worker)
+        if worker is not None and worker.attempt is not None:
+            worker.attempt.is_replaced = True
+
+    def note_released(self, now: float, action: ev.Released) -> None:
+        self.to_release.discard(action.worker)
+
+    def drop(self, worker: Worker) -> None:
+        self.released = worker.attempt or self.released
+        worker.attempt = None
+        self._remove(worker)
+
+    def _remove(self, worker: Worker) -> None:
+        self.aside.pop(worker.id, None)
+        if self.workers.get(worker.id.slot) is worker:
+            del self.workers[worker.id.slot]
+
+    def _retire(self, worker: Worker) -> None:
+        self._remove(worker)
+        if worker.attempt is None:
+            self.to_release.add(worker.id)
+        else:
+            worker.state = State.DRAINING
+            self.aside[worker.id] = worker
+
+    def _successors(self, slot: str) -> list[Worker]:
+        return [
+            worker
+            for worker in self.aside.values()
+            if worker.id.slot == slot and worker.state is State.CONNECTING
+        ]
+
+    def _promote(self, slot: str) -> None:
+        """Who stood beside a worker that is gone has the slot to itself."""
+        successors = self._successors(slot)
+        is_there = any(slot in slots for slots in self.slots.values())
+        if successors and is_there and slot not in self.workers:
+            self.workers[slot] = self.aside.pop(max(worker.id for worker in successors))
+
+    # --- workers are busy, or not -------------------------------------------------------------
+
+    def note_forward(self, worker: Worker, attempt: Attempt) -> None:
+        worker.attempt, attempt.host = attempt, worker.host
+        is_ejected = worker.state is State.EJECTED
+        worker.state = State.LAST_RESORT if is_ejected else State.BUSY
+        worker.ejected_until = NEVER
+
+    def note_reply(self, now: float, event: ev.ReplyArrived | ev.BatchReplied) -> None:
+        worker = self.find(event.worker)
+        if worker is None or worker.attempt is None:
+            return
+        attempt, worker.attempt = worker.attempt, None
+        self.released, self.replies = attempt, replies_by_request(attempt, event)
+        took_s = time_of_each_s(attempt, event, now)
+        self.quickest_s[worker.pool] = min(took_s, self.quickest_s.get(worker.pool, NEVER))
+        elapsed_s = now - attempt.started_at
+        if {(one.outcome, one.status) for one in self.replies.values()} == {(Outcome.ANSWER, 200)}:
+            self._note_speed(worker, elapsed_s / len(attempt.requests))
+        else:
+            others = [one for one in self.workers.values() if one.pool == worker.pool]
+            times_s = [2 * one.mean_s for one in others if one is not worker]
+            slow_s = max(*times_s, elapsed_s / len(attempt.requests), worker.mean_s)
+            worker.mean_s = min(slow_s, attempt.limits.try_timeout_s)
+        if elapsed_s > attempt.limits.try_timeout_s and not attempt.case.arrived.exclusive:
+            self.memories[worker.pool].note(elapsed_s, now)
+        if worker.state is State.DRAINING:
+            self._remove(worker)
+            self.to_release.add(worker.id)
+            return
+        self._be_idle(worker, is_known=True)
+        if not attempt.is_over:
+            note_record(worker, {reply.outcome for reply in self.replies.values()})
+        first_s, is_bad = self.limits.ejection_s, worker.bad_attempts >= self.limits.ejection_tries
+        if first_s is not None and is_bad and self.is_spare(worker):
+            duration_s = first_s * 2**worker.ejections
+            self.to_eject[worker.id] = min(duration_s, self.limits.ejection_max_s)
+
+    def _note_speed(self, worker: Worker, took_s: float) -> None:
+        for other in self.workers.values():
+            if other.pool == worker.pool and other.state is State.IDLE:
+                other.mean_s -= other.mean_s / 100
+        worker.mean_s += (took_s - worker.mean_s) / (4 if worker.mean_s else 1)
+
+    def is_spare(self, worker: Worker) -> bool:
+        """Whether the pool can do without: never the last that serves, nor more than half."""
+        pool = [self.workers[slot] for slot in self.slots[worker.pool] if slot in self.workers]
+        serving = sum(other.state in (State.IDLE, State.BUSY) for other in pool)
+        ejected = sum(other.state is State.EJECTED for other in pool)
+        return serving > 1 and 2 * (ejected + 1) <= len(self.slots[worker.pool])
+
+    def note_ejected(self, now: float, action: ev.Ejected) -> None:
+        worker = self.find(action.worker)
+        duration_s = self.to_eject.pop(action.worker, action.duration_s)
+        if worker is not None:
+            worker.state = State.EJECTED
+            worker.ejections += not action.after_errors
+            worker.ejected_until = now + duration_s
+            self._order += 1
+            worker.idle_order = -_LAST - self._order  # if it comes back in this step, it comes last
+
+    def note_readmitted(self, now: float, action: ev.Readmitted) -> None:
+        worker = self.find(action.worker)
+        self.readmitted.add(action.worker)
+        if worker is not None and worker.state is State.EJECTED:
+            self._be_idle(worker, is_known=False)
+
+    def note_time(self, now: float) -> bool:
+        """All dates up to now have passed and been acted upon; whether any date had come."""
+        has_come, ejected = False, []
+        for worker in self.all():
+            attempt = worker.attempt
+            if attempt is not None and attempt.times_out_at <= now and not attempt.is_over:
+                self.be_overdue(worker, attempt, now)
+                has_come = True
+        for worker in self.workers.values():
+            if worker.ejected_until <= now:
+                ejected.append(worker)
+        if not ejected:
+            return has_come
+        for worker in sorted(ejected, key=lambda w: (w.ejected_until, -w.idle_order)):
+            self._be_idle(worker, is_known=False)
+        return True
+
+    def be_overdue(self, worker: Worker, attempt: Attempt, now: float) -> None:
+        """If the balancer sees it late, that is not counted to the worker."""
+        if attempt.is_over:
+            return
+        attempt.is_over, attempt.over_since = True, now
+        attempt.kill_at += now - attempt.times_out_at
+        worker.bad_attempts += attempt.is_full and not attempt.may_run_over
+        if worker.state is not State.DRAINING:
+            worker.state = State.OVERDUE
+
+    def _be_idle(self, worker: Worker, *, is_known: bool) -> None:
+        """Who has replied is asked before all others, who is new after them."""
+        self._order += 1
+        worker.state, worker.idle_order = State.IDLE, self._order if is_known else -self._order
+        worker.ejected_until = NEVER

@@ -1,0 +1,24 @@
+"""Rare situations of requests that leave a full pool."""
+
+from balancer.core import events as ev
+from tests.faults.simulation.checks.overflow_checks import is_overflow
+from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.situations.situation_predicates import Predicate
+
+
+def overflows(*, has_waited: bool) -> Predicate:
+    def predicate(ledger: Ledger, now: float, action: ev.Forward) -> bool:
+        worker = ledger.roster.workers[action.worker.slot]
+        is_queued = action.request in ledger.queued
+        case = ledger.cases[action.request]
+        return is_queued is has_waited and is_overflow(ledger, now, case, worker)
+
+    return predicate
+
+
+OVERFLOWS: dict[type, dict[str, Predicate]] = {
+    ev.Forward: {
+        "a request went to another pool as its own was full": overflows(has_waited=False),
+        "a request had waited for a full pool and went to another": overflows(has_waited=True),
+    },
+}

@@ -1,0 +1,94 @@
+"""Rare situations of workers that take long or return nothing. Each is asked before the ledger
+takes note."""
+
+from balancer.core import events as ev
+from balancer.core.events import Outcome, Reason
+from tests.faults.simulation.checks.end_predicates import refused
+from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.overtime import replace_at
+from tests.faults.simulation.records.records import Case
+from tests.faults.simulation.situations.situation_predicates import Predicate, attempt_of
+
+
+def awaited_late(ledger: Ledger, item: ev.ReplyArrived | ev.WorkerLost) -> Case | None:
+    """The request that the worker is overdue with and that still waits for it."""
+    attempt = attempt_of(ledger, item)
+    cases = ledger.awaited(attempt) if attempt is not None and attempt.is_over else []
+    return cases[0] if cases else None
+
+
+def is_awaited_late(ledger: Ledger, now: float, event: ev.WorkerLost) -> bool:
+    return awaited_late(ledger, event) is not None
+
+
+def comes_late(outcome: Outcome, *, is_tried: bool) -> Predicate:
+    """With such a reply, while another worker tries the request or while none does."""
+
+    def predicate(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
+        case = awaited_late(ledger, event)
+        is_such = case is not None and (case.holder is not None) is is_tried
+        return is_such and event.reply.outcome is outcome
+
+    return predicate
+
+
+def had_gone_on(ledger: Ledger, now: float, action: ev.Kill) -> bool:
+    attempt = attempt_of(ledger, action)
+    return attempt is not None and attempt.is_replaced
+
+
+def had_more_time(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
+    """No client waits for it, and without the pool's memory it would have been killed."""
+    attempt = attempt_of(ledger, event)
+    if attempt is None or not attempt.is_over or ledger.awaited(attempt):
+        return False
+    return now > replace_at(attempt, 0.0, is_awaited=False)
+
+
+def dies_last(ledger: Ledger, now: float, case: Case) -> bool:
+    return case.arrived.request in ledger.queued
+
+
+def runs_in_next_pool(ledger: Ledger, now: float, action: ev.Forward) -> bool:
+    case = ledger.cases[action.request]
+    return case.arrived.once and case.may_have_run
+
+
+def others_declined(ledger: Ledger, now: float, action: ev.Answer) -> bool:
+    case = ledger.cases[action.request]
+    return case.done_by == action.worker and case.attempts[-1].worker != action.worker
+
+
+OVERTIME: dict[type, dict[str, Predicate]] = {
+    ev.ReplyArrived: {
+        "the first run ended before the second": comes_late(Outcome.ANSWER, is_tried=True),
+        "the only run ended late and well": comes_late(Outcome.ANSWER, is_tried=False),
+        "an overdue worker declined its request": comes_late(Outcome.EMPTY, is_tried=False),
+        "a run that nobody waited for had the time of a longer job": had_more_time,
+        "work was done late": comes_late(Outcome.DONE, is_tried=False),
+        "work was done while another copy did it again": comes_late(Outcome.DONE, is_tried=True),
+    },
+    ev.WorkerLost: {"a worker died whose late answer was waited for": is_awaited_late},
+    ev.Forward: {
+        "a request had a second run beside the first": lambda ledger, _, action: bool(
+            ledger.cases[action.request].overdue
+        ),
+        "a try had more time than usual": lambda ledger, now, action: (
+            action.expires_at
+            > now
+            + (ledger.cases[action.request].arrived.try_timeout_s or ledger.limits.try_timeout_s)
+        ),
+        "another handler was asked after work that was done": lambda ledger, _, action: (
+            ledger.cases[action.request].done_by is not None
+        ),
+        "a once request ran in a second pool": runs_in_next_pool,
+    },
+    ev.Replace: {
+        "the slot of an overdue worker was wanted back": lambda *_: True,
+    },
+    ev.Kill: {
+        "a worker was killed that had gone on beside its slot": had_gone_on,
+    },
+    ev.Answer: {"work was done and the others declined": others_declined},
+    ev.Refuse: {"a late death was the last strike": refused(Reason.POISONED, dies_last)},
+}

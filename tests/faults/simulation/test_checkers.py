@@ -1,0 +1,25 @@
+"""The checkers notice a broken core."""
+
+import pytest
+
+from tests.faults.simulation.broken_cores import BROKEN
+from tests.faults.simulation.report import kind_of
+from tests.faults.simulation.simulator import play
+from tests.faults.simulation.situations.situations import names
+from tests.support.compiled import needs_plain_python
+
+pytestmark = pytest.mark.system
+
+FIRST_SEEDS = {
+    "work that is done is done again": 20,
+    "a drain that does not end": 20,
+}
+"""For the mistakes that few seeds show."""
+
+
+@needs_plain_python
+@pytest.mark.parametrize("bug", BROKEN)
+def test_a_broken_core_is_caught(bug):
+    (promise, core), first = BROKEN[bug], FIRST_SEEDS.get(bug, 0)
+    errors = (play(seed, core, set(names())).error for seed in range(first, first + 60))
+    assert promise in map(kind_of, errors)

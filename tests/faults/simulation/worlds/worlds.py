@@ -1,0 +1,34 @@
+"""The worlds of the campaign. Each seed draws whether its workers have lanes, and whether its pools
+have ranges."""
+
+from collections.abc import Set
+from random import Random
+
+from balancer.core.dispatcher import Dispatcher
+from tests.faults.simulation.simulator import Result, Simulation
+from tests.faults.simulation.tape import Recording, Tape
+from tests.faults.simulation.worlds.lanes import LaneSimulation
+from tests.faults.simulation.worlds.ranges import simulation_with_ranges
+
+_SHARE_WITH_LANES = 0.25
+_SHARE_WITH_RANGES = 0.25
+
+
+def play(seed: int, core: type[Dispatcher] = Dispatcher, ignored: Set[str] = frozenset()) -> Result:
+    """Run one seed, of whatever kind. The ignored situations are not looked for."""
+    return _simulation(Tape(dice=Random(seed)), core, ignored).play()
+
+
+def replay(recording: Recording, core: type[Dispatcher] = Dispatcher) -> Result:
+    """Run a recorded tape in the same way."""
+    return _simulation(Tape(recording), core, frozenset()).play()
+
+
+def _simulation(tape: Tape, core: type[Dispatcher], ignored: Set[str]) -> Simulation:
+    # These draws have their own dice, so any other seed is the same as in ``simulator.play``.
+    has_lanes = tape.lane("world", is_apart=True).chance(_SHARE_WITH_LANES)
+    if tape.lane("ranges", is_apart=True, salt="ranges").chance(_SHARE_WITH_RANGES):
+        return simulation_with_ranges(tape, core, has_lanes=has_lanes, ignored=ignored)
+    if has_lanes:
+        return LaneSimulation(tape, core)
+    return Simulation(tape, core, ignored=ignored)

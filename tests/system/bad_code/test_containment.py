@@ -1,0 +1,288 @@
+"""What a bad request has started ends with it, in each kind of worker."""
+
+import os
+import signal
+import sys
+import urllib.error
+import urllib.request
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from balancer import Client
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.containment import jobs
+from tests.support.containment.jobs import PROGRAMS
+from tests.support.machines.remote_worker import linked
+from tests.support.ports import free_port
+from tests.support.processes import is_alive
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.engines.test_dask import dask_cluster
+
+pytestmark = [pytest.mark.system, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
+
+JOBS = "tests.support.containment.jobs"
+LIMIT = ("--memory-limit", "100MiB")
+EVERY_KIND = pytest.mark.parametrize("site", ["local", "preload", "remote", "dask"], indirect=True)
+PRELOADED = pytest.mark.parametrize("site", ["preload"], indirect=True)
+
+
+@contextmanager
+def local(handler, *options, **keywords):
+    with (
+        Cluster(handler, "-w", "1", *LONG_TIMEOUTS, *options, **keywords) as cluster,
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+    ):
+        yield SimpleNamespace(client=client, cluster=cluster, log=cluster.log)
+
+
+@pytest.fixture(scope="module")
+def site(request, tmp_path_factory):
+    folder, handler = tmp_path_factory.mktemp("site"), f"{JOBS}:Jobs"
+    with ExitStack() as stack:
+        if request.param == "remote":
+            both = linked(folder, *LONG_TIMEOUTS, handler=handler, arguments=LIMIT)
+            worker, cluster = stack.enter_context(both)
+            yield SimpleNamespace(client=cluster.client, cluster=cluster, log=worker.log)
+        elif request.param == "dask":
+            dask = stack.enter_context(dask_cluster(folder))
+            (project := folder / "project").mkdir()
+            (project / "jobs.py").write_text(Path(jobs.__file__).read_text())
+            yield stack.enter_context(local("jobs:Jobs", *LIMIT, "--on", dask.on, cwd=project))
+        else:
+            preload = ("--preload",) if request.param == "preload" else ()
+            model = {"MODEL_MIB": "150" if preload else "0"}
+            yield stack.enter_context(local(handler, *LIMIT, *preload, env=model))
+
+
+@pytest.fixture
+def folder(tmp_path):
+    """The folder for one request. Its programs are killed if the test has left any."""
+    yield tmp_path
+    for pid in filter(is_alive, programs(tmp_path)):
+        os.kill(pid, signal.SIGKILL)
+
+
+def programs(folder):
+    pids = folder / "pids"
+    return [*map(int, pids.read_text().split())] if pids.exists() else []
+
+
+def temp_dirs(folder):
+    return [*map(Path, (folder / "temp_dirs").read_text().split())]
+
+
+def worker_of(folder):
+    begun = folder / "begun"
+    return int(wait_until(lambda: begun.exists() and begun.read_text()))
+
+
+def next_worker(site, old):
+    """Return the pid of the next process. Requests do not wait long for a remote one."""
+
+    def ask():
+        reply = site.client.send(0, route="pid")
+        return reply.status == 200 and reply.body != old and reply.body
+
+    return wait_until(ask)
+
+
+def submit(site, route, folder, how=None, **options):
+    next_worker(site, None)
+    request = {"folder": str(folder), "how": how} if how is not None else str(folder)
+    return site.client.submit(request, route=route, **options)
+
+
+# --- programs -------------------------------------------------------------------------------------
+
+
+@EVERY_KIND
+@pytest.mark.parametrize("how", ["crash", "exit", "replace", "hang"])
+def test_programs_and_files_are_gone_before_the_next_worker_serves(site, folder, how):
+    call = submit(site, "end_with_programs", folder, how, once=True)
+    old = worker_of(folder)
+    call.cancel() if how == "hang" else call.exception()
+    next_worker(site, old)
+    assert len(programs(folder)) == PROGRAMS
+    assert not [*filter(is_alive, programs(folder))]
+    assert not any(map(Path.exists, temp_dirs(folder)))
+
+
+@pytest.mark.parametrize("env", [{}, {"CLOSE_FAILS": "1"}], ids=["closes", "close raises"])
+def test_only_the_programs_of_the_failed_worker_end(folder, env):
+    (other := folder / "other").mkdir()
+    with local(f"{JOBS}:Jobs", "--preload", "--max-requests", "2", env=env) as site:
+        template = site.cluster.look()["templates"][0]["pid"]
+        recycled = submit(site, "end_with_programs", folder, "answer").result()
+        wait_until(lambda: not is_alive(recycled))
+        crash = {"folder": str(other), "how": "crash"}
+        assert site.client.send(crash, route="end_with_programs", once=True).status == 503
+        next_worker(site, worker_of(other))
+        assert not [*filter(is_alive, programs(other))]
+        assert is_alive(template)
+        site.cluster.launcher.terminate()
+        site.cluster.launcher.wait(PATIENCE_S)
+    assert len([*filter(is_alive, programs(folder))]) == PROGRAMS - 1, "one was in its group"
+
+
+def test_the_next_cluster_of_that_name_clears_up_after_a_killed_launcher(folder):
+    with local(f"{JOBS}:Jobs") as site:
+        call = submit(site, "end_with_programs", folder, "hang", once=True)
+        worker_of(folder)
+        site.cluster.launcher.kill()
+        site.cluster.launcher.wait()
+        call.cancel()
+    assert any(map(is_alive, programs(folder)))
+    successor = Cluster(f"{JOBS}:Jobs", "-w", "1")
+    successor.name = site.cluster.name
+    with successor:
+        assert not [*filter(is_alive, programs(folder))]
+        assert not any(map(Path.exists, temp_dirs(folder)))
+
+
+# --- unwinding ------------------------------------------------------------------------------------
+
+
+@EVERY_KIND
+def test_a_last_run_unwinds_and_the_log_has_only_its_own_frames(site, folder):
+    logged = len(site.log())
+    assert submit(site, "hang_without_retries", folder).exception()
+    next_worker(site, worker_of(folder))
+    assert (folder / "unwound").exists()
+    wait_until(lambda: " in hang_without_retries" in site.log()[logged:])
+    frames = [line for line in site.log()[logged:].splitlines() if 'File "' in line]
+    assert [line.split()[-1] for line in frames] == ["hang", "hang_without_retries"]
+    assert "Fatal" not in site.log()[logged:]
+
+
+@EVERY_KIND
+def test_programs_are_gone_when_a_handler_unwinds_and_it_may_start_new_ones(site, folder):
+    call = submit(site, "wait_for_programs", folder)
+    old = worker_of(folder)
+    call.cancel()
+    next_worker(site, old)
+    assert (folder / "unwound").read_text() == "running: []"
+    assert not (folder / "went on").exists()
+
+
+@EVERY_KIND
+def test_a_run_does_not_unwind_if_its_request_runs_again(site, folder):
+    (folder / "input").write_text("kept")
+    assert submit(site, "hang_once", folder).result() == "kept"
+
+
+@PRELOADED
+@pytest.mark.parametrize(
+    ("how", "unwinds"),
+    [
+        ("in os.system", True),
+        ("in Popen", True),
+        ("and answer", True),
+        ("in a bare except", False),
+        ("in finally", False),
+        ("in C", False),
+    ],
+)
+def test_a_cancelled_handler_is_replaced_whatever_it_does(site, folder, how, unwinds):
+    call = submit(site, "hang", folder, how)
+    old = worker_of(folder)
+    wait_until(lambda: (site.cluster.look()["workers"][0]["request_age_ms"] or 0) > 200)
+    call.cancel()
+    next_worker(site, old)
+    assert not is_alive(old)
+    assert (folder / "unwound").exists() == unwinds
+    assert not any(map(Path.exists, temp_dirs(folder)))
+
+
+def test_a_remote_supervisor_lets_a_run_unwind_after_its_deadline(tmp_path):
+    with linked(tmp_path, handler=f"{JOBS}:Jobs") as (worker, cluster):
+        request = {"folder": str(tmp_path), "how": ""}
+        assert cluster.client.send(request, route="hang", timeout=1).status == 504
+        worker.wait_for_log("the time of its request is over")
+        wait_until((tmp_path / "unwound").exists)
+
+
+def test_an_async_handler_unwinds_whether_it_waits_or_blocks(tmp_path):
+    with local(f"{JOBS}:AsyncJobs") as site:
+        for how in ("waits", "blocks"):
+            (folder := tmp_path / how).mkdir()
+            call = site.client.submit({"folder": str(folder), "how": how}, route="hang")
+            worker_of(folder)
+            call.cancel()
+            wait_until((folder / "unwound").exists)
+
+
+@pytest.mark.parametrize("app", ["wsgi", "asgi"])
+def test_an_application_unwinds_and_loses_its_temp_dir(tmp_path, app):
+    address = f"127.0.0.1:{free_port()}"
+    get = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
+    options = "--app", f"{JOBS}:{app}", "-w", "1", "--http", address, "--deadline", "2s"
+    with Cluster(*options) as cluster:
+        cluster.wait_for_workers(1)
+        assert get(f"http://{address}/?{tmp_path}", timeout=PATIENCE_S).read() == b"ok"
+        wait_until(lambda: not temp_dirs(tmp_path)[0].exists())
+        (tmp_path / "unwound").unlink()
+        with pytest.raises(urllib.error.HTTPError) as caught:
+            get(f"http://{address}/hang?{tmp_path}", b"", PATIENCE_S)
+        caught.value.close()
+        cluster.wait_for_log("exited with code 5")
+        assert (tmp_path / "unwound").exists()
+        assert f" in {app}" in cluster.log()
+        assert "Traceback" not in cluster.log()
+
+
+# --- temp_dir -------------------------------------------------------------------------------------
+
+
+@PRELOADED
+def test_each_attempt_has_its_own_temp_dir_and_a_stream_keeps_it(site, folder):
+    for _ in range(2):
+        assert site.client.call.list_temp_dir(str(folder)) == [[], ["input"]]
+    assert [*site.client.stream(str(folder), route="stream_temp_dir")] == [["input"]] * 2
+    assert len(set(temp_dirs(folder))) == 3
+    assert not any(map(Path.exists, temp_dirs(folder)))
+
+
+@PRELOADED
+def test_a_forked_child_can_use_a_temp_dir_but_not_make_it(site):
+    assert "before the fork" in submit(site, "use_temp_dir_in_fork", "").result()
+    assert "/failover-" in site.client.call.use_temp_dir_in_fork(True)
+
+
+@pytest.mark.parametrize(
+    ("handler", "option"),
+    [("Jobs", "--batch-max"), ("Jobs", "--concurrency"), ("AsyncJobs", "--concurrency")],
+)
+def test_requests_in_a_batch_or_in_lanes_share_no_temp_dir(tmp_path, handler, option):
+    with local(f"{JOBS}:{handler}", option, "8") as site:
+        assert all(site.client.map([str(tmp_path)] * 40, route="list_temp_dir"))
+        assert len(set(temp_dirs(tmp_path))) == 40
+        assert not any(map(Path.exists, temp_dirs(tmp_path)))
+
+
+# --- memory ---------------------------------------------------------------------------------------
+
+
+@EVERY_KIND
+def test_a_worker_above_its_memory_limit_is_killed_and_everything_says_why(site, folder):
+    before = site.cluster.look()["restarts"].get("memory", 0)
+    error = submit(site, "use_memory", folder, "itself", once=True).exception()
+    assert "memory limit" in str(error)
+    next_worker(site, worker_of(folder))
+    assert not (folder / "unwound").exists()
+    assert site.cluster.look()["restarts"]["memory"] == before + 1
+    wait_until(lambda: "above memory_limit (100MiB)" in site.log() and " in grow" in site.log())
+
+
+@PRELOADED
+@pytest.mark.parametrize("how", ["in a program", "in a fork", "in a shared mapping"])
+def test_memory_counts_wherever_it_is(site, folder, how):
+    assert "memory limit" in str(submit(site, "use_memory", folder, how, once=True).exception())
+
+
+@pytest.mark.parametrize("site", ["local", "preload"], indirect=True)
+def test_shared_pages_count_once_and_files_and_the_template_not_at_all(site, folder):
+    pid = next_worker(site, None)
+    assert submit(site, "share_memory", folder, once=True).result() == pid

@@ -1,0 +1,111 @@
+"""The manifests: against the schemas of Kubernetes, and their commands on namespace hosts."""
+
+import os
+import socket
+import subprocess
+import sys
+from contextlib import closing
+from functools import partial
+from http.client import HTTPConnection
+from pathlib import Path
+
+import kubernetes_validate
+import pytest
+import yaml
+
+from balancer.cli.arguments import parse_cluster
+from balancer.config.cluster import Config
+from balancer.net.keys.key_file import create_key_file
+from tests.support.machines.network import Network, why_unavailable
+from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.engines.test_dns import own_resolver
+
+pytestmark = pytest.mark.system
+
+FOLDER = PROJECT / "balancer/docs/kubernetes"
+OBJECTS = {
+    f"{one['kind']}/{one['metadata']['name']}": one
+    for path in sorted(FOLDER.glob("*.yaml"))
+    for one in yaml.safe_load_all(path.read_text())
+}
+PODS = [OBJECTS[f"Deployment/jobs-{name}"]["spec"]["template"] for name in ("balancer", "workers")]
+BALANCER, WORKER = (pod["spec"]["containers"][0] for pod in PODS)
+
+
+@pytest.mark.parametrize("name", OBJECTS)
+def test_an_object_has_the_strict_schema_of_its_kind(name):
+    kubernetes_validate.validate(OBJECTS[name], "1.31", strict=True)
+
+
+def test_each_service_leads_to_the_ports_of_its_pods():
+    for name, pod in zip(("jobs", "jobs-workers"), PODS, strict=True):
+        service, [container] = OBJECTS[f"Service/{name}"]["spec"], pod["spec"]["containers"]
+        assert service["selector"] == pod["metadata"]["labels"]
+        assert all(f":{one['port']}" in str(container["args"]) for one in service["ports"])
+
+
+def test_pods_get_the_time_to_finish_their_requests():
+    balancer_s, worker_s = (pod["spec"]["terminationGracePeriodSeconds"] for pod in PODS)
+    _, sleep_s = WORKER["lifecycle"]["preStop"]["exec"]["command"]
+    assert balancer_s > Config().stop_timeout_s
+    assert worker_s > int(sleep_s) + Config().limits.deadline_s
+
+
+def test_applying_the_folder_leaves_the_secret_alone():
+    assert [name for name in OBJECTS if name.startswith("Secret/")] == []
+
+
+def test_the_pods_have_a_key_and_the_handler_of_the_image():
+    assert f'"{WORKER["args"][0]}"' in (FOLDER / "Containerfile").read_text()
+    assert "key" in parse_cluster(BALANCER["args"]).flags
+
+
+def write_volumes(folder):
+    secret, config = folder / "secret", folder / "config"
+    secret.mkdir()
+    config.mkdir()
+    (folder / "jobs.py").write_text("def resize(request): return 'resized'")
+    (config / "cluster.toml").write_text(OBJECTS["ConfigMap/jobs"]["data"]["cluster.toml"])
+    create_key_file(secret / "cluster.key")
+    (secret / "cluster.key").chmod(0o440)
+
+
+def command_of(container, folder):
+    program, *rest = [*container["command"], *container.get("args", ())]
+    arguments = (one.replace("/etc/", f"{folder}/") for one in rest)
+    return [Path(sys.executable).with_name(program), *arguments]
+
+
+def get(host, port, path):
+    with host.entered(), closing(HTTPConnection(host.address, port)) as connection:
+        connection.request("GET", path)
+        with connection.getresponse() as response:
+            return response.read().decode() if response.status == 200 else ""
+
+
+def test_the_commands_probes_and_metrics_work(tmp_path):
+    if reason := why_unavailable():
+        pytest.skip(reason)
+    write_volumes(tmp_path)
+    resolver = own_resolver(tmp_path)
+    options = {"cwd": tmp_path, "env": {**os.environ, "CLUSTER_NAME": f"pod-{os.getpid()}"}}
+    with Network() as network:
+        a, b = network.add_host(), network.add_host()
+        (tmp_path / "hosts").write_text(f"{b.address} jobs-workers\n")
+        balancer = a.start([*resolver, *command_of(BALANCER, tmp_path)], **options)
+        worker = b.start(command_of(WORKER, tmp_path), **options)
+        status = [*a.prefix, *command_of(BALANCER["livenessProbe"]["exec"], tmp_path), "--check"]
+        wait_until(lambda: subprocess.run(status, **options).returncode == 0)
+        with a.entered():
+            port = WORKER["readinessProbe"]["tcpSocket"]["port"]
+            socket.create_connection((b.address, port)).close()
+        probe = BALANCER["readinessProbe"]["httpGet"]
+        wait_until(lambda: get(a, probe["port"], probe["path"]), what="readiness")
+        metrics = partial(get, a, probe["port"], "/metrics")
+        for one in OBJECTS["HorizontalPodAutoscaler/jobs-workers"]["spec"]["metrics"]:
+            line = f"# TYPE {one['object']['metric']['name']} gauge"
+            wait_until(lambda line=line: line in metrics(), what=line)
+        for process in (worker, balancer):
+            process.terminate()
+            assert process.wait(PATIENCE_S) == 0

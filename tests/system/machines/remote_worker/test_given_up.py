@@ -1,0 +1,80 @@
+"""A remote worker is killed when a local one would be, long before its request's deadline."""
+
+import socket
+
+import pytest
+
+from balancer.wire.zmtp.kill_order import encode_order, new_token
+from tests.support.clients import asker
+from tests.support.cluster import LONG_TIMEOUTS
+from tests.support.machines.remote_worker import Worker, cluster_for, linked, wait_for_links
+from tests.support.processes import is_alive
+from tests.support.steps import wait_for_queue
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
+
+OVERTIME = (*LONG_TIMEOUTS, "--try-timeout", "300ms", "--hang-kill-after", "100ms", "--overtime")
+SLOW_START = "tests.support.handlers.remote_worker_jobs:SlowStart"
+GIVEN_UP = "is busy with a request that the cluster has given up"
+
+
+def test_a_hung_remote_worker_is_replaced_after_the_try_timeout_of_the_call(tmp_path):
+    with linked(tmp_path, *OVERTIME) as (worker, cluster):
+        before = cluster.client.call.pid(0)
+        reply = cluster.client.send(
+            str(tmp_path / "begun"), route="spin", timeout=NEVER_S, try_timeout=0.2, once=True
+        )
+        assert [attempt.why for attempt in reply.tried] == ["timeout"]
+        worker.wait_for_log(" in spin\n")
+        assert cluster.client.call.pid(0) != before
+
+
+def test_a_cancelled_call_replaces_its_remote_worker_and_the_next_call_waits_for_it(tmp_path):
+    with linked(tmp_path, *LONG_TIMEOUTS, handler=SLOW_START) as (worker, cluster):
+        before = cluster.client.call.pid(0)
+        call = cluster.client.submit(str(tmp_path / "begun"), route="spin", timeout=NEVER_S)
+        wait_until((tmp_path / "begun").exists)
+        waiting = cluster.client.submit(0, route="pid")
+        wait_for_queue(cluster, 1)
+        call.cancel()
+        assert waiting.result() != before
+        assert GIVEN_UP in worker.log()
+        assert "refused" not in worker.log()
+        cluster.wait_for_log("remote-1 is lost: it hangs, or no client needs its result")
+
+
+def test_an_overdue_remote_worker_is_replaced_when_its_client_has_left(tmp_path):
+    with linked(tmp_path, *OVERTIME) as (worker, cluster):
+        before = cluster.client.call.pid(0)
+        with asker(cluster.address) as client:
+            client.send(str(tmp_path / "begun"), route="spin")
+            wait_until(lambda: cluster.worker("remote-1")["state"] == "overdue")
+            assert is_alive(before)
+        worker.wait_for_log(GIVEN_UP)
+        wait_until(lambda: not is_alive(before))
+
+
+def test_a_hung_remote_worker_is_replaced_when_another_has_answered(tmp_path):
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    with (
+        Worker(tmp_path / "a") as one,
+        Worker(tmp_path / "b") as other,
+        cluster_for(tmp_path, f'{one.address}", "{other.address}', *OVERTIME) as cluster,
+    ):
+        wait_for_links(cluster, 2)
+        reply = cluster.client.send(str(tmp_path / "begun"), route="spin_once", timeout=NEVER_S)
+        assert reply.status == 200
+        wait_for_links(cluster, 3)
+        assert sorted(worker.log().count(GIVEN_UP) for worker in (one, other)) == [0, 1]
+
+
+def test_an_order_with_another_token_kills_nothing(tmp_path):
+    with linked(tmp_path, *OVERTIME) as (worker, cluster):
+        before = cluster.client.call.pid(0)
+        with socket.create_connection(("127.0.0.1", worker.port), PATIENCE_S) as peer:
+            peer.sendall(encode_order(new_token()))
+            while peer.recv(100):
+                pass
+        assert cluster.client.call.sleep(1) == before

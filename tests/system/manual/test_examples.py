@@ -1,0 +1,47 @@
+"""Every command and code block of every page, run as it stands there after a fresh install."""
+
+import shutil
+import subprocess
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.support.checkout import files_of_a_clone
+from tests.support.manual.pages import MODELS, PAGES, README, Page
+from tests.support.manual.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_environment
+from tests.support.processes import PROJECT
+
+pytestmark = pytest.mark.system
+
+PROGRAMS = {"balancer/docs/guides/bad-code.md": ("ffmpeg", "chromedriver")}
+"""The programs that a page asks its reader to install."""
+
+
+@pytest.fixture(scope="module")
+def clone(tmp_path_factory):
+    """A fresh clone with the virtual environment that the README's first command makes."""
+    directory = tmp_path_factory.mktemp("clone")
+    for path in files_of_a_clone():
+        (directory / path).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(PROJECT / path, directory / path)
+    install, _, _ = README.blocks[0].text.rpartition(" && ")
+    environment = outside_any_virtual_environment()
+    subprocess.run(
+        ["bash", "-c", install],
+        cwd=directory,
+        env=environment,
+        check=True,
+        timeout=INSTALL_TIMEOUT_S,
+    )
+    return directory
+
+
+# All pages use the same port, so they share this file, which runs in one process.
+@pytest.mark.parametrize("page", [p for p in PAGES if p != MODELS], ids=lambda page: page.name)
+def test_a_page_does_what_it_shows(clone: Path, tmp_path: Path, page: Page) -> None:
+    """Only the README is read in the clone. The other pages begin in an empty directory."""
+    if not all(map(shutil.which, PROGRAMS.get(page.name, ()))):
+        pytest.skip(f"the page needs {' and '.join(PROGRAMS[page.name])}")
+    with closing(Reader(clone if page is README else tmp_path, clone / ".venv")) as reader:
+        reader.follow(page)

@@ -1,0 +1,240 @@
+"""top as a whole: a real process in a pseudo-terminal, before a cluster that is scripted."""
+
+import contextlib
+import re
+import signal
+import socket
+import time
+from pathlib import Path
+
+import pytest
+
+from balancer.cli.top.app import DRAW_EVERY_S
+from balancer.control.queries import NotRunning, connect
+from balancer.text.run_and_install_commands import TO_TYPE
+from tests.support.cluster import command_here
+from tests.support.fakes.answered_requests import answer
+from tests.support.fakes.fake_cluster import FakeCluster, event, worker
+from tests.support.terminals import DOWN, UP, top
+from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.system
+
+BEGINS_FRAME = b"\x1b[?2026h"
+THREE = [worker("slow-1"), worker("slow-2", "busy"), worker("slow-3")]
+
+
+def fill_backlog(name: str) -> list[socket.socket]:
+    """Connect until nobody else can."""
+    waiting: list[socket.socket] = []
+    with contextlib.suppress(NotRunning):
+        while True:
+            waiting.append(connect(name, timeout_s=0.0))
+    return waiting
+
+
+def test_top_shows_the_cluster_and_follows_its_changes() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for(cluster.name, "running", "▸ slow-1", "slow-2  busy", "slow-3")
+        cluster.set_worker("slow-3", state="down", why="killed by SIGKILL 0.1 s ago")
+        cluster.emit(event("killed by SIGKILL after 3 s", "slow-3", "warning"))
+        terminal.wait_for("slow-3  down", "killed by SIGKILL after 3 s")
+        cluster.change(lambda status: answer(status, {0.002: 500}))
+        terminal.wait_for("200 500")
+
+
+def test_keys_and_events_cause_no_status_request_and_many_events_few_redraws() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name, "--interval", "1h") as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("jj")
+        terminal.wait_for("▸ slow-3")
+        began_at = time.monotonic()
+        terminal.screen()
+        before = terminal.output.count(BEGINS_FRAME)
+        for number in range(1000):
+            cluster.emit(event(f"line {number} ends"))
+        terminal.wait_for("line 999 ends")
+        frames = terminal.output.count(BEGINS_FRAME) - before
+        assert time.monotonic() - began_at >= (frames - 2) * DRAW_EVERY_S
+        assert sorted(question["op"] for question in cluster.asked) == ["events", "status"]
+
+
+def test_a_kill_is_confirmed_then_sent_and_its_answer_shown() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press(b"\x1b[200~xyq\x1b[201~" + DOWN + DOWN + UP)  # what is pasted is no key
+        terminal.wait_for("▸ slow-2")
+        terminal.press("x\x1b")
+        terminal.wait_for("cancelled")
+        terminal.press("x")
+        terminal.wait_for("kill slow-2?")
+        assert cluster.orders() == []
+        terminal.press("y")
+        terminal.wait_for("slow-2 is killed")
+        assert cluster.orders() == [{"op": "kill", "worker": "slow-2", "by": "top"}]
+
+
+def test_top_follows_the_size_of_its_window() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name, "--interval", "1h") as terminal:
+        terminal.wait_for("FAILED", "q quit")
+        terminal.resize(160, 45)
+        terminal.wait_for("EMPTY  TIMEOUT  DIED  GARBLED", "q quit")
+        terminal.resize(60, 3)
+        terminal.wait_until(lambda seen: "EMPTY" not in seen and "slow-1" in seen)
+        terminal.resize(1, 1)
+        terminal.resize(80, 24)
+        terminal.wait_for("FAILED", "q quit")
+
+
+@pytest.mark.parametrize(("key", "number"), [("\x03", signal.SIGINT), ("\x1c", signal.SIGQUIT)])
+def test_a_key_ends_it_and_the_terminal_is_as_before(key: str, number: signal.Signals) -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press(key)
+        assert terminal.wait_for_end() == 128 + number
+        assert terminal.is_as_found()
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_a_signal_ends_it_and_the_terminal_is_as_before(number: signal.Signals) -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.process.send_signal(number)
+        assert terminal.wait_for_end() == 128 + number
+        assert terminal.is_as_found()
+
+
+def test_a_terminal_paused_by_ctrl_s_does_not_block_top() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("\x13")  # Ctrl-S
+        asked = len(cluster.asked_for("status"))
+        wait_until(lambda: len(cluster.asked_for("status")) > asked + 3)
+        terminal.process.send_signal(signal.SIGTERM)
+        assert terminal.process.wait(PATIENCE_S) == 128 + signal.SIGTERM
+
+
+def test_a_terminal_that_goes_on_gets_what_has_changed_meanwhile() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("\x13")  # Ctrl-S
+        for why in ("first change", "second change"):
+            cluster.set_worker("slow-3", state="down", why=why)
+            enough = len(cluster.asked_for("status")) + 3
+            wait_until(lambda enough=enough: len(cluster.asked_for("status")) >= enough)
+        terminal.press("\x11")  # Ctrl-Q
+        terminal.wait_for("second change")
+
+
+def test_our_own_error_leaves_the_terminal_as_before() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        cluster.change(lambda status: status.pop("queue"))
+        assert terminal.wait_for_end() == 1
+        assert terminal.is_as_found()
+        # From 3.13 on, Python colours a traceback.
+        assert b"KeyError: 'queue'" in re.sub(rb"\x1b\[[\d;]*m", b"", terminal.output)
+
+
+def test_ctrl_z_suspends_top_and_fg_continues_it() -> None:
+    shell = ("bash", "-c", 'set -m; "$@"; echo suspended; read; fg >/dev/null', "-")
+    with FakeCluster(*THREE) as cluster, top(cluster.name, prefix=shell) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("\x1a")  # Ctrl-Z
+        terminal.wait_for("suspended")
+        assert terminal.is_as_found()
+        terminal.press("\n")
+        terminal.wait_until(lambda _: not terminal.is_as_found())
+        terminal.press("j")
+        terminal.wait_for("▸ slow-2")
+        terminal.press("q")
+        assert terminal.wait_for_end() == 0
+        assert terminal.is_as_found()
+
+
+def test_ctrl_z_does_not_suspend_top_without_job_control() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("\x1a")
+        terminal.wait_until(lambda _: terminal.output.count(b"\x1b[?1049h") == 2)
+        terminal.press("j")
+        terminal.wait_for("▸ slow-2")
+
+
+# --- what may befall the cluster ------------------------------------------------------------------
+
+
+def test_top_waits_for_the_cluster_survives_its_end_and_finds_it_again() -> None:
+    cluster = FakeCluster(*THREE)
+    with top(cluster.name) as terminal:
+        terminal.wait_for("not running", "q quit")
+        with cluster:
+            terminal.wait_for("▸ slow-1")
+        terminal.wait_for("not running", "It ended", "Start one with:", "--name")
+        with cluster:
+            terminal.wait_for("▸ slow-1")
+            cluster.is_silent = True
+            terminal.press("dy")
+            terminal.wait_for("drain slow-1 …")
+        terminal.wait_for("the cluster ended before it answered: drain slow-1")
+
+
+def test_a_launcher_that_does_not_answer_is_reported_and_not_asked_again() -> None:
+    with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
+        terminal.wait_for("▸ slow-1")
+        cluster.is_silent = True
+        asked = len(cluster.asked_for("status"))
+        terminal.wait_for("no answer for", "▸ slow-1")
+        assert len(cluster.asked_for("status")) <= asked + 1
+        terminal.press("q")
+        assert terminal.wait_for_end() == 0
+
+
+def test_a_launcher_with_a_full_backlog_is_reported_until_it_accepts() -> None:
+    cluster = FakeCluster(*THREE)
+    cluster.start(is_accepting=False)
+    waiting = fill_backlog(cluster.name)
+    with top(cluster.name) as terminal:
+        terminal.wait_for("no answer for")
+        for connection in waiting:
+            connection.close()
+        cluster.accept()
+        terminal.wait_for("▸ slow-1", "running")
+    cluster.stop()
+
+
+# --- refusals -------------------------------------------------------------------------------------
+
+
+def test_without_a_terminal_top_suggests_the_status_command() -> None:
+    done = command_here("top")
+    assert (done.returncode, done.stdout) == (2, "")
+    assert done.stderr == (
+        f"run_cluster.py: error: top needs a terminal; elsewhere use: {TO_TYPE} status\n"
+    )
+
+
+def test_without_rich_it_names_what_to_install(tmp_path: Path) -> None:
+    (tmp_path / "rich.py").write_text("raise ModuleNotFoundError(name='rich')")
+    with top("any", env={"PYTHONPATH": str(tmp_path)}) as terminal:
+        assert terminal.wait_for_end() == 2
+        # Where a line of the screen ends depends on the path of this environment.
+        assert "failover-cluster[ui]" in "".join(terminal.screen().split())
+        assert "-mpipinstallrich" in "".join(terminal.screen().split())
+        assert b"Traceback" not in terminal.output
+
+
+@pytest.mark.parametrize(
+    ("interval", "reason"),
+    [("1ms", "write a duration from 100ms"), ("often", "'often' is not a duration")],
+)
+def test_an_impossible_interval_is_refused(interval: str, reason: str) -> None:
+    done = command_here("top", "--interval", interval)
+    assert done.returncode == 2
+    assert reason in done.stderr
+
+
+def test_a_dumb_terminal_is_refused() -> None:
+    with top("any", env={"TERM": "dumb"}, size=(200, 24)) as terminal:
+        assert terminal.wait_for_end() == 2
+        assert "of the kind 'dumb' cannot show top" in terminal.screen()

@@ -1,0 +1,70 @@
+"""The errors for usual first mistakes name the fix."""
+
+import inspect
+
+import pytest
+
+from balancer import AsyncClient, Cluster
+from balancer.errors import NoRoute, TooLarge, Unavailable
+from tests.support.handlers.embedded_jobs import echo
+
+pytestmark = pytest.mark.system
+
+
+class Model:
+    def predict(self, request):
+        return request
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(echo, workers=1, max_body="64KiB") as cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("name", ["call", "submit", "map", "stream"])
+def test_arguments_by_name_belong_in_a_dict(cluster, name):
+    with pytest.raises(TypeError, match=rf"{name}\.echo\(\) .* or a dict"):
+        getattr(cluster, name).echo(left=1, right=2)
+
+
+def test_map_takes_one_iterable(cluster):
+    with pytest.raises(TypeError, match="as from zip"):
+        cluster.map([1], [2])
+
+
+def test_the_only_task_needs_no_name_but_refuses_a_wrong_one(cluster):
+    assert cluster.call(1) == 1
+    with pytest.raises(NoRoute):
+        cluster.call.ecko(1)
+
+
+def test_the_payload_may_be_a_keyword_argument(cluster):
+    assert cluster.call.echo(payload=1) == 1
+    assert list(cluster.map.echo(payloads=[1])) == [1]
+
+
+def test_a_named_call_of_an_async_client_is_a_coroutine_function():
+    assert inspect.iscoroutinefunction(object.__new__(AsyncClient).call.echo)
+
+
+def test_an_empty_result_belongs_in_a_list(cluster):
+    with pytest.raises(Unavailable, match="return it in a list or a dict"):
+        cluster.call.echo("")
+    assert cluster.call.echo([""]) == [""]
+
+
+def test_a_large_payload_needs_a_higher_limit_at_the_cluster(cluster):
+    cluster.call.echo(1)  # The client now knows the limit.
+    with pytest.raises(TooLarge, match="start the cluster with a higher max_body"):
+        cluster.call.echo(bytes(200_000))
+
+
+def test_an_instance_is_refused_with_the_name_of_its_class():
+    with pytest.raises(ValueError, match="pass the class Model"):
+        Cluster(Model())
+
+
+def test_several_handlers_belong_in_a_list():
+    with pytest.raises(TypeError, match="handlers as one list"):
+        Cluster(echo, Model)

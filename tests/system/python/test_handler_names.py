@@ -1,0 +1,48 @@
+"""In a cluster without routes, the name of a handler reaches no other handler."""
+
+from typing import Any
+
+import pytest
+
+from balancer import Client, Cluster, Unavailable
+from tests.support import cluster as launched
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.python.failing_jobs import Count, delete, preview
+
+pytestmark = pytest.mark.system
+
+MODULE = "tests.system.python.failing_jobs"
+
+
+@pytest.mark.parametrize("workers", [0, 1])
+def test_each_kind_of_call_reaches_only_the_handler_that_it_names(workers: int) -> None:
+    handlers: list[Any] = [delete, {"handler": preview, "name": "pictures"}, Count]
+    with Cluster(handlers, workers=workers, timeout=PATIENCE_S) as cluster:
+        assert cluster.call.preview("a") == "preview of a"
+        assert cluster.submit.preview("a").result() == "preview of a"
+        assert [*cluster.stream.preview("a")] == ["preview of a"]
+        assert [*cluster.map.Count(["a", "bb"] * 20)] == [1, 2] * 20
+        assert cluster.call("a") == cluster.call("a", route="other") == "deleted a"
+        with pytest.raises(Unavailable):
+            cluster.call.preview("secret")
+        with pytest.raises(AttributeError, match="no function 'pictures'"):
+            cluster.call.pictures("a")
+
+
+def test_pools_with_weights_share_the_requests_whatever_their_route() -> None:
+    pools = [{"handler": delete, "weight": 1}, {"handler": preview, "weight": 1}]
+    with Cluster(pools, workers=0) as cluster:
+        assert [*cluster.map("aa", route="preview")] == ["deleted a", "preview of a"]
+        with pytest.raises(AttributeError, match="write @task above 'preview'"):
+            cluster.call.preview("a")
+
+
+def test_the_log_names_only_the_first_ignored_route() -> None:
+    with launched.Cluster(f"{MODULE}:delete", f"{MODULE}:preview", "--access-log") as cluster:
+        with Client(cluster.address, timeout=PATIENCE_S) as client:
+            assert client.call.preview("a") == "preview of a"
+            for route in ("prevew", "prevew", "other"):
+                assert client.call("a", route=route) == "deleted a"
+        wait_until(lambda: cluster.log().count("answered") == 4, what="the line of each request")
+        (line,) = [line for line in cluster.log().splitlines() if "is ignored" in line]
+        assert "'prevew'" in line

@@ -1,0 +1,121 @@
+"""Workers that are alive and of no use: frozen by a signal, or in code that never comes back."""
+
+import re
+
+import pytest
+
+from tests.support.clients import asker
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.steps import WORK, hang, paused, totals, wait_until_all, worker_pids
+from tests.support.waiting import Gate, wait_until
+
+pytestmark = pytest.mark.system
+
+
+@pytest.fixture(scope="module")
+def patient():
+    """A cluster that never kills a worker for taking long."""
+    with Cluster(WORK, "-w", "2", *LONG_TIMEOUTS) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def starts(tmp_path_factory):
+    gate = Gate(tmp_path_factory.mktemp("hung") / "starts")
+    gate.open()
+    return gate
+
+
+@pytest.fixture(scope="module")
+def brisk(starts):
+    """A cluster that kills a worker soon after the timeout of its try."""
+    options = ("-w", "2", *LONG_TIMEOUTS, "--hang-kill-after", "100ms")
+    env = {"START_GATE": starts.path}
+    with Cluster("tests.support.handlers.gated_start:work", *options, env=env) as cluster:
+        yield cluster
+
+
+def test_a_frozen_worker_is_replaced_and_its_request_moves_on_without_a_timeout(
+    patient, record, gate
+):
+    wait_until_all(patient, "idle")
+    with asker(patient.address) as client:
+        number = client.send({"until": gate.path, "record": record.path})
+        record.wait_for_runs(1)
+        holder = patient.wait_for_holder()
+        name, pid = holder["name"], holder["pid"]
+        with paused(pid):
+            gate.open()
+            reply = client.reply(number)
+            patient.wait_for_log(
+                f"(pid {pid}): it was frozen or its link broke; restarting at once"
+            )
+        assert (reply.status, reply.tried) == (200, [(name, "died")])
+        wait_until_all(patient, "idle")
+        assert client.receive(0) is None
+    assert [run["attempt"] for run in record.runs()] == [1, 2]
+    assert patient.worker(name)["incarnation"] == holder["incarnation"] + 1, "dialed while frozen"
+
+
+def test_a_worker_that_thaws_does_not_run_what_has_timed_out(patient, record):
+    def thaws_before_it_is_replaced():
+        wait_until_all(patient, "idle")
+        late = totals(patient)["late_replies"]
+        last = client.ask({})  # the worker that has replied last is asked first
+        with paused(last.body["pid"]):
+            reply = client.ask({"record": record.path}, try_timeout_ms=200, once=True)
+        wait_until_all(patient, "idle")
+        assert (reply.status, record.runs()) == (503, [])
+        return (
+            reply.tried == [(last.worker, "timeout")]
+            and totals(patient)["late_replies"] == late + 1
+            and worker_pids(patient)[last.worker] == last.body["pid"]
+        )
+
+    with asker(patient.address) as client:
+        wait_until(thaws_before_it_is_replaced)
+
+
+def test_a_try_that_times_out_is_followed_by_one_on_the_other_worker(patient, tmp_path):
+    first, second = Gate(tmp_path / "1"), Gate(tmp_path / "2")
+    second.open()
+
+    def second_try_is_in_time():
+        wait_until_all(patient, "idle")
+        first.close()
+        reply = client.ask({"until": f"{tmp_path}/{{attempt}}"}, try_timeout_ms=200)
+        first.open()
+        return reply.status == 200 and reply
+
+    with asker(patient.address) as client:
+        reply = wait_until(second_try_is_in_time)
+    (other,) = {"work-1", "work-2"} - {reply.worker}
+    assert reply.tried[0] == (other, "timeout")
+
+
+@pytest.mark.parametrize(
+    ("deed", "line_of_stack"), [("spin", "in _spin"), ("hold the gil", "in _hold_the_gil")]
+)
+def test_code_that_never_comes_back_is_killed_and_leaves_its_stack(
+    brisk, starts, record, deed, line_of_stack
+):
+    wait_until_all(brisk, "idle")
+    names = {pid: name for name, pid in worker_pids(brisk).items()}
+    hung = brisk.look()["restarts"].get("hung", 0)
+    with asker(brisk.address) as client:
+        starts.close()  # the status shows the stack only until the next worker is ready
+        try:
+            reply = hang(client, record, deed, once=True)
+            name = names[next(run["pid"] for run in record.runs() if run["attempt"] == 1)]
+            assert (reply.status, reply.tried) == (503, [(name, "timeout")])
+            wait_until(lambda: line_of_stack in brisk.worker(name)["stack"])
+        finally:
+            starts.open()
+    assert "tests/support/handlers/jobs.py" in brisk.wait_for_log(line_of_stack)
+    assert "hangs in request" in brisk.log()
+    wait_until_all(brisk, "idle")
+    worker = brisk.worker(name)
+    assert worker["pid"] not in names
+    assert (worker["stack"], worker["why"]) == ("", "")
+    assert re.fullmatch(r"hung in request [0-9a-f]+-\d+", worker["last_death"])
+    assert brisk.look()["restarts"]["hung"] > hung

@@ -1,0 +1,78 @@
+"""Applications that gevent or eventlet has patched. Give pytest the path of this file to run it.
+
+They are in neither tier, because httpbin needs an older greenlet than they do.
+"""
+
+import http.client
+from contextlib import closing
+
+import pytest
+
+from tests.support.cluster import LONG_TIMEOUTS
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.web.servers import cluster
+from tests.system.scaling.test_background_work import (
+    Notes,
+    application,
+    assert_stays_for,
+    wait_for_end,
+)
+
+PATCHES = {
+    "gevent": "from gevent import monkey; monkey.patch_all()",
+    "eventlet": "import eventlet; eventlet.monkey_patch()",
+}
+APP = """
+import os, threading, time
+
+def wait_for(path):
+    while not os.path.exists(path):
+        time.sleep(0.01)
+
+def background():
+    wait_for("wake")
+    open("woken", "w").close()
+
+def parts():
+    yield from (b"a", b"b", b"c")
+    wait_for("go-on")
+    yield from [bytes(1 << 16)] * 100
+
+def app(environ, start_response):
+    start_response("200 OK", [])
+    if environ["PATH_INFO"] == "/parts":
+        return parts()
+    threading.Thread(target=background, daemon=True).start()
+    return [b"%d" % len(environ["wsgi.input"].read())]
+"""
+
+
+@pytest.mark.parametrize("options", [[], ["--preload"], ["--req-rep-only"], ["--concurrency", "4"]])
+@pytest.mark.parametrize("library", PATCHES)
+def test_greenlets_run_between_requests_and_hold_back_no_part(library, options, tmp_path):
+    (tmp_path / "shop.py").write_text(PATCHES[library] + APP)
+    with cluster("shop:app", *LONG_TIMEOUTS, *options, workers=1, cwd=tmp_path) as server:
+        assert server.post("/", bytes(3_000_000)).text == "3000000"
+        (tmp_path / "wake").touch()
+        wait_until((tmp_path / "woken").exists, what="the greenlet")
+        with closing(http.client.HTTPConnection("127.0.0.1", server.port, PATIENCE_S)) as client:
+            client.request("GET", "/parts")
+            with client.getresponse() as response:
+                assert response.read(3) == b"abc"
+                (tmp_path / "go-on").touch()
+                assert len(response.read()) == 100 << 16
+    assert "Traceback" not in server.cluster.log()
+
+
+@pytest.mark.parametrize("options", [[], ["--concurrency", "4"]])
+@pytest.mark.parametrize(
+    ("start", "work"),
+    [("greenlet", "greenlet "), ("thread", "thread mail"), ("pool_job", "thread module_")],
+)
+def test_a_greenlet_of_gevent_keeps_its_worker_until_it_ends(start, work, options, tmp_path):
+    notes = Notes(tmp_path)
+    with application(
+        notes, "app", *options, module="tests.system.web_apps.gevent_program"
+    ) as server:
+        assert_stays_for(work, server.get(f"/{start}").json, notes)
+        wait_for_end(server.get("/ended").json)

@@ -1,0 +1,177 @@
+"""A slow request that may change data runs on one worker, and no slow worker is replaced."""
+
+import os
+import signal
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from balancer.config.cluster import from_options, load, to_toml
+from balancer.core.default_limits import Limits
+from tests.support.cluster import command_here, run_cluster_command
+from tests.support.ports import free_address
+from tests.support.processes import PROJECT
+from tests.support.waiting import wait_until
+from tests.support.web.gateway import gateway, pid_of
+from tests.support.web.servers import cluster
+
+pytestmark = pytest.mark.system
+
+APP = "tests.system.web_apps.slow:app"
+LONG_DEADLINE = ("--deadline", "5m")
+PAST_USUAL_LIMIT_S = Limits().reclaim_after_s + 2
+"""A function's worker would be replaced by now. Setting a shorter limit turns the rule off."""
+
+
+class Held:
+    """A request that the application holds until ``release``."""
+
+    def __init__(self, file):
+        self.file, self._runs = file, file.with_suffix(".runs")
+
+    def runs(self):
+        """Return the process of each run so far."""
+        return [int(pid) for pid in self._runs.read_text().split()] if self._runs.exists() else []
+
+    def release(self):
+        self.file.touch()
+
+
+@pytest.fixture
+def threads():
+    with ThreadPoolExecutor(8) as pool:
+        yield pool
+
+
+@contextmanager
+def holding(threads, server, method, path, file):
+    """Yield a request once it runs. Its ``answer`` is a future."""
+    held = Held(file)
+    held.answer = threads.submit(server.request, method, f"{path}?{file}")
+    try:
+        wait_until(held.runs)
+        yield held
+    finally:
+        held.release()
+
+
+def pids(server):
+    return {worker["pid"] for worker in server.cluster.look()["workers"]}
+
+
+def leave(server, method, path, file):
+    """Send a request, and close its connection while the application is at work."""
+    held = Held(file)
+    with server.connect() as connection:
+        connection.sendall(f"{method} {path}?{file} HTTP/1.1\r\nHost: a\r\n\r\n".encode())
+        if path == "/slow-end":
+            connection.recv(1)
+        else:
+            wait_until(held.runs)
+    wait_until(held.runs)
+    return held
+
+
+def test_no_slow_request_costs_a_worker_and_only_a_get_runs_twice(threads, tmp_path):
+    slow = [("DELETE", "/slow"), ("POST", "/slow"), ("GET", "/slow-part"), ("GET", "/slow-once")]
+    with cluster(APP, *LONG_DEADLINE, "--retry-post", workers=8) as server, ExitStack() as stack:
+        before = pids(server)
+        waiting = [
+            stack.enter_context(holding(threads, server, method, path, tmp_path / str(number)))
+            for number, (method, path) in enumerate(slow)
+        ]
+        left = [
+            leave(server, "PUT", "/slow", tmp_path / "left"),
+            leave(server, "GET", "/slow-end", tmp_path / "end"),
+        ]
+        for held in left:
+            stack.callback(held.release)
+        time.sleep(PAST_USUAL_LIMIT_S)
+        assert int(waiting[-1].answer.result().text) not in waiting[-1].runs()
+        stack.close()
+        assert [held.answer.result().status for held in waiting] == [200] * 4
+        assert waiting[2].answer.result().text == "first second"
+        wait_until(lambda: {one["state"] for one in server.cluster.look()["workers"]} == {"idle"})
+        assert [len(held.runs()) for held in waiting + left] == [1] * 6
+        assert pids(server) == before
+
+
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP])
+def test_a_delete_goes_to_the_next_worker_if_its_worker_dies_or_stops(threads, tmp_path, fault):
+    with (
+        cluster(APP, *LONG_DEADLINE) as server,
+        holding(threads, server, "DELETE", "/slow-once", tmp_path / "file") as held,
+    ):
+        os.kill(held.runs()[0], fault)
+        assert held.answer.result().status == 200
+
+
+def test_a_worker_that_hangs_is_replaced_after_the_deadline(threads, tmp_path):
+    with (
+        cluster(APP, "--deadline", "3s") as server,
+        holding(threads, server, "DELETE", "/slow", tmp_path / "file") as held,
+    ):
+        answer = held.answer.result()
+        assert (answer.status, len(held.runs())) == (504, 1)
+        assert "raise --deadline" in answer.json["error"]
+        server.cluster.wait_for_log("in wait_for")
+        wait_until(lambda: held.runs()[0] not in pids(server))
+
+
+def test_a_delete_and_its_worker_outlast_the_balancer(threads, tmp_path):
+    with cluster(APP, *LONG_DEADLINE) as server:
+        before = pids(server)
+        with holding(threads, server, "DELETE", "/slow-once", tmp_path / "file") as held:
+            os.kill(pid_of(server.cluster, "balancer.server"), signal.SIGKILL)
+            answer = held.answer.result()
+            assert answer.status == 503
+            assert (answer.json["reason"], answer.json["may_have_run"]) == ("connection_lost", True)
+            time.sleep(PAST_USUAL_LIMIT_S)
+        server.cluster.wait_for_workers(2)
+        assert pids(server) == before
+
+
+def test_a_delete_moves_on_at_a_try_timeout_that_is_set(threads, tmp_path):
+    with (
+        cluster(APP, *LONG_DEADLINE, "--try-timeout", "2s") as server,
+        holding(threads, server, "DELETE", "/slow-once", tmp_path / "file") as held,
+    ):
+        assert held.answer.result().status == 200
+
+
+def test_a_worker_with_a_key_may_take_long_to_end_a_stream(tmp_path):
+    address, key, config = free_address(), tmp_path / "key", tmp_path / "cluster.toml"
+    key.write_text(command_here("key").stdout)
+    key.chmod(0o600)
+    pool = f'[[pool]]\nname = "far"\nendpoints = ["{address}"]\n'
+    config.write_text(f'app = "{APP}"\nkey = "{key}"\n{pool}')
+    command = run_cluster_command("worker", "--app", APP, "--bind", address, "--key", str(key))
+    with subprocess.Popen(command, cwd=PROJECT) as worker:
+        try:
+            with gateway("--config", str(config), *LONG_DEADLINE, workers=1) as server:
+                held = leave(server, "GET", "/slow-end", tmp_path / "file")
+                time.sleep(PAST_USUAL_LIMIT_S)
+                held.release()
+                assert [int(server.get("/").text)] == held.runs()
+        finally:
+            worker.terminate()
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ({}, True),
+        ({"deadline": "6s", "hedge_after": "1s"}, True),
+        ({"try_timeout": "10s"}, False),
+        ({"hang_kill_after": "2s"}, False),
+        ({"overtime": True}, False),
+    ],
+)
+def test_an_option_for_slow_workers_turns_the_rule_off(tmp_path, options, expected):
+    config, printed = from_options([], {"app": APP, **options}), tmp_path / "printed.toml"
+    printed.write_text(to_toml(config))
+    assert config.limits.keeps_slow_workers == expected
+    assert load({"config": str(printed)}, [], {}).limits == config.limits

@@ -1,0 +1,158 @@
+"""Write the parts of the manual that come from the code: the API reference and the options."""
+
+import argparse
+import ast
+import inspect
+import itertools
+import re
+import textwrap
+from collections.abc import Iterator
+from functools import cached_property
+from typing import Any, Never, get_args, get_type_hints
+
+import balancer
+from balancer import errors
+from balancer.config.options import FILE_KINDS, OPTIONS
+from balancer.config.value_types_and_ranges import SWITCH, ValueType
+from balancer.executor.call_future import CallFuture
+from balancer.wire.reply import Reply, Try
+from tests.support.manual.pages import page
+
+API = page("balancer/docs/reference/api.md")
+CONFIGURATION = page("balancer/docs/reference/configuration.md")
+OPTIONS_HEAD = "| option | values | default | meaning |\n|---|---|---|---|\n"
+INTRODUCTION = """\
+# API reference
+
+The names below are public. Import them from `balancer`, unless they are shown with a module. Also
+public are `balancer.errors` with the exceptions of a call, `balancer.client` with both clients,
+`balancer.joblib_backend`, and `workers`, an older name for what handlers import, which works beside
+a `workers` of your own. All other modules are internal. `help()` shows types and full texts.
+
+`python -m tests.tools.manual.generate` generates this page from the code.
+"""
+SECTIONS: dict[str, list[Any]] = {
+    "Clients": [balancer.Client, balancer.AsyncClient, balancer.Cluster, Reply, Try],
+    "Exceptions of a call": [
+        one
+        for one in vars(errors).values()
+        if inspect.isclass(one) and issubclass(one, errors.ClusterError)
+    ],
+    "Handlers": [
+        balancer.task,
+        balancer.current,
+        balancer.Current,
+        balancer.replace_worker,
+        balancer.Decline,
+        balancer.Retry,
+        balancer.BadRequest,
+    ],
+    "Executor": [balancer.Executor, CallFuture, balancer.WorkerDied, balancer.CallTimedOut],
+    "Others": [balancer.register_type, errors.ClusterFailed],
+}
+
+
+def configuration() -> str:
+    """Return the page on configuration with the current table of options."""
+    in_file = (option for option in OPTIONS if option.name in FILE_KINDS)
+    rows = (f"| `{o.name}` | {values(o.kind)} | {o.shown_default} | {o.help} |\n" for o in in_file)
+    before, head, rest = CONFIGURATION.text.partition(OPTIONS_HEAD)
+    assert head, "the table of options has another head"
+    return before + head + "".join(rows) + re.sub(r"\A(\|.*\n)*", "", rest)
+
+
+def values(kind: ValueType) -> str:
+    """Return the forms and the words that an option of this type accepts."""
+    if kind is SWITCH:
+        return "switch"
+    return ", ".join(f"`{one}`" if one.islower() else one for one in kind.metavar.split("|"))
+
+
+def api_reference() -> str:
+    """Return the page that lists the public names, from their signatures and docstrings."""
+    lines = [INTRODUCTION]
+    for title, things in SECTIONS.items():
+        lines += [f"## {title}", ""]
+        for thing in things:
+            first, *others = (f"{name}: {text}".removesuffix(": ") for name, text in entries(thing))
+            lines += [f"- {first}", *(f"  - {other}" for other in others)]
+        lines.append("")
+    return "\n".join(lines)
+
+
+def entries(thing: Any) -> Iterator[tuple[str, str]]:
+    """Yield the name and the description of a function or class, and then of its members."""
+    name = thing.__name__
+    is_exported = getattr(balancer, name, None) is thing
+    if not is_exported:
+        name = f"{thing.__module__}.{name}"
+    if is_exported and is_called_by_users(thing):
+        name += parameters(thing)
+    title = "**The future of an `Executor`**" if thing is CallFuture else f"**`{name}`**"
+    yield title, summary(thing.__doc__)
+    if thing is balancer.AsyncClient:
+        names = (f"`{'await ' * inspect.iscoroutinefunction(m)}.{n}`" for n, m in members(thing))
+        yield ", ".join(names), "As in `Client`."
+    elif inspect.isclass(thing):
+        yield from fields(thing)
+        for name, member in members(thing):
+            call = parameters(member) if inspect.isfunction(member) else ""
+            yield f"`.{name}{call}`", summary(member.__doc__ or "")
+
+
+def is_called_by_users(thing: Any) -> bool:
+    if inspect.isclass(thing) and issubclass(thing, Exception):
+        return thing is balancer.Retry
+    return thing is not balancer.Current
+
+
+def members(kind: type) -> Iterator[tuple[str, Any]]:
+    """Yield the public methods and properties of the class, except those that it has as a
+    ``Client``."""
+    inherited = dir(balancer.Client) if kind is balancer.Cluster else []
+    for name in vars(kind):
+        member = inspect.unwrap(getattr(kind, name))
+        is_code = inspect.isfunction(member) or isinstance(member, property | cached_property)
+        if is_code and not name.startswith("_") and name not in inherited:
+            yield name, member
+
+
+def fields(kind: type) -> Iterator[tuple[str, str]]:
+    """Yield the annotated fields of the class. Those without a docstring share one line."""
+    [definition] = ast.parse(textwrap.dedent(inspect.getsource(kind))).body
+    plain, described = [], []
+    for node, following in itertools.pairwise([*definition.body, None]):
+        if isinstance(node, ast.AnnAssign) and not node.target.id.startswith("_"):
+            if isinstance(following, ast.Expr):
+                described.append((f"`.{node.target.id}`", summary(following.value.value)))
+            else:
+                plain.append(f"`.{node.target.id}`")
+    if plain:
+        yield ", ".join(plain), "See [the reply](protocol.md#the-reply)."
+    yield from described
+
+
+def parameters(function: Any) -> str:
+    """Return the parameters with their defaults and without types. Keyword arguments that a
+    ``TypedDict`` describes are spelt out. Those that exist only to be refused are left out."""
+    shown = []
+    for one in inspect.signature(function).parameters.values():
+        if one.name in ("self", "others") or one.annotation in (Never, "Never"):
+            continue
+        if one.kind is one.VAR_KEYWORD and (typed := get_args(one.annotation)):
+            names = get_type_hints(typed[0])
+            shown += [inspect.Parameter(name, one.KEYWORD_ONLY, default=None) for name in names]
+        else:
+            shown.append(one.replace(annotation=one.empty))
+    return str(inspect.Signature(shown))
+
+
+def summary(docstring: str) -> str:
+    """Return the first paragraph as one line of Markdown."""
+    return " ".join(docstring.partition("\n\n")[0].split()).replace("``", "`")
+
+
+if __name__ == "__main__":
+    argparse.ArgumentParser(description=__doc__).parse_args()
+    API.path.write_text(api_reference(), encoding="utf-8")
+    CONFIGURATION.path.write_text(configuration(), encoding="utf-8")

@@ -1,0 +1,130 @@
+"""The calls of an ``AsyncClient`` that run in tasks, and ``map`` without an order."""
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from balancer.client import AsyncClient
+from balancer.client.window import IN_FLIGHT_MAX
+from balancer.errors import HandlerError, Unavailable
+from tests.support.fakes.fake_balancer import (
+    Answer,
+    Asked,
+    Later,
+    answered,
+    balancing,
+    echo,
+    failed,
+    held,
+    silence,
+)
+from tests.support.waiting import wait_until, wait_until_async
+from tests.unit.client.test_async_client import has_come, numbers, run
+
+
+def later(asked: Asked) -> Answer:
+    return Later(0.002, answered(asked.payload))
+
+
+def test_a_task_has_the_result_or_the_exception_of_its_call() -> None:
+    async def main() -> None:
+        async with AsyncClient(up.address) as client:
+            good, bad = client.submit(1), client.submit("bad", once=True, id="mine")
+            assert await good == 1
+            with pytest.raises(HandlerError):
+                await bad
+            with pytest.raises(TypeError):
+                client.submit(object())
+        with pytest.raises(RuntimeError, match="closed"):
+            client.submit(1)
+
+    def answer(asked: Asked) -> Answer:
+        return failed("ValueError: no") if asked.payload == "bad" else echo(asked)
+
+    with balancing(answer) as up:
+        run(main())
+        assert [asked.header.id for asked in up.asked] == [None, "mine"]
+
+
+def test_hundreds_are_answered_and_few_are_in_flight() -> None:
+    async def main() -> None:
+        async with AsyncClient(up.address) as client:
+            results = asyncio.gather(*[client.submit(number) for number in range(300)])
+            await has_come(up, IN_FLIGHT_MAX)
+            await wait_until_async(lambda: up.release() or results.done())
+            assert results.result() == list(range(300))
+
+    with balancing(held) as up:
+        run(main())
+        assert up.most_open == IN_FLIGHT_MAX
+
+
+def test_a_call_of_high_priority_is_the_next_that_is_sent() -> None:
+    async def main() -> None:
+        async with AsyncClient(up.address) as client:
+            tasks = [client.submit(number) for number in range(2 * IN_FLIGHT_MAX)]
+            client.submit("urgent", priority=0)
+            await asyncio.sleep(0)
+            for task in tasks[IN_FLIGHT_MAX : IN_FLIGHT_MAX + 10]:
+                task.cancel()
+            await wait_until_async(lambda: up.release() or all(task.done() for task in tasks))
+            up.release()
+
+    with balancing(held) as up:
+        run(main())
+        payloads = [asked.payload for asked in up.asked]
+    assert payloads.index("urgent") == IN_FLIGHT_MAX
+    assert payloads[IN_FLIGHT_MAX + 1 :] == [*range(IN_FLIGHT_MAX + 10, 2 * IN_FLIGHT_MAX)]
+
+
+def test_cancelling_the_task_tells_the_balancer_even_if_the_client_is_closed_next() -> None:
+    async def main() -> None:
+        async with AsyncClient(up.address) as client:
+            first, _ = client.submit(1), client.submit(2)
+            await has_come(up, 2)
+            first.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await first
+            await wait_until_async(lambda: up.cancelled == [1])
+            last = client.submit(3)
+            await has_come(up, 3)
+            last.cancel()
+            unsent = client.submit(4)
+            unsent.cancel()
+            await client.close()
+
+    with balancing(silence) as up:
+        run(main())
+        wait_until(lambda: up.cancelled == [1, 3])
+        assert [asked.payload for asked in up.asked] == [1, 2, 3]
+
+
+def test_the_end_of_the_block_waits_for_the_results_and_close_does_not() -> None:
+    async def main() -> None:
+        async with AsyncClient(up.address) as client:
+            tasks = [client.submit(number) for number in range(100)]
+        assert [task.result() for task in tasks] == list(range(100))
+        async with AsyncClient(mute.address) as client:
+            tasks = [client.submit(number) for number in range(IN_FLIGHT_MAX + 3)]
+            await has_come(mute, IN_FLIGHT_MAX)
+            await client.close()
+            errors = await asyncio.gather(*tasks, return_exceptions=True)
+        assert {type(error) for error in errors} == {Unavailable}
+
+    with balancing(later) as up, balancing(silence) as mute:
+        run(main())
+
+
+def test_map_without_an_order_gives_each_payload_with_its_result() -> None:
+    async def first_of(pairs: AsyncIterator[tuple[int, int]], count: int) -> list[tuple[int, int]]:
+        return [await anext(pairs) for _ in range(count)]
+
+    async def main() -> None:
+        async with AsyncClient(up.address) as client:
+            pairs = await first_of(client.map(numbers(500), ordered=False), 200)
+            assert all(payload == result for payload, result in pairs)
+            assert 0 not in dict(pairs)
+
+    with balancing(lambda asked: later(asked) if asked.payload else None) as up:
+        run(main())

@@ -1,0 +1,113 @@
+"""The timeout of an item, as of a ``map``, begins when its work begins."""
+
+import pytest
+
+from balancer.core.events import Batching, Outcome, RequestsArrived, SlotAdded, SlotSpare
+from balancer.core.pool_settings import PoolSettings, WorkerRange
+from tests.support.core.story import (
+    POOL,
+    START,
+    Story,
+    answer,
+    comes_up,
+    dies,
+    empty,
+    nothing,
+    replies,
+    request,
+    undelivered,
+)
+
+
+def item(number, timeout_s=3, **wishes):
+    return request(number, timeout_s=timeout_s, is_item=True, sender=b"map", **wishes)
+
+
+def test_an_item_waits_for_a_busy_worker_and_then_has_its_whole_timeout():
+    story = Story("a")
+    story.at(START, request(1), item(2))
+    assert story.at(START + 9, answer("a"))[-1] == "2 -> a (attempt 1)"
+    assert story.at(START + 11.9) == []
+    assert story.at(START + 12) == ["2 <- 504 deadline after 1 attempt; a timeout; may have run"]
+
+
+@pytest.mark.parametrize("no_work", [empty, nothing, undelivered])
+def test_an_attempt_without_work_does_not_start_the_clock(no_work):
+    story = Story(pools={"first": "a", "second": "b"})
+    story.at(START, request(1), empty("a"), item(2), no_work("a"))
+    assert story.at(START + 9, answer("b"))[-1] == "2 -> b (attempt 2)"
+    assert story.at(START + 11.9, answer("b"))[0].startswith("2 <- 200 from b")
+
+
+def test_a_death_does_not_restart_the_clock():
+    story = Story("a", "b")
+    assert story.at(START, item(1)) == ["1 -> a (attempt 1)"]
+    assert story.at(START + 2, dies("a")) == ["1 -> b (attempt 2)"]
+    assert story.at(START + 3)[0].startswith("1 <- 504 deadline")
+
+
+def test_without_a_worker_the_wait_ends_after_one_timeout():
+    story = Story("a")
+    story.at(START, SlotAdded("b", POOL, is_ours=True), request(1, once=True), item(2))
+    story.at(START + 5, dies("a"))
+    assert story.at(START + 7.9) == []
+    assert story.at(START + 8) == ["2 <- 503 no_workers"]
+
+
+def test_a_worker_that_comes_back_stops_the_clock_again():
+    story = Story("-a")
+    story.at(START, SlotAdded("b", POOL, is_ours=True), item(1, 9), item(2))
+    assert story.at(START + 2, *comes_up("b")) == ["1 -> b (attempt 1)"]
+    assert story.at(START + 10, answer("b"))[-1] == "2 -> b (attempt 1)"
+
+
+def test_a_worker_that_has_declined_is_no_worker_to_wait_for():
+    story = Story(pools={"first": "a", "second": "-b"}, revive_grace_s=100)
+    story.at(START, item(1), empty("a"))
+    assert story.at(START + 3) == ["1 <- 503 exhausted after 1 attempt; a empty"]
+
+
+def test_the_items_of_a_batch_begin_together():
+    story = Story("a", batching=Batching.WHOLE, batch_max=4)
+    story.at(START, request(1), item(2), item(3))
+    assert story.at(START + 9, answer("a"))[-1] == "2, 3 -> a together"
+    assert [line[:8] for line in story.at(START + 12)] == ["2 <- 504", "3 <- 504"]
+    story.at(START + 13, replies("a", Outcome.ANSWER, Outcome.ANSWER))
+
+
+def test_the_queue_timeout_ends_an_item():
+    story = Story("a", queue_timeout_s=5)
+    story.at(START, request(1), item(2))
+    assert story.at(START + 5) == ["2 <- 503 queue_timeout"]
+
+
+def test_a_pool_that_is_behind_sheds_no_item():
+    story = Story("a")
+    story.at(START, request(1), request(2, timeout_s=3), item(3), item(4))
+    story.at(START + 2, answer("a"))
+    story.at(START + 3)
+    assert story.core.pools.named(POOL).backlog is not None
+    assert story.at(START + 4, answer("a"))[-1] == "3 -> a (attempt 1)"
+
+
+def test_an_item_that_hangs_after_a_long_wait_does_not_put_its_pool_behind():
+    story = Story("a")
+    story.at(START, request(1), item(2), item(3))
+    story.at(START + 2, answer("a"))
+    assert story.at(START + 5)[0].startswith("2 <- 504")
+    assert story.core.pools.named(POOL).backlog is None
+
+
+def test_a_worker_that_hangs_and_cannot_be_killed_is_no_worker_to_wait_for():
+    story = Story(pools={POOL: ""})
+    story.at(START, SlotAdded("a", POOL, is_ours=False), *comes_up("a"))
+    story.at(START, request(1, once=True), item(2))
+    story.at(START + 10)
+    assert story.at(START + 13) == ["2 <- 503 no_workers"]
+
+
+def test_items_that_arrive_together_wait_one_timeout_for_the_first_worker_of_a_range():
+    story = Story(pools={POOL: ""}, settings={POOL: PoolSettings(range=WorkerRange(0))})
+    story.at(START, SlotAdded("a", POOL), SlotSpare("a", POOL))
+    story.at(START, RequestsArrived((item(1), item(2))))
+    assert story.at(START + 3) == ["1 <- 503 no_workers", "2 <- 503 no_workers"]

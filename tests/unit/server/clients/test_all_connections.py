@@ -1,0 +1,285 @@
+"""Where clients find us: all addresses that can be given, and one connection after another."""
+
+import errno
+import os
+import resource
+import socket
+import stat
+import sys
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+
+import psutil
+import pytest
+
+from balancer.net.listener import CannotBind, Listener
+from balancer.process.descriptor_limit import descriptors_for_clients
+from balancer.server.clients import all_connections
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.server.clients.test_frontend import Loop
+
+SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
+OLD_ID = b"\x01\0"
+OLD_REQUEST = b"\x01\x01" + b"\x02\0x"
+LINUX_ONLY = pytest.mark.skipif(sys.platform != "linux", reason="it is Linux that has it")
+
+
+def dial(address: str) -> socket.socket:
+    """A client's end."""
+    scheme, _, place = address.partition("://")
+    if scheme == "ipc":
+        client = socket.socket(socket.AF_UNIX)
+        client.settimeout(PATIENCE_S)
+        client.connect("\0" + place[1:] if place.startswith("@") else place)
+        return client
+    host, _, port = place.rpartition(":")
+    return socket.create_connection((host.strip("[]"), int(port)), timeout=PATIENCE_S)
+
+
+def accept(listener: Listener) -> socket.socket:
+    return wait_until(listener.accept, what="a connection")
+
+
+def check_is_met(listener: Listener) -> None:
+    """Whoever dials its address is who is accepted, and neither end waits."""
+    assert listener.accept() is None
+    with dial(listener.address) as client, accept(listener) as accepted:
+        assert not accepted.getblocking()
+        assert not accepted.get_inheritable()
+        client.sendall(b"hello")
+        client.shutdown(socket.SHUT_WR)
+        accepted.settimeout(PATIENCE_S)
+        assert accepted.recv(100) == b"hello"
+    assert listener.accept() is None
+
+
+# --- addresses ----------------------------------------------------------------------------------
+
+
+def has_ipv6() -> bool:
+    addresses = psutil.net_if_addrs().values()
+    return any(one.address == "::1" for interface in addresses for one in interface)
+
+
+@pytest.mark.parametrize(
+    "host", ["127.0.0.1", pytest.param("127.0.0.2", marks=LINUX_ONLY), "localhost", "[::1]"]
+)
+def test_a_wildcard_port_is_reachable_at_the_reported_address(host: str) -> None:
+    if host == "[::1]" and not has_ipv6():
+        pytest.skip("this machine has no IPv6")
+    with closing(Listener(f"tcp://{host}:*")) as listener:
+        check_is_met(listener)
+        place, _, port = listener.address.removeprefix("tcp://").rpartition(":")
+        assert place == host.replace("localhost", "127.0.0.1")
+        assert int(port) > 0
+        with pytest.raises(CannotBind, match="Address already in use"):
+            Listener(f"tcp://{host}:{port}")
+    with closing(Listener(f"tcp://{host}:{port}")) as again:
+        assert again.address == f"tcp://{place}:{port}"
+
+
+def test_a_port_can_be_bound_again_at_once_after_we_closed_a_connection() -> None:
+    with closing(Listener("tcp://127.0.0.1:*")) as listener, dial(listener.address) as client:
+        accept(listener).close()
+        assert client.recv(1) == b""
+        address = listener.address
+    with closing(Listener(address)) as again:
+        assert again.address == address
+
+
+def test_a_socket_path_is_reachable_private_and_removed_on_close(tmp_path: Path) -> None:
+    path = tmp_path / "socket"
+    before = os.umask(0)
+    try:
+        with closing(Listener(f"ipc://{path}")) as listener:
+            assert stat.S_IMODE(path.stat().st_mode) == 0o600
+            assert listener.address == f"ipc://{path}"
+            check_is_met(listener)
+        assert os.umask(0) == 0, "the process goes on as it was"
+    finally:
+        os.umask(before)
+    assert not path.exists()
+
+
+def test_a_socket_path_gets_the_given_permissions(tmp_path: Path) -> None:
+    with closing(Listener(f"ipc://{tmp_path}/socket", 0o660)):
+        assert stat.S_IMODE((tmp_path / "socket").stat().st_mode) == 0o660
+
+
+@LINUX_ONLY
+def test_an_abstract_socket_is_reachable_and_leaves_no_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    name = f"@listener-{os.getpid()}"
+    (tmp_path / name).write_text("of no concern")
+    with closing(Listener(f"ipc://{name}")) as listener:
+        assert listener.address == f"ipc://{name}"
+        check_is_met(listener)
+        with pytest.raises(CannotBind, match="is in use"):
+            Listener(f"ipc://{name}")
+    with closing(Listener(f"ipc://{name}")) as again:
+        check_is_met(again)
+    assert [path.name for path in tmp_path.iterdir()] == [name]
+
+
+@LINUX_ONLY
+def test_a_path_whose_owner_has_a_full_backlog_counts_as_in_use(tmp_path: Path) -> None:
+    path = str(tmp_path / "socket")
+    with ExitStack() as stack:
+        owner = stack.enter_context(socket.socket(socket.AF_UNIX))
+        owner.bind(path)
+        owner.listen(0)
+        error = 0
+        while not error:
+            waiting = stack.enter_context(socket.socket(socket.AF_UNIX))
+            waiting.setblocking(False)
+            error = waiting.connect_ex(path)
+        with pytest.raises(CannotBind, match="is in use"):
+            Listener(f"ipc://{path}")
+
+
+@pytest.mark.parametrize("place", ["nowhere/socket", "x" * 200])
+def test_a_bind_error_names_the_fix(tmp_path: Path, place: str) -> None:
+    address = f"ipc://{tmp_path}/{place}"
+    with pytest.raises(CannotBind) as refused:
+        Listener(address)
+    assert str(refused.value).startswith(f"cannot bind {address}: ")
+    assert str(refused.value).endswith("; stop what uses it, or give --bind another address")
+
+
+def test_the_address_of_another_machine_is_not_reported_as_used(monkeypatch) -> None:
+    def refuse(*_):  # Some systems allow every address, so a real one would not always fail.
+        raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
+
+    monkeypatch.setattr(socket.socket, "bind", refuse)
+    with pytest.raises(CannotBind, match="address; give --bind an address of this machine"):
+        Listener("tcp://127.0.0.1:6001")
+
+
+# --- connections --------------------------------------------------------------------------------
+
+
+def test_an_accepted_socket_has_nodelay_and_keepalive() -> None:
+    with (
+        closing(Listener("tcp://127.0.0.1:*")) as listener,
+        dial(listener.address),
+        accept(listener) as accepted,
+    ):
+        assert accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
+        assert accepted.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+        if sys.platform == "linux":
+            names = ("TCP_KEEPIDLE", "TCP_KEEPINTVL", "TCP_KEEPCNT")
+            options = [
+                accepted.getsockopt(socket.IPPROTO_TCP, getattr(socket, name)) for name in names
+            ]
+            assert options == [15, 5, 3]
+
+
+def test_clients_that_reset_before_the_accept_do_not_block_the_next_one() -> None:
+    with closing(Listener("tcp://127.0.0.1:*")) as listener:
+        for _ in range(3):
+            client = dial(listener.address)
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
+            client.close()
+        with dial(listener.address) as staying:
+            name = staying.getsockname()
+            while True:
+                with accept(listener) as accepted:
+                    accepted.settimeout(PATIENCE_S)
+                    try:
+                        if accepted.getpeername() == name:
+                            break
+                    except OSError:
+                        pass
+
+
+def test_a_client_that_does_not_finish_its_greeting_is_disconnected() -> None:
+    with closing(Loop()) as loop:
+        loop.frontend.bind("tcp://127.0.0.1:*")
+        dial(loop.frontend.address).close()
+        with dial(loop.frontend.address) as silent, dial(loop.frontend.address) as greeted:
+            silent.sendall(SIGNATURE)
+            greeted.sendall(OLD_ID + OLD_REQUEST)
+            loop.arrival()
+            assert not is_at_end(silent)
+            loop.skip(all_connections.GREETING_TIMEOUT_S)
+            wait_until(lambda: is_at_end(silent), step=loop.quiet_turn)
+            greeted.sendall(OLD_REQUEST)
+            assert loop.arrival().size_bytes == 1
+
+
+def is_at_end(client: socket.socket) -> bool:
+    """Whatever was said to it is read."""
+    client.setblocking(False)
+    try:
+        while client.recv(1 << 16):
+            pass
+    except BlockingIOError:
+        return False
+    except OSError:
+        pass
+    return True
+
+
+# --- descriptors --------------------------------------------------------------------------------
+
+
+def is_met(client: socket.socket) -> bool:
+    """Our signature has come to it."""
+    try:
+        return client.recv(10, socket.MSG_PEEK) == SIGNATURE
+    except BlockingIOError:
+        return False
+
+
+@contextmanager
+def descriptors_left(number: int):
+    """For the length of the block this process can open only so many more."""
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    highest = max(map(int, os.listdir("/dev/fd")))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (highest + 1 + number, limits[1]))
+    taken = []
+    try:
+        with suppress(OSError):
+            for _ in range(highest + 1 + number):
+                taken.append(os.open(os.devnull, os.O_RDONLY))
+        for _ in range(number):
+            os.close(taken.pop())
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+        for descriptor in taken:
+            os.close(descriptor)
+
+
+def test_without_free_descriptors_new_clients_wait_until_others_leave() -> None:
+    with closing(Loop()) as loop, ExitStack() as stack:
+        loop.frontend.bind("tcp://127.0.0.1:*")
+        clients = [stack.enter_context(dial(loop.frontend.address)) for _ in range(8)]
+        for client in clients:
+            client.setblocking(False)
+        with descriptors_left(3):
+            wait_until(lambda: sum(map(is_met, clients)) == 3, step=loop.turn)
+            loop.assert_idle()
+            assert loop.full_at == [3]
+            assert sum(map(is_met, clients)) == 3
+            for client in clients[:3]:
+                client.close()
+            wait_until(lambda: all(map(is_met, clients[3:])), step=loop.turn)
+
+
+@pytest.mark.parametrize(
+    ("all_of_them", "workers", "clients"),
+    [
+        (1 << 20, 4, (1 << 20) - 4672),
+        (1 << 20, 1000, (1 << 20) - 18_064),
+        (9344, 4, 4672),
+        (4096, 4, 2048),
+        (20, 4, 10),
+    ],
+)
+def test_clients_get_the_descriptors_that_workers_do_not_need_but_at_least_half(
+    all_of_them: int, workers: int, clients: int
+) -> None:
+    assert descriptors_for_clients(all_of_them, workers) == clients

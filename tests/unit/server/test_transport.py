@@ -1,0 +1,739 @@
+"""All sockets on one loop: events in, actions out, and nothing that grows with idle workers."""
+
+import select
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from functools import partial
+from itertools import count, islice, pairwise
+from pathlib import Path
+from selectors import EVENT_READ
+
+import msgpack
+import pytest
+import zmq
+
+from balancer.core.default_limits import Limits
+from balancer.core.events import (
+    Action,
+    Answer,
+    ClientGone,
+    ClientId,
+    Event,
+    Forget,
+    Forward,
+    ForwardBatch,
+    Outcome,
+    Reason,
+    Refuse,
+    ReplyArrived,
+    ReplyDropped,
+    RequestArrived,
+    RequestId,
+    WorkerConnected,
+    WorkerId,
+    WorkerLost,
+    WorkerReady,
+    WorkerReply,
+)
+from balancer.server import transport
+from balancer.server.clients.client_connection import ClientConnection
+from balancer.server.links.all_links import EXIT_GRACE_S
+from balancer.server.links.worker_socket import Target
+from balancer.server.transport import NAP_S, SETTLE_MAX_S, STALL_S, Transport
+from balancer.wire import worker_messages
+from tests.support.compiled import IS_COMPILED
+from tests.support.fakes.worker_peers import Peer, StreamPeer, peer, peer_process
+from tests.support.ports import free_address
+from tests.support.processes import descriptors
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.server.arrivals import one_by_one
+
+WORKER, OTHER = WorkerId("w-1", 1), WorkerId("w-2", 1)
+GONE = ClientGone(ClientId(b"somebody"))
+
+
+class Loop:
+    """A transport, with a client, and a memory for the events that nobody has asked for yet."""
+
+    def __init__(self, links: int = 4) -> None:
+        self.once_names: list[bytes] = []
+        self.is_launcher_stuck = False
+        self.transport = Transport(
+            Limits(), "boot", 3 * links + 64, persist_once_id=self._note_once_name
+        )
+        self.transport.frontend.bind("tcp://127.0.0.1:*")
+        self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+        self.client = self._context.socket(zmq.DEALER)
+        self.client.rcvtimeo = int(PATIENCE_S * 1000)
+        self.client.connect(self.transport.frontend.address)
+        self._pending: list[Event] = []
+
+    def close(self) -> None:
+        self.transport.close()
+        self.close_client()
+
+    def _note_once_name(self, name: bytes) -> bool:
+        self.once_names.append(name)
+        return not self.is_launcher_stuck
+
+    def close_client(self) -> None:
+        self.client.close(0)
+        self._context.term()
+
+    def next(self) -> Event:
+        """The next event."""
+        wait_until(lambda: self._pending, what="an event", step=self._sleep_until_woken)
+        return self._pending.pop(0)
+
+    def _sleep_until_woken(self) -> None:
+        began_at = time.monotonic()
+        self._poll(PATIENCE_S)
+        assert time.monotonic() - began_at < PATIENCE_S, "nothing woke the loop"
+
+    def _poll(self, timeout_s: float) -> None:
+        self._pending += one_by_one(self.transport.poll(transport.time.monotonic() + timeout_s))
+
+    def assert_idle(self, duration_s: float = 0.03) -> None:
+        """Fail if there is an event, or if the loop spins. A slow machine makes fewer turns."""
+        turns, end = 0, time.monotonic() + duration_s
+        while (left_s := end - time.monotonic()) > 0:
+            self._poll(left_s)
+            turns += 1
+        assert self._pending == []
+        assert turns < 30, "something wakes the loop again and again"
+
+    def wait_for_unread_request(self) -> None:
+        selector = self.transport.selector
+        wait_until(
+            lambda: (
+                self.transport.frontend.connections.readable
+                or any(isinstance(key.fileobj, ClientConnection) for key, _ in selector.select(0))
+            ),
+            what="input from the client",
+        )
+
+    def wait_for_unread_death(self, worker: WorkerId = WORKER) -> None:
+        monitor, *_ = self.transport.links.open[worker].filenos()
+        assert select.select([monitor], [], [], PATIENCE_S)[0]
+
+    def request(self, payload: object, **header: object) -> RequestId:
+        """Send a request from the client and take it in."""
+        self.client.send_multipart([b"", msgpack.packb(header), msgpack.packb(payload)])
+        event = self.next()
+        assert isinstance(event, RequestArrived)
+        return event.request
+
+    def connect(
+        self,
+        address: str,
+        worker: WorkerId = WORKER,
+        *,
+        is_ours: bool = False,
+        stream_path: str = "",
+    ) -> None:
+        """Open a link and wait until it is ready."""
+        self.transport.links.dial(
+            Target(worker, address, is_ours or bool(stream_path), stream_path=stream_path)
+        )
+        assert [self.next(), self.next()] == [WorkerConnected(worker), WorkerReady(worker)]
+
+    def perform(self, *actions: Action) -> None:
+        self.transport.perform(actions)
+        self.transport.flush()
+
+    def forward(self, request: RequestId, worker: WorkerId = WORKER) -> None:
+        """It leaves at once: nothing is flushed."""
+        self.transport.perform([Forward(worker, request, 1, 2.5, 1_000.25)])
+
+
+class Clock:
+    """The transport's time. It stands still, except when ``poll`` skips a wait."""
+
+    def __init__(self, loop: Loop) -> None:
+        self.now = time.monotonic()
+        self.waited_s = 0.0
+        self._transport = loop.transport
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def poll(
+        self, timeout_s: float = PATIENCE_S, *, has_no_idle_worker: bool = True
+    ) -> list[Event]:
+        """One turn, in which a wait for descriptors that are not ready takes no real time."""
+        with pytest.MonkeyPatch.context() as patch:
+            for name in ("run_callbacks", "wait_high_priority"):
+                wait = getattr(self._transport.selector, name)
+                patch.setattr(self._transport.selector, name, partial(self._skip, wait))
+            until = self.now + timeout_s
+            events = self._transport.poll(until, has_no_idle_worker=has_no_idle_worker)
+            return list(one_by_one(events))
+
+    def _skip(self, wait: Callable[..., bool], timeout_s: float, **options: bool) -> bool:
+        if wait(0, **options):
+            return True
+        self.now += timeout_s
+        self.waited_s += timeout_s
+        return False
+
+
+@pytest.fixture
+def clock(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> Clock:
+    if IS_COMPILED:
+        pytest.skip("a compiled module ignores a replaced clock")
+    monkeypatch.setattr(transport, "time", clock := Clock(loop))
+    return clock
+
+
+@pytest.fixture
+def loop() -> Iterator[Loop]:
+    with closing(Loop()) as loop:
+        yield loop
+
+
+@pytest.fixture
+def worker() -> Iterator[Peer]:
+    with peer() as worker:
+        yield worker
+
+
+@pytest.fixture
+def other() -> Iterator[Peer]:
+    with peer() as other:
+        yield other
+
+
+# --- one request ----------------------------------------------------------------------------------
+
+
+def test_a_request_goes_to_its_worker_and_the_answer_to_its_client(
+    loop: Loop, worker: Peer
+) -> None:
+    loop.connect(worker.address)
+    request = loop.request("do it")
+    loop.forward(request)
+    header, payload = worker.receive()
+    name = loop.transport.request_name(request)
+    assert msgpack.unpackb(header) == {"id": name, "attempt": 1, "remaining_ms": 2500}
+    assert msgpack.unpackb(payload) == "do it"
+    worker.reply(msgpack.packb("done"))
+    event = loop.next()
+    assert isinstance(event, ReplyArrived)
+    loop.perform(Answer(request, WORKER, event.reply, 1, ()))
+    assert msgpack.unpackb(loop.client.recv_multipart()[-1])["body"] == "done"
+
+
+@pytest.mark.parametrize("ends", ["at once", "after its stream"])
+def test_small_tasks_use_the_stream_large_ones_the_socket_and_a_close_loses_no_reply(
+    loop: Loop, tmp_path: Path, ends: str
+) -> None:
+    worker = Peer()
+    with closing(StreamPeer(str(tmp_path / "stream"))) as beside:
+        loop.connect(worker.address, stream_path=beside.path)
+        stream = beside.accept()
+        loop.forward(loop.request("small"))
+        assert msgpack.unpackb((stream.receive() or [])[-1]) == "small"
+        stream.send([msgpack.packb("done")])
+        assert isinstance(loop.next(), ReplyArrived)
+        request = loop.request(bytes(100_000))
+        loop.forward(request)
+        assert len(worker.receive()[-1]) > 100_000
+        stream.close()
+        if ends == "after its stream":
+            loop.assert_idle()
+        worker.reply(msgpack.packb("the last"))
+        worker.close()
+        event = loop.next()
+        assert isinstance(event, ReplyArrived)
+        assert event.reply.value == msgpack.packb("the last")
+        assert loop.next() == WorkerLost(WORKER, "its connection closed")
+        assert WORKER not in loop.transport.links.open
+        with peer() as successor:  # its descriptors are those that have become free
+            loop.connect(successor.address, WorkerId("w-1", 2), stream_path=beside.path)
+            loop.assert_idle()
+
+
+def test_without_a_stream_all_goes_by_the_socket(loop: Loop, worker: Peer, tmp_path: Path) -> None:
+    loop.connect(worker.address, is_ours=True, stream_path=str(tmp_path / "nobody"))
+    loop.forward(loop.request("small"))
+    assert msgpack.unpackb(worker.receive()[-1]) == "small"
+    worker.reply(msgpack.packb("done"))
+    assert isinstance(loop.next(), ReplyArrived)
+
+
+def test_a_worker_that_shares_our_clock_gets_the_expiry_time(loop: Loop, worker: Peer) -> None:
+    loop.connect(worker.address, is_ours=True)
+    loop.forward(loop.request("x"))
+    assert worker_messages.decode_task(worker.receive()).expires_at == 1_000.25
+
+
+def test_only_a_worker_that_shares_our_clock_gets_the_expiry_times_of_a_batch(
+    loop: Loop, worker: Peer, other: Peer
+) -> None:
+    for end, id, is_ours in ((worker, WORKER, True), (other, WorkerId("w-2", 1), False)):
+        loop.connect(end.address, id, is_ours=is_ours)
+        tries = (
+            Forward(id, loop.request("x"), 1, 0.25, 1_000.25),
+            Forward(id, loop.request("y"), 2, 0.5, 1_000.5),
+        )
+        loop.perform(ForwardBatch(id, tries))
+        told = [task.expires_at for task in worker_messages.decode_batch(end.receive())]
+        assert told == ([1_000.25, 1_000.5] if is_ours else [None, None])
+
+
+def test_a_once_request_is_sent_to_a_worker_only_after_the_launcher_has_its_id(
+    loop: Loop, worker: Peer
+) -> None:
+    loop.connect(worker.address)
+    for is_stuck in (True, False):
+        loop.is_launcher_stuck = is_stuck
+        header = msgpack.packb({"once": True, "id": str(is_stuck)})
+        loop.client.send_multipart([b"", header, msgpack.packb("x")])
+        arrived = loop.next()
+        assert isinstance(arrived, RequestArrived)
+        loop.forward(arrived.request)
+        assert loop.once_names.pop() == arrived.id
+        if is_stuck:
+            # The worker is free for others, and the request has not run.
+            assert loop.next() == ReplyArrived(WORKER, WorkerReply(Outcome.EXPIRED))
+            assert not worker.has_message(0.02)
+    assert worker.receive()[-1] == msgpack.packb("x")
+    loop.forward(loop.request("often"))
+    assert loop.once_names == []
+
+
+def test_a_refusal_goes_to_its_client(loop: Loop) -> None:
+    request = loop.request("x")
+    loop.perform(Refuse(request, Reason.NO_WORKERS))
+    assert msgpack.unpackb(loop.client.recv_multipart()[-1])["reason"] == "no_workers"
+
+
+def test_reply_dropped_and_forget_cause_no_event(loop: Loop) -> None:
+    request = loop.request("x")
+    loop.perform(ReplyDropped(WORKER, request), Forget(request))
+    loop.assert_idle()
+
+
+def test_a_task_for_a_worker_without_a_link_is_undelivered(loop: Loop) -> None:
+    loop.forward(loop.request("x"))
+    assert loop.next() == WorkerLost(WORKER, "it had already disconnected", undelivered=True)
+
+
+def test_a_task_for_a_worker_that_owes_a_reply_is_undelivered(loop: Loop, worker: Peer) -> None:
+    loop.connect(worker.address)
+    first, second = loop.request(1), loop.request(2)
+    loop.forward(first)
+    loop.forward(second)
+    assert loop.next() == WorkerLost(WORKER, "it had already disconnected", undelivered=True)
+
+
+# --- the loop -------------------------------------------------------------------------------------
+
+
+def test_poll_sleeps_exactly_until_its_deadline(loop: Loop, clock: Clock) -> None:
+    loop.request("first")
+    assert clock.poll(0.3, has_no_idle_worker=False) == []
+    assert clock.waited_s == pytest.approx(0.3)
+
+
+def test_constant_arrivals_after_a_stall_do_not_delay_the_timers_without_limit(
+    loop: Loop, clock: Clock
+) -> None:
+    """Every arrival is a reason to read on, but requests arrive for as long as there are clients;
+    so a request whose time was up would be answered seconds late."""
+
+    def arrive() -> None:
+        clock.now += SETTLE_MAX_S / 4
+        loop.transport.emit(GONE)
+
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        theirs.send(b"always readable")
+        loop.transport.selector.register(ours, EVENT_READ, arrive)
+        arrived = list(islice(loop.transport.poll(clock.now - 2 * STALL_S), 100))
+        loop.transport.selector.unregister(ours)
+    assert len(arrived) in (5, 6), "one before the stall is noticed, and those of SETTLE_MAX_S"
+
+
+def test_what_arrives_during_a_second_pause_is_read_before_the_timers(
+    loop: Loop, clock: Clock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A wait that SIGSTOP has interrupted ends without reporting what has arrived."""
+    waits = iter(["before the first pause is noticed", "paused", "arrives"])
+
+    def wait(timeout_s: float) -> bool:
+        happens = next(waits, "nothing")
+        if happens == "paused":
+            clock.now += 1.0
+        elif happens == "arrives":
+            loop.transport.emit(GONE)
+        return happens == "arrives"
+
+    monkeypatch.setattr(loop.transport.selector, "run_callbacks", wait)
+    assert list(loop.transport.poll(clock.now - 2 * STALL_S)) == [GONE]
+
+
+def test_an_emitted_event_is_returned_without_waiting(loop: Loop, clock: Clock) -> None:
+    loop.transport.emit(GONE)
+    assert (clock.poll(has_no_idle_worker=False), clock.waited_s) == ([GONE], 0)
+
+
+def test_no_message_is_missed_while_client_and_worker_send_at_the_same_time(loop: Loop) -> None:
+    """Everybody sends while everybody reads, and the loop may sleep only when nothing is left."""
+    number = 500
+    with peer_process() as worker:
+        loop.connect(worker.address)
+        thread = threading.Thread(target=_send_many, args=(loop.client, number))
+        thread.start()
+        waiting: list[RequestId] = []
+        current: RequestId | None = None
+        answered = 0
+        while answered < number:
+            event = loop.next()
+            if isinstance(event, RequestArrived):
+                waiting.append(event.request)
+            elif isinstance(event, ReplyArrived) and current is not None:
+                loop.perform(Answer(current, WORKER, event.reply, 1, ()))
+                current, answered = None, answered + 1
+            if current is None and waiting:
+                current = waiting.pop(0)
+                loop.forward(current)
+        thread.join()
+        bodies = [msgpack.unpackb(loop.client.recv_multipart()[-1])["body"] for _ in range(number)]
+        assert bodies == list(range(number))
+
+
+def _ask_while_nobody_is_free(loop: Loop, payload: object = "second") -> None:
+    """One request has just been read; another lies there to be read."""
+    loop.request("first")
+    loop.client.send_multipart([b"", msgpack.packb(payload)])
+    loop.wait_for_unread_request()
+
+
+def _kinds(events: list[Event]) -> list[type[Event]]:
+    return [type(event) for event in events]
+
+
+@pytest.mark.parametrize(
+    ("has_no_idle_worker", "due_in_s", "unread_s"),
+    [(True, PATIENCE_S, NAP_S), (False, PATIENCE_S, 0), (True, NAP_S / 4, NAP_S / 4)],
+)
+def test_reading_is_delayed_only_if_no_worker_is_idle_and_no_timer_is_due(
+    loop: Loop, clock: Clock, has_no_idle_worker: bool, due_in_s: float, unread_s: float
+) -> None:
+    _ask_while_nobody_is_free(loop)
+    assert _kinds(clock.poll(due_in_s, has_no_idle_worker=has_no_idle_worker)) == [RequestArrived]
+    assert clock.waited_s == pytest.approx(unread_s, abs=1e-6)
+
+
+def test_delayed_reading_delays_a_large_request_no_longer_than_a_small_one(
+    loop: Loop, clock: Clock
+) -> None:
+    """It is read in many chunks: each of them is no reason to wait for the next."""
+    _ask_while_nobody_is_free(loop, bytes(8_000_000))
+    wait_until(clock.poll, what="the request", step=loop.wait_for_unread_request)
+    assert clock.waited_s == pytest.approx(NAP_S, abs=1e-6)
+
+
+@pytest.mark.parametrize(
+    ("napped_s", "priority", "first_turn"),
+    [
+        (0.0, 1, [ReplyArrived]),
+        (0.75 * NAP_S, 1, [ReplyArrived, RequestArrived]),
+        (0.0, 2, [RequestArrived, ReplyArrived]),
+    ],
+)
+def test_a_reply_is_read_before_delayed_requests_unless_these_may_have_a_higher_priority(
+    loop: Loop,
+    clock: Clock,
+    worker: Peer,
+    tmp_path: Path,
+    napped_s: float,
+    priority: int,
+    first_turn: list[type[Event]],
+) -> None:
+    """And in the first half of a nap nobody looks whether a request lies there at all."""
+    with closing(StreamPeer(str(tmp_path / "stream"))) as beside:
+        loop.connect(worker.address, stream_path=beside.path)
+        loop.forward(loop.request("work", priority=priority))
+        with closing(beside.accept()) as stream:
+            assert stream.receive()
+            _ask_while_nobody_is_free(loop)
+            clock.now += napped_s
+            stream.send([msgpack.packb("done")])
+            assert _kinds(clock.poll()) == first_turn
+            if RequestArrived not in first_turn:
+                assert _kinds(clock.poll(has_no_idle_worker=False)) == [RequestArrived]
+
+
+def test_with_an_incomplete_connection_clients_are_read_with_each_reply(
+    loop: Loop, clock: Clock, worker: Peer, tmp_path: Path
+) -> None:
+    """To greet, or to send what is large, takes many looks; each would take half of a nap."""
+    host, _, port = loop.transport.frontend.address.removeprefix("tcp://").rpartition(":")
+    with closing(StreamPeer(str(tmp_path / "stream"))) as beside:
+        loop.connect(worker.address, stream_path=beside.path)
+        loop.forward(loop.request("work"))
+        with closing(beside.accept()) as stream, socket.create_connection((host, int(port))):
+            assert stream.receive()
+            wait_until(
+                lambda: loop.transport.frontend.connections.incomplete, step=loop.assert_idle
+            )
+            _ask_while_nobody_is_free(loop)
+            stream.send([msgpack.packb("done")])
+            assert _kinds(clock.poll()) == [ReplyArrived, RequestArrived]
+
+
+def test_delayed_reading_ends_at_the_deadline_of_the_poll(loop: Loop, clock: Clock) -> None:
+    loop.request("first")
+    assert clock.poll(NAP_S / 2) == []
+    assert clock.waited_s == pytest.approx(NAP_S / 2, abs=1e-6)
+
+
+def test_an_emitted_event_is_not_delayed_while_all_workers_are_busy(
+    loop: Loop, clock: Clock
+) -> None:
+    _ask_while_nobody_is_free(loop)
+    loop.transport.emit(GONE)
+    assert (_kinds(clock.poll()), clock.waited_s) == ([ClientGone, RequestArrived], 0)
+
+
+def _send_many(client: zmq.Socket[bytes], number: int) -> None:
+    for n in range(number):
+        client.send_multipart([b"", msgpack.packb(n)])
+
+
+def test_a_round_trip_makes_no_call_for_an_idle_worker(worker: Peer, other: Peer) -> None:
+    idle = 32
+    with closing(Loop(links=idle + 1)) as loop:
+        loop.connect(worker.address)
+        request = loop.request("x")
+        alone = min(_calls_of_a_round_trip(loop, worker, request) for _ in range(20))
+        for number in range(idle):
+            loop.connect(other.address, WorkerId(f"idle-{number}", 1))
+        crowded = min(_calls_of_a_round_trip(loop, worker, request) for _ in range(20))
+    assert 0 < crowded < alone + idle
+
+
+def _calls_of_a_round_trip(loop: Loop, worker: Peer, request: RequestId) -> int:
+    events: list[str] = []
+    sys.setprofile(lambda _frame, event, _argument: events.append(event))
+    try:
+        loop.forward(request)
+        worker.receive()
+        worker.reply(b"\xc0")
+        assert isinstance(loop.next(), ReplyArrived)
+    finally:
+        sys.setprofile(None)
+    return events.count("call") + events.count("c_call")
+
+
+# --- the end of a worker --------------------------------------------------------------------------
+
+
+def test_a_lost_worker_is_reported_once_and_its_link_closed(loop: Loop, other: Peer) -> None:
+    loop.connect(other.address, OTHER)  # the first socket brings descriptors that stay
+    request = loop.request("x")
+    before = descriptors()
+    worker = Peer()
+    loop.connect(worker.address)
+    worker.close()
+    assert loop.next() == WorkerLost(WORKER, "its connection closed")
+    loop.assert_idle()
+    loop.forward(request)
+    assert loop.next() == WorkerLost(WORKER, "it had already disconnected", undelivered=True)
+    wait_until(lambda: descriptors() <= before)
+
+
+def test_a_once_task_for_a_dead_worker_is_reported_as_undelivered_and_the_link_is_closed(
+    loop: Loop, other: Peer
+) -> None:
+    """Whether the task was delivered decides whether another worker may have it; and to look reads
+    the news of the death, for which nothing else will wake the loop."""
+    loop.connect(other.address, OTHER)  # the first socket brings descriptors that stay
+    request = loop.request("x", once=True)
+    before = descriptors()
+    worker = Peer()
+    loop.connect(worker.address)
+    worker.close()
+    loop.wait_for_unread_death()
+    loop.forward(request)
+    first, second = loop.next(), loop.next()
+    assert (first, second) == (
+        WorkerLost(WORKER, "it had already disconnected", undelivered=True),
+        WorkerLost(WORKER, "its connection closed", undelivered=True),
+    )
+    wait_until(lambda: descriptors() <= before)
+
+
+def test_an_ordinary_task_for_a_dead_worker_gives_only_the_worker_lost_event(
+    loop: Loop,
+) -> None:
+    request = loop.request("x")
+    worker = Peer()
+    loop.connect(worker.address)
+    worker.close()
+    loop.wait_for_unread_death()
+    loop.forward(request)
+    assert loop.next() == WorkerLost(WORKER, "its connection closed")
+
+
+def test_a_task_forwarded_in_the_turn_of_its_workers_death_is_undelivered(loop: Loop) -> None:
+    """The worker's last reply and its end come in one turn; the reply brings it the next task."""
+    first, second = loop.request("x"), loop.request("y", once=True)
+    worker = Peer()
+    loop.connect(worker.address)
+    loop.forward(first)
+    worker.receive()
+    worker.reply(b"\xc0")
+    worker.close()
+    link = loop.transport.links.open[WORKER]
+    for descriptor in link.filenos():
+        assert select.select([descriptor], [], [], PATIENCE_S)[0]
+    events: list[Event] = []
+    for event in loop.transport.poll(time.monotonic() + PATIENCE_S):
+        events.append(event)
+        if len(events) == 1:
+            loop.transport.perform([Forward(WORKER, second, 1, 2.5, 1_000.25)])
+    assert isinstance(events.pop(0), ReplyArrived)
+    lost = [event for event in events if isinstance(event, WorkerLost)]
+    assert [event.undelivered for event in lost] == [True, True]
+
+
+def test_a_task_forwarded_to_the_second_of_two_dead_workers_is_undelivered(
+    loop: Loop,
+) -> None:
+    """A request that was lost with the first of them is decided to go to the second."""
+    request = loop.request("x", once=True)
+    workers = {WORKER: Peer(), OTHER: Peer()}
+    for name, worker in workers.items():
+        loop.connect(worker.address, name)
+    for name, worker in workers.items():
+        worker.close()
+        loop.wait_for_unread_death(name)
+    lost: list[WorkerLost] = []
+    for event in loop.transport.poll(time.monotonic() + PATIENCE_S):
+        if isinstance(event, WorkerLost):
+            lost.append(event)
+            if len(lost) == 1:
+                second = OTHER if event.worker == WORKER else WORKER
+                loop.transport.perform([Forward(second, request, 1, 2.5, 1_000.25)])
+    assert {event.worker for event in lost[:2]} == {WORKER, OTHER}
+    assert lost[1].undelivered
+
+
+def test_an_exit_that_the_link_does_not_notice_loses_the_worker_after_a_grace_time(
+    loop: Loop, worker: Peer
+) -> None:
+    """A child of the dead worker may still hold its connection."""
+    loop.connect(worker.address)
+    noted_at = time.monotonic()
+    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
+    assert loop.next() == WorkerLost(WORKER, "killed by SIGKILL")
+    assert time.monotonic() - noted_at >= EXIT_GRACE_S
+    loop.assert_idle()
+
+
+def test_the_last_reply_comes_before_the_exit_that_the_launcher_reports(
+    loop: Loop, clock: Clock, worker: Peer
+) -> None:
+    loop.connect(worker.address)
+    loop.forward(loop.request("x"))
+    worker.receive()
+    worker.reply(b"\x01")
+    loop.transport.links.record_exit(WORKER, "exited with code 0")
+    reply = WorkerReply(Outcome.ANSWER, value=b"\x01")
+    assert loop.next() == ReplyArrived(WORKER, reply)
+    clock.now += EXIT_GRACE_S
+    assert loop.next() == WorkerLost(WORKER, "exited with code 0")
+
+
+def test_an_exit_that_the_link_has_noticed_is_reported_once(loop: Loop, clock: Clock) -> None:
+    worker = Peer()
+    loop.connect(worker.address)
+    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
+    worker.close()
+    assert loop.next() == WorkerLost(WORKER, "its connection closed")
+    clock.now += EXIT_GRACE_S
+    loop.assert_idle()
+
+
+def test_the_exit_of_an_old_process_does_not_affect_its_successor(
+    loop: Loop, clock: Clock, worker: Peer
+) -> None:
+    successor = WorkerId("w-1", 2)
+    loop.connect(worker.address, successor)
+    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
+    clock.now += EXIT_GRACE_S
+    loop.assert_idle()
+
+
+# --- endpoints that are not ours ------------------------------------------------------------------
+
+
+def test_an_endpoint_is_dialed_again_with_a_new_number_each_time(loop: Loop) -> None:
+    worker = Peer(free_address())
+    loop.transport.links.endpoints.add("static-1", worker.address, probe=False)
+    numbers = count(1)
+    for _ in range(3):
+        current = _wait_for(loop, WorkerReady)
+        assert current.incarnation >= next(numbers)
+        loop.transport.links.endpoints.on_ready(current)
+        worker.close()
+        lost = loop.next()
+        assert isinstance(lost, WorkerLost)
+        assert lost.worker == current
+        worker = Peer(worker.address)
+    _wait_for(loop, WorkerReady)
+    worker.close()
+
+
+def _wait_for(loop: Loop, kind: type[WorkerConnected | WorkerReady]) -> WorkerId:
+    """Skip failed dials until one succeeds."""
+    event = wait_until(lambda: isinstance(event := loop.next(), kind) and event, what=kind.__name__)
+    assert event.worker.slot == "static-1"
+    return event.worker
+
+
+def test_an_endpoint_that_stays_away_is_dialed_less_and_less_often(
+    loop: Loop, clock: Clock, tmp_path: Path
+) -> None:
+    loop.transport.links.endpoints.add("static-1", f"ipc://{tmp_path}/none", probe=False)
+    lost_at = []
+    for number in range(1, 6):
+        lost = WorkerLost(WorkerId("static-1", number), "no process listens at its address")
+        assert wait_until(clock.poll, what="a failed dial") == [lost]
+        lost_at.append(clock.now)
+    pauses_s = [b - a for a, b in pairwise(lost_at)]
+    assert pauses_s[3] > 3 * pauses_s[0]
+
+
+def test_a_probe_that_is_not_answered_keeps_the_endpoint_out(loop: Loop, worker: Peer) -> None:
+    loop.transport.links.endpoints.add("static-1", worker.address, probe=True)
+    connected = _wait_for(loop, WorkerConnected)
+    loop.assert_idle()
+    assert worker.receive() == worker_messages.PING
+    worker.reply(b"pong")
+    assert loop.next() == WorkerReady(connected)
+
+
+# --- closing --------------------------------------------------------------------------------------
+
+
+def test_closing_sends_the_last_reply_and_leaves_no_descriptor(
+    worker: Peer, tmp_path: Path
+) -> None:
+    before = descriptors()
+    loop = Loop()
+    loop.connect(worker.address)
+    request = loop.request("x")
+    loop.transport.links.endpoints.add("static-1", f"ipc://{tmp_path}/none", probe=False)
+    loop.perform(Refuse(request, Reason.DRAINING))
+    loop.transport.close()
+    assert msgpack.unpackb(loop.client.recv_multipart()[-1])["reason"] == "draining"
+    loop.close_client()
+    wait_until(lambda: descriptors() <= before + 1)

@@ -1,0 +1,180 @@
+"""The fast path of a worker does what the long way does, or nothing."""
+
+import time
+from typing import Any
+
+import msgpack
+import pytest
+
+import workers
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import BEGINS_STREAM, pack_message, task_of
+from balancer.wire.encoding import LARGE_BYTES
+from balancer.wire.streamed_payload import StreamedPayload
+from balancer.wire.unix_stream_frames import Assembler, encode
+from balancer.worker.calls.fast_path import answer_single
+from balancer.worker.calls.handler_calls import answer
+from balancer.worker.handler import Handler, load
+from tests.support.handlers import worker_jobs as jobs
+from tests.support.waiting import NEVER_S, PATIENCE_S
+
+MAX_BODY_BYTES = 200_000
+HOUR_S = 3600.0
+OUTCOMES = [
+    *[("reply_with", name) for name in ("None", "''", "b''", "0", "False", "[]", "{}")],
+    *[("reply_with", name) for name in ("a range", "a big int", "a lone surrogate", "nested")],
+    ("reply_with", "1 MB"),
+    ("reply_with", "a long failure"),
+    ("reply_with", "a failure"),
+    ("fail", "curious"),
+    ("reply_with", "no such"),
+    ("decline", "x"),
+    ("note", "x"),
+    ("note", "decline"),
+    *[("fail", name) for name in ("x", "long", "awkward", "surrogate")],
+    *[("end", name) for name in jobs.ENDS],
+    *[("end", f"packed {name}") for name in jobs.ENDS],
+]
+
+
+def task(request: Any, expires_in_s: float = HOUR_S, *, wants_time: bool = False) -> list[bytes]:
+    expires_at = time.monotonic() + expires_in_s
+    return worker_messages.encode_task(
+        "r-1", 2, NEVER_S, expires_at, msgpack.packb(request), wants_time
+    )
+
+
+def echo() -> Handler:
+    return Handler(lambda request: request, None)
+
+
+def frames_of(reply: bytes | list[bytes] | None) -> list[bytes] | None:
+    return Assembler(MAX_BODY_BYTES).take(reply) if isinstance(reply, bytes) else reply
+
+
+@pytest.mark.parametrize(("handler", "request_"), OUTCOMES, ids=lambda value: str(value))
+def test_both_ways_come_to_the_same(
+    handler: str, request_: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    loaded, frames = load(f"tests.support.handlers.worker_jobs:{handler}"), task(request_)
+    expected = answer(frames, loaded, MAX_BODY_BYTES)
+    log = capsys.readouterr().err.replace("handler_calls.py", "")
+    reply = frames_of(answer_single(encode(frames), loaded, MAX_BODY_BYTES))
+    assert reply == expected
+    assert capsys.readouterr().err.replace("request_loop.py", "") == log
+
+
+@pytest.mark.parametrize("is_streamed", [False, True])
+@pytest.mark.parametrize("route", ["echo", "ü/chunks", "fail", "none", ""])
+def test_the_fast_path_gives_the_same_replies_for_routes_and_streams(route, is_streamed):
+    payload, expires_at = msgpack.packb(2), time.monotonic() + HOUR_S
+    long_way = StreamedPayload(payload) if is_streamed else payload
+    frames = worker_messages.encode_task("r-1", 2, 5.0, expires_at, long_way, route=route)
+    message = pack_message("r-1", 2, 5.0, expires_at, BEGINS_STREAM * is_streamed, payload, route)
+    assert task_of(message) == worker_messages.decode_task(frames)
+    first, second = (load("tests.support.handlers.http_handlers:Api") for _ in range(2))
+    reply = frames_of(answer_single(message, first, MAX_BODY_BYTES))
+    is_left = is_streamed and route != "ü/chunks"
+    assert reply == (None if is_left else answer(frames, second, MAX_BODY_BYTES))
+    assert (first.stream is None) == (second.stream is None)
+
+
+def test_the_fast_path_returns_an_ordinary_reply_as_one_encoded_message() -> None:
+    carried: list[Any] = [{"x": [1, 2.5]}, {1: None}, [], 0]
+    for value in carried:
+        reply = answer_single(encode(task(value)), echo(), MAX_BODY_BYTES)
+        assert reply == encode(worker_messages.encode_value(value))
+
+
+@pytest.mark.parametrize("size_bytes", [LARGE_BYTES + 8, MAX_BODY_BYTES, MAX_BODY_BYTES + 1])
+def test_a_large_result_is_not_copied_and_has_its_limit(
+    size_bytes: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    head_bytes = len(worker_messages.encode_value(bytes(LARGE_BYTES))[0]) - LARGE_BYTES
+    handler = Handler(lambda request: bytes(size_bytes - head_bytes), None)
+    frames = task(None)
+    reply = answer_single(encode(frames), handler, MAX_BODY_BYTES)
+    assert isinstance(reply, list)
+    assert reply == answer(frames, handler, MAX_BODY_BYTES)
+    assert (len(reply) == 1) == (size_bytes <= MAX_BODY_BYTES) == (not capsys.readouterr().err)
+
+
+def test_the_fast_path_refuses_a_result_above_a_small_max_body(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert frames_of(answer_single(encode(task("abc")), echo(), 4)) == worker_messages.encode_value(
+        "abc"
+    )
+    assert answer_single(encode(task("abc")), echo(), 3) == answer(task("abc"), echo(), 3)
+    assert "result of 4 bytes is above max_body (3)" in capsys.readouterr().err
+
+
+def test_current_works_on_the_fast_path_only_while_the_handler_runs() -> None:
+    reply = frames_of(
+        answer_single(encode(task("x")), load("tests.support.handlers.worker_jobs:about"), 1000)
+    )
+    assert reply is not None
+    id, attempt, remaining_s = msgpack.unpackb(reply[0])
+    assert (id, attempt) == ("r-1", 2)
+    assert NEVER_S - PATIENCE_S < remaining_s <= NEVER_S
+    for handler in ("about", "fail"):
+        answer_single(
+            encode(task("x")), load(f"tests.support.handlers.worker_jobs:{handler}"), 1000
+        )
+        with pytest.raises(RuntimeError, match="only be called while"):
+            workers.current()
+
+
+# --- what is left alone ---------------------------------------------------------------------------
+
+
+def is_left_alone(message: bytes) -> bool:
+    """Whether it has no reply, and no user code has run."""
+    called: list[Any] = []
+    reply = answer_single(message, Handler(called.append, None), MAX_BODY_BYTES)
+    assert (reply is None) == (not called)
+    return reply is None
+
+
+def test_the_fast_path_takes_only_a_single_valid_task_with_the_fixed_header() -> None:
+    assert not is_left_alone(encode(task("x")))
+    header, payload = task("x")
+    entry = "r-1", 2, 5.0, time.monotonic() + HOUR_S
+    for frames in (
+        task("x", expires_in_s=0.0),
+        task("x", wants_time=True),
+        worker_messages.encode_task("r-1", 2, 5.0, None, payload),
+        worker_messages.encode_batch([entry, entry], [payload, payload]),
+        [header, b"\xc1"],
+        [header, b""],
+        [payload],
+        [header[:-4], b"\x41"],  # shorter than what is fixed of it, and with its end in an hour
+        [b"\x90" + header[1:], payload],
+        [header, payload, payload],
+        worker_messages.PING,
+    ):
+        assert is_left_alone(encode(frames))
+
+
+def test_the_fast_path_skips_incomplete_and_overlong_messages() -> None:
+    message = encode(task("x"))
+    for end in range(len(message)):
+        assert is_left_alone(message[:end])
+    assert is_left_alone(message + b"\0")
+    assert is_left_alone(b"\x03" + message[1:])
+    assert is_left_alone(message + message)
+
+
+def test_the_fast_path_skips_a_handler_that_takes_batches() -> None:
+    assert (
+        answer_single(encode(task(7)), load("tests.support.handlers.worker_jobs:Together"), 1000)
+        is None
+    )
+
+
+def test_pack_message_equals_the_encoded_frames_of_the_task() -> None:
+    for wants_time in (False, True):
+        frames = worker_messages.encode_task("r-7", 3, 1.5, 1001.25, b"\x01", wants_time)
+        message = pack_message("r-7", 3, 1.5, 1001.25, wants_time, b"\x01")
+        assert message == encode(frames)
+        assert task_of(message) == worker_messages.decode_task(frames)

@@ -1,0 +1,362 @@
+"""A worker's two doors: the REP socket for everybody, the plain stream for its own balancer."""
+
+import resource
+import select
+import signal
+import socket
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from typing import Any
+from unittest.mock import patch
+
+import msgpack
+import pytest
+import zmq
+
+from balancer.core.events import Outcome, WorkerReply
+from balancer.net.unix_stream import Stream, connect
+from balancer.wire import encoding, worker_messages
+from balancer.wire.encoding import Blob
+from balancer.wire.unix_stream_frames import encode
+from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
+from balancer.worker.calls.fast_path import answer_single
+from balancer.worker.handler import Handler
+from balancer.worker.lifetime.stop_signal import StopSignal
+from balancer.worker.sockets import rep_socket
+from balancer.worker.sockets.inbox import Inbox
+from balancer.worker.sockets.rep_socket import RepSocket
+from tests.support.processes import is_alive
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.worker_process import (
+    Worker,
+    ask,
+    link,
+    receive,
+    send,
+    started,
+    wait_for_log,
+    wait_until_asleep,
+    wait_until_gone,
+)
+
+MAX_BODY_BYTES = 40_000_000
+Doors = tuple[Worker, str, str]
+
+
+@contextmanager
+def serving(handler: str, path: Path, *, has_timeouts: bool = False) -> Iterator[Doors]:
+    """A worker that is ready, its endpoint, and the path of its stream."""
+    stream_path = str(path / "stream")
+    with started(handler, "--stream", stream_path, has_timeouts=has_timeouts) as worker:
+        ready = worker.event()
+        assert ready["event"] == "ready", ready
+        yield worker, ready["endpoint"], stream_path
+
+
+def stream_to(path: str) -> closing[Stream]:
+    return closing(connect(path, MAX_BODY_BYTES))
+
+
+def task(request: Any) -> list[bytes]:
+    return worker_messages.encode_task(
+        "r1", 1, 5.0, time.monotonic() + 3600, msgpack.packb(request)
+    )
+
+
+def wait_for_input(stream: Stream) -> None:
+    assert not stream.has_ended, "the worker closed the stream"
+    assert select.select([stream], [], [], PATIENCE_S)[0]
+
+
+def received(stream: Stream) -> list[bytes]:
+    return wait_until(stream.receive, what="a reply", step=lambda: wait_for_input(stream))
+
+
+def ask_by(stream: Stream, request: Any) -> WorkerReply:
+    assert stream.offer(task(request))
+    return decode_worker_reply(received(stream), MAX_BODY_BYTES, is_trusted=False)
+
+
+def wait_for_end(stream: Stream) -> None:
+    def has_ended() -> bool:
+        assert stream.receive() is None
+        return stream.has_ended
+
+    wait_until(has_ended, step=lambda: wait_for_input(stream))
+
+
+def answer(value: Any) -> WorkerReply:
+    return WorkerReply(Outcome.ANSWER, value=msgpack.packb(value))
+
+
+def test_a_worker_answers_on_both_its_socket_and_its_stream(tmp_path: Path) -> None:
+    with serving("workers.demo:echo", tmp_path) as (_, endpoint, path):
+        with link(endpoint) as req, stream_to(path) as stream:
+            for number in range(5):
+                assert ask_by(stream, number) == answer(number)
+                assert ask(req, -number) == answer(-number)
+            assert stream.offer(worker_messages.PING)
+            assert received(stream) == worker_messages.PONG_EACH
+        assert Path(path).stat().st_mode & 0o777 == 0o600
+
+
+def test_a_batch_comes_by_the_stream(tmp_path: Path) -> None:
+    with serving("workers.demo:echo", tmp_path) as (_, _, path), stream_to(path) as stream:
+        payloads = [msgpack.packb(number) for number in range(3)]
+        stream.offer(worker_messages.encode_batch([("r", 1, 5.0, None)] * 3, payloads))
+        replies, _ = decode_batch_reply(received(stream), 3, MAX_BODY_BYTES, is_trusted=False)
+        assert replies == tuple(answer(number) for number in range(3))
+
+
+def test_many_requests_on_the_socket_do_not_starve_the_stream(tmp_path: Path) -> None:
+    with (
+        serving("tests.support.handlers.worker_jobs:say", tmp_path) as (worker, endpoint, path),
+        ExitStack() as open,
+    ):
+        stream = open.enter_context(stream_to(path))
+        crowd = [open.enter_context(link(endpoint)) for _ in range(6)]
+        assert ask_by(stream, "ready").status == 200
+        send(crowd[0], "hold")
+        wait_for_log(worker, "began")
+        for req in crowd[1:]:
+            send(req, "rep")
+        assert stream.offer(task("stream"))
+        worker.release()
+        assert received(stream)
+        for req in crowd:
+            assert receive(req).status == 200
+        assert worker.log().split() == ["ready", "began", "stream"] + ["rep"] * 5
+
+
+@contextmanager
+def opened(path: str) -> Iterator[tuple[RepSocket, Inbox]]:
+    """An inbox in this process, with both of its doors."""
+    before = signal.getsignal(signal.SIGTERM)
+    with (
+        patch.object(rep_socket, "HANDSHAKE_IVL_MS", int(NEVER_S * 1000)),
+        zmq.Context() as context,
+        closing(StopSignal(signal.SIGTERM)) as stop,
+        closing(RepSocket(context, "tcp://127.0.0.1:*", MAX_BODY_BYTES)) as rep,
+        closing(Inbox(rep, path, MAX_BODY_BYTES, stop)) as inbox,
+    ):
+        yield rep, inbox
+    signal.signal(signal.SIGTERM, before)
+
+
+def frames_of(inbox: Inbox) -> Sequence[Blob]:
+    """Those of the next message."""
+    message = inbox.receive()
+    frames = inbox.assemble(message) if isinstance(message, bytes) else message
+    assert frames is not None
+    return frames
+
+
+def test_new_requests_on_the_socket_do_not_starve_the_stream(tmp_path: Path) -> None:
+    path = str(tmp_path / "stream")
+    with (
+        opened(path) as (rep, inbox),
+        link(rep.endpoint) as first,
+        link(rep.endpoint) as second,
+        stream_to(path) as stream,
+    ):
+
+        def serve(expected: bytes) -> None:
+            assert frames_of(inbox) == [expected]
+            inbox.send([b"done"])
+
+        stream.offer([b"stream"])
+        serve(b"stream")
+        assert received(stream) == [b"done"]
+        first.send(b"first")
+        serve(b"first")
+        second.send(b"second")
+        assert select.select([rep], [], [], PATIENCE_S)[0], "its descriptor tells of it"
+        stream.offer([b"stream"])
+        serve(b"stream")
+        serve(b"second")
+
+
+def test_a_busy_stream_does_not_starve_the_socket(tmp_path: Path) -> None:
+    path, served = str(tmp_path / "stream"), list[bytes]()
+    with (
+        opened(path) as (rep, inbox),
+        link(rep.endpoint) as client,
+        stream_to(path) as stream,
+    ):
+        client.send(b"first")
+        assert inbox.receive() == [b"first"]
+        inbox.send([b"done"])
+        assert inbox._receive_from_ready({}) is None  # so that its next news is that of a message
+        client.recv()
+        for number in range(3):
+            stream.offer([b"stream"])
+            if number == 1:
+                client.send(b"rep")
+                assert select.select([rep], [], [], PATIENCE_S)[0]
+            while not served or served[-1] != b"stream":
+                [frame] = frames_of(inbox)
+                inbox.send([b"done"])
+                served.append(bytes(frame))  # type: ignore[arg-type]
+            assert received(stream) == [b"done"]
+            served.append(b"")
+    assert b"rep" in served[:4], served
+
+
+def test_a_part_of_a_task_that_looks_like_a_whole_message_is_not_taken_for_one(
+    tmp_path: Path,
+) -> None:
+    path = str(tmp_path / "stream")
+    with opened(path) as (_, inbox), stream_to(path) as stream:
+        stream.offer(task("first"))
+        assert len(frames_of(inbox)) == 2
+        inner = encode(task("inner"))
+        outer = [task("outer")[0], msgpack.packb(bytes(100) + inner)]
+        stream.send_message(encode(outer)[: -len(inner)])
+        chunk = inbox.receive()
+        assert isinstance(chunk, bytes)
+        assert inbox.assemble(chunk) is None
+        stream.send_message(inner)
+        assert inbox.receive() == outer
+        stream.offer(task("last"))
+        message = inbox.receive()
+        assert isinstance(message, bytes)
+        assert answer_single(message, Handler(lambda request: request, None), 100) is not None
+
+
+def test_a_new_stream_connection_replaces_the_old_one(tmp_path: Path) -> None:
+    with serving("workers.demo:echo", tmp_path) as (_, _, path), stream_to(path) as older:
+        assert ask_by(older, 1) == answer(1)
+        for number in range(3):
+            with stream_to(path) as newer:
+                assert ask_by(newer, number) == answer(number)
+        wait_for_end(older)
+
+
+def test_the_task_of_a_balancer_that_is_gone_is_not_begun(tmp_path: Path) -> None:
+    with serving("tests.support.handlers.worker_jobs:say", tmp_path) as (worker, endpoint, path):
+        with link(endpoint) as req, stream_to(path) as older:
+            assert ask_by(older, "first").status == 200
+            send(req, "hold")
+            wait_for_log(worker, "began")
+            assert older.offer(task("for nobody"))
+            older.close()
+            worker.release()
+            assert receive(req).status == 200
+        with stream_to(path) as newer:
+            assert ask_by(newer, "last").status == 200
+        assert worker.log().split() == ["first", "began", "last"]
+
+
+def test_invalid_bytes_close_the_stream_and_the_worker_serves_on(tmp_path: Path) -> None:
+    with serving("workers.demo:echo", tmp_path) as (_, endpoint, path):
+        for nonsense in (b"GET / HTTP/1.1\r\n\r\n", bytes(1000)):
+            with socket.socket(socket.AF_UNIX) as stranger:
+                stranger.settimeout(PATIENCE_S)
+                stranger.connect(path)
+                stranger.sendall(nonsense)
+                assert stranger.recv(100) == b""
+        with link(endpoint) as req, stream_to(path) as stream:
+            assert ask(req, 1) == answer(1)
+            assert ask_by(stream, 2) == answer(2)
+
+
+def test_sigterm_ends_an_idle_worker_at_once_whoever_is_connected(tmp_path: Path) -> None:
+    with serving("workers.demo:echo", tmp_path) as (worker, _, path), stream_to(path) as stream:
+        assert ask_by(stream, 1) == answer(1)
+        wait_until_asleep(worker.process.pid)
+        worker.process.terminate()
+        wait_for_end(stream)
+        assert worker.exit_code() == 0
+        assert not stream.was_unread
+
+
+def test_after_sigterm_the_last_reply_leaves_and_no_task_is_read(tmp_path: Path) -> None:
+    handler = "tests.support.handlers.worker_jobs:hold_then_1_mb"
+    with serving(handler, tmp_path) as (worker, _, path), stream_to(path) as stream:
+        stream.offer(task(1))
+        wait_for_log(worker, "began")
+        worker.process.terminate()
+        with stream_to(path) as newer:
+            assert newer.offer(task(2))
+            worker.release()
+            assert len(received(stream)[-1]) == 1_000_005
+            wait_for_end(stream)
+            wait_for_end(newer)
+            assert newer.was_unread == (sys.platform == "linux")
+        assert worker.exit_code() == 0
+        assert worker.log().count("began") == 1
+
+
+def test_user_code_that_takes_over_sockets_and_signals_does_not_stop_us(tmp_path: Path) -> None:
+    handler = "tests.support.handlers.worker_jobs:take_over"
+    with serving(handler, tmp_path, has_timeouts=True) as (worker, endpoint, path):
+        with link(endpoint) as req:
+            assert ask(req, "x") == answer("taken")
+        with stream_to(path) as stream:
+            assert ask_by(stream, "x") == answer("taken")
+            worker.process.terminate()
+            assert worker.exit_code() == 0
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux sets limits of other processes")
+def test_a_balancer_waits_for_a_worker_that_has_no_descriptor_left(tmp_path: Path) -> None:
+    with serving("tests.support.handlers.worker_jobs:hold_descriptors", tmp_path) as (
+        worker,
+        endpoint,
+        path,
+    ):
+        resource.prlimit(worker.process.pid, resource.RLIMIT_NOFILE, (64, 64))
+        with link(endpoint) as req:
+            assert ask(req, True).status == 200
+            with stream_to(path) as stream:
+                assert stream.offer(task(True))
+                wait_until_asleep(worker.process.pid)
+                assert stream.receive() is None
+                assert ask(req, False).status == 200
+                assert received(stream)
+
+
+@pytest.mark.parametrize("handler", ["fork_and_return", "fork_in_c_and_return"])
+def test_a_child_that_the_handler_forks_does_not_answer(tmp_path: Path, handler: str) -> None:
+    with (
+        serving(f"tests.support.handlers.worker_jobs:{handler}", tmp_path) as (worker, _, path),
+        stream_to(path) as stream,
+    ):
+        for _ in range(3):
+            child = encoding.decode_payload(ask_by(stream, "fork").value)
+            assert child not in (0, worker.process.pid), "it is the parent that answers"
+            wait_until_gone(child)
+            assert stream.receive() is None, "and nobody else"
+        assert is_alive(worker.process.pid)
+
+
+def test_a_worker_whose_balancer_is_gone_uses_no_time(tmp_path: Path) -> None:
+    with serving("workers.demo:echo", tmp_path) as (worker, endpoint, path), link(endpoint) as req:
+        with stream_to(path) as stream:
+            assert ask_by(stream, 1) == answer(1)
+        assert ask(req, 2) == answer(2)
+        wait_until_asleep(worker.process.pid)
+
+
+def test_a_reply_that_is_interrupted_by_a_signal_closes_the_stream(tmp_path: Path) -> None:
+    """User code has left an alarm behind, which goes off while its large answer is being sent."""
+    handler = "tests.support.handlers.worker_jobs:leave_an_alarm"
+    with serving(handler, tmp_path) as (worker, endpoint, path), link(endpoint) as req:
+        with stream_to(path) as stream:
+            assert stream.offer(task(True))
+            assert select.select([stream], [], [], PATIENCE_S)[0]
+            worker.interrupt(signal.SIGALRM)
+            wait_for_end(stream)
+        assert ask(req, False) == answer("no alarm")
+
+
+def test_a_path_in_use_ends_with_code_3(tmp_path: Path) -> None:
+    (tmp_path / "stream").touch()
+    with started("workers.demo:echo", "--stream", str(tmp_path / "stream")) as worker:
+        event = worker.event()
+        assert event["event"] == "boot_error"
+        assert "Address already in use" in event["error"]
+        assert worker.exit_code() == 3

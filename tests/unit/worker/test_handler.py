@@ -1,0 +1,261 @@
+"""Finding handlers, and what is said when there is none."""
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+import workers
+from balancer.worker.__main__ import main
+from balancer.worker.handler import Current, Decline, Handler, load
+from balancer.worker.loading.handler_import import UnknownHandler, import_handler, routes_of
+from tests.support.handlers.jobs import Pictures, Together
+from tests.support.handlers.worker_jobs import Diary
+from tests.support.processes import PROJECT, running
+from tests.support.waiting import NEVER_S, PATIENCE_S
+
+
+def about() -> Current:
+    return Current("r1", 1, deadline=1_000.0)
+
+
+def refusal(spec: str) -> str:
+    with pytest.raises(UnknownHandler) as raised:
+        load(spec)
+    text = str(raised.value)
+    assert "\n" not in text
+    return text
+
+
+@pytest.fixture
+def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A file to write; it can be imported as ``a_module`` and is forgotten afterwards."""
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.delitem(sys.modules, "a_module", raising=False)
+    return tmp_path / "a_module.py"
+
+
+# --- finding --------------------------------------------------------------------------------------
+
+
+def test_a_function_is_found_and_called() -> None:
+    assert load("tests.support.handlers.worker_jobs:reply_with").handle("0", about) == 0
+
+
+def test_the_path_may_be_dotted() -> None:
+    assert load("tests.support.handlers.worker_jobs:Diary.static").handle(1, about) == {"static": 1}
+
+
+def test_public_methods_with_one_request_are_routes() -> None:
+    assert routes_of(Pictures) == ["crop", "forget", "resize"]
+    handler = load("tests.support.handlers.jobs:Pictures")
+    assert handler.for_route("crop").handle(1, about) == ["cropped", 1]
+    assert handler.for_route("img/crop").handle(1, about) == ["cropped", 1]
+    assert handler.for_route("forget").never_returns
+    assert not handler.for_route("crop").never_returns
+    for other in (handler, handler.for_route("load"), handler.for_route("setup")):
+        with pytest.raises(Decline):
+            other.handle(1, about)
+
+
+def test_a_class_with_call_or_batch_has_no_routes() -> None:
+    assert routes_of(Diary) == routes_of(Together) == []
+
+
+def test_a_callable_without_a_signature_is_accepted() -> None:
+    assert load("builtins:max").handle([1, 3, 2], about) == 3
+
+
+def test_a_decorator_counts_with_its_own_arguments(module: Path) -> None:
+    module.write_text(
+        "import functools\n"
+        "def with_database(f):\n"
+        "    @functools.wraps(f)\n"
+        "    def wrapper(request): return f(request, 'database')\n"
+        "    return wrapper\n"
+        "@with_database\n"
+        "def handle(request, database): return [request, database]\n"
+    )
+    assert load("a_module:handle").handle(1, about) == [1, "database"]
+
+
+def test_a_class_without_setup_and_close_is_accepted(module: Path) -> None:
+    module.write_text("class Echo:\n    def __call__(self, request): return request\n")
+    handler = load("a_module:Echo")
+    assert handler.handle(1, about) == 1
+    handler.close()
+
+
+# --- not finding ----------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("spec", ["jobs", "jobs:", ":handle", "a..b:c", "a:b..c", "./jobs.py:f"])
+def test_a_malformed_handler_name_is_refused_with_an_example(spec: str) -> None:
+    assert refusal(spec) == (
+        f"{spec!r} does not name a handler: write module:attribute, for example jobs:handle"
+    )
+
+
+def test_a_module_that_is_not_there_is_named() -> None:
+    fix = "looked in the current directory and the installed packages"
+    fix += f" of {sys.executable}: write the name as in an import statement, "
+    fix += "install it there, or change to its directory"
+    assert refusal("nowhere:f") == f"there is no module 'nowhere' ({fix})"
+    assert refusal("nowhere.deep:f") == f"there is no module 'nowhere' ({fix})"
+    assert refusal("workers.nowhere:f") == f"there is no module 'workers.nowhere' ({fix})"
+
+
+def test_a_file_name_as_handler_is_refused_with_the_module_name(module: Path) -> None:
+    module.write_text("")
+    assert "write a_module:attribute, without .py" in refusal("a_module.py:f")
+
+
+def test_an_unknown_attribute_gets_the_nearest_name_as_a_hint() -> None:
+    assert refusal("workers.demo:ecko").endswith("no attribute 'ecko', did you mean 'echo'?")
+
+
+def test_an_unknown_attribute_gets_the_list_of_functions(module):
+    module.write_text("from os.path import join\ndef a(x): ...\ndef _b(x): ...\nclass C: ...")
+    assert refusal("a_module:xyz").endswith("no attribute 'xyz'; choose from a, C")
+
+
+def test_a_method_without_an_instance_is_told_to_name_its_class(module):
+    module.write_text("class Model:\n def predict(self, x): return x")
+    assert refusal("a_module:Model.predict").endswith("name the class instead: a_module:Model")
+
+
+def test_a_constructor_with_arguments_is_found_without_a_call(module):
+    module.write_text(
+        "class Bad:\n def __init__(self, path): ...\n def __call__(self, x): return x\n"
+        "class Good(Bad):\n def __init__(self, path=''): ..."
+    )
+    assert import_handler("a_module:Good").__name__ == "Good"
+    with pytest.raises(TypeError, match="give 'path' a default"):
+        import_handler("a_module:Bad")
+
+
+@pytest.mark.parametrize("name", ["NOT_CALLABLE", "NotCallable"])
+def test_a_handler_that_is_not_callable_is_refused(name: str) -> None:
+    assert "cannot be called: name a function, or a class with __call__" in refusal(
+        f"tests.support.handlers.worker_jobs:{name}"
+    )
+
+
+@pytest.mark.parametrize("name", ["no_arguments", "Diary._write"])
+def test_a_handler_must_take_one_argument(name: str) -> None:
+    assert "must take one argument, the request" in refusal(
+        f"tests.support.handlers.worker_jobs:{name}"
+    )
+
+
+def test_a_batch_that_yields_is_refused() -> None:
+    text = "is an async generator: batch must return its results, not yield them"
+    assert text in refusal("tests.unit.worker.async_jobs:GeneratesTogether")
+
+
+@pytest.mark.parametrize("name", ["BatchOfTwo", "BatchOfNone"])
+def test_batch_must_take_one_list(name: str) -> None:
+    handler = f"tests.support.handlers.worker_jobs:{name}"
+    text = f"{handler}.batch must take one argument, the list of requests: "
+    assert refusal(handler).startswith(text)
+
+
+def test_a_missing_import_of_the_module_is_its_own_error(module: Path) -> None:
+    module.write_text("import not_installed\n")
+    with pytest.raises(ModuleNotFoundError, match="not_installed"):
+        load("a_module:f")
+
+
+def test_an_error_at_import_is_its_own_error(module: Path) -> None:
+    module.write_text("def f(request): pass\n1 / 0\n")
+    with pytest.raises(ZeroDivisionError):
+        load("a_module:f")
+
+
+# --- current --------------------------------------------------------------------------------------
+
+
+def test_there_is_no_current_request_outside_of_one() -> None:
+    with pytest.raises(RuntimeError, match="only be called while"):
+        workers.current()
+    assert Handler(lambda _: workers.current().id, None).handle(0, about) == "r1"
+    with pytest.raises(ZeroDivisionError):
+        Handler(lambda _: 1 / 0, None).handle(0, about)
+    with pytest.raises(RuntimeError, match="only be called while"):
+        workers.current()
+
+
+def test_the_remaining_time_runs_down_to_0() -> None:
+    now = time.monotonic()
+    assert Current("r1", 1, deadline=now - 1).remaining_s() == 0.0
+    assert NEVER_S - PATIENCE_S < Current("r1", 1, now + NEVER_S).remaining_s() <= NEVER_S
+
+
+# --- by hand --------------------------------------------------------------------------------------
+
+
+def run_by_hand(*arguments: str, cwd: Path) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [sys.executable, "-m", "workers", *arguments],
+        env=os.environ | {"PYTHONPATH": str(PROJECT)},
+        cwd=cwd,
+        capture_output=True,
+        text=True,
+        timeout=PATIENCE_S,
+    )
+
+
+def test_a_standalone_worker_reports_an_unknown_handler_in_one_line(tmp_path: Path) -> None:
+    done = run_by_hand("nowhere:f", "--bind", "tcp://127.0.0.1:*", cwd=tmp_path)
+    assert done.returncode == 2
+    assert done.stderr.startswith("error: there is no module 'nowhere'")
+    assert done.stderr.count("\n") == 1
+
+
+def test_a_standalone_worker_that_fails_to_start_prints_only_the_traceback_of_user_code(
+    tmp_path: Path,
+) -> None:
+    """The module is found in the current directory."""
+    (tmp_path / "broken.py").write_text("import sys\nsys.exit('no model file')\n")
+    done = run_by_hand("broken:f", "--bind", "tcp://127.0.0.1:*", cwd=tmp_path)
+    assert done.returncode == 3
+    assert done.stderr.startswith("Traceback (most recent call last):\n  File ")
+    assert done.stderr.splitlines()[1].endswith('broken.py", line 2, in <module>')
+    assert done.stderr.endswith("SystemExit: no model file\n")
+
+
+@pytest.mark.parametrize("address", ["tcp://0.0.0.0:6001", "tcp://*:6001", "ipc://", "inproc://x"])
+def test_a_standalone_worker_without_a_key_refuses_an_address_that_is_not_local(
+    address, monkeypatch, capsys
+):
+    # Without a handler nothing is bound, even if the address were accepted.
+    monkeypatch.setattr(sys, "argv", ["workers", "nowhere:f", "--bind", address])
+    with pytest.raises(SystemExit, match="2"):
+        main()
+    error = capsys.readouterr().err
+    assert "workers listen locally" in error
+    assert "a copy of the cluster's key file" in error
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_a_standalone_worker_prints_its_address_and_stops_on_a_signal(number: int) -> None:
+    command = [sys.executable, "-m", "workers", "workers.demo:echo"]
+    command += ["--bind", "tcp://127.0.0.1:*", "--name", "mine"]
+    with running(command, stderr=subprocess.PIPE, text=True) as process:
+        assert process.stderr.readline().startswith("worker mine is ready on tcp://127.0.0.1:")
+        process.send_signal(number)
+        assert process.wait(PATIENCE_S) == 0
+        assert process.stderr.read() == ""
+
+
+def test_a_start_imports_nothing_heavy() -> None:
+    load = "import balancer.worker.__main__"
+    code = f"import sys; old = set(sys.modules); {load}; print(*set(sys.modules) - old)"
+    listing = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
+    loaded = set(listing.stdout.split())
+    assert "balancer.worker.request_loop" in loaded
+    assert not loaded & {"asyncio", "logging", "traceback", "multiprocessing", "tomllib", "socket"}
