@@ -5,7 +5,6 @@ import gc
 import importlib
 import logging
 import os
-import re
 import signal
 import sys
 from importlib.util import find_spec
@@ -42,9 +41,8 @@ hypothesis.settings.load_profile("seeded")
 
 TESTS = Path(__file__).resolve().parent
 QUICK_TIER = "not system"
-SYSTEM_MARK = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.system\b", re.MULTILINE)
-"""A file is in the system tier as a whole. The quick tier does not import it, so it needs none of
-its packages."""
+QUICK_FOLDERS = (TESTS / "unit", TESTS / "system" / "quick")
+"""The folders of the quick tier. All other tests get the marker ``system``."""
 
 RUNNERS = 4
 """Most tests wait for processes, so more of them than cores fit side by side."""
@@ -138,14 +136,23 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Leave out the files of the tier that is not selected."""
+    """Leave out the test files of the tier that is not selected.
+
+    They are not even imported, so the quick tier needs none of the system tier's packages.
+    """
     tier = config.option.markexpr
     if tier not in (QUICK_TIER, "system") or not collection_path.match("test_*.py"):
         return None
-    text = collection_path.read_text(encoding="utf-8")
-    # A quick file may have single tests of the system tier.
-    is_needed = "pytest.mark.system" in text if tier == "system" else not SYSTEM_MARK.search(text)
-    return None if is_needed else True
+    return None if _is_quick(collection_path) == (tier == QUICK_TIER) else True
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if not _is_quick(item.path):
+        item.add_marker(pytest.mark.system)
+
+
+def _is_quick(path: Path) -> bool:
+    return any(path.resolve().is_relative_to(folder) for folder in QUICK_FOLDERS)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

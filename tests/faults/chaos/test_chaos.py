@@ -10,8 +10,6 @@ from tests.faults.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
 from tests.faults.chaos.pauses import PERIOD_S
 from tests.faults.chaos.run import run
 
-pytestmark = pytest.mark.system
-
 SECONDS = 3.0
 
 

@@ -7,8 +7,6 @@ import pytest
 from tests.faults.fuzz import campaign
 from tests.faults.fuzz.__main__ import main
 
-pytestmark = pytest.mark.system
-
 
 @pytest.mark.filterwarnings("ignore:no explicit representation of timezones")
 @pytest.mark.parametrize("name", campaign.TARGETS)

@@ -9,8 +9,6 @@ from tests.support.machines.network import Network, why_unavailable
 from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture
 def hosts():

@@ -8,8 +8,6 @@ from balancer.net.listener import listen_tcp
 from tests.support.cluster import Cluster
 from tests.support.machines.source_ports import PORT, few_source_ports, wait_for_tries
 
-pytestmark = pytest.mark.system
-
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "[::1]"])
 def test_the_port_of_an_endpoint_stays_free(host, tmp_path):

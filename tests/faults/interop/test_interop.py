@@ -5,8 +5,6 @@ import pytest
 from tests.faults.interop.__main__ import main
 from tests.faults.interop.runs import Tally
 
-pytestmark = pytest.mark.system
-
 RIGHT = {"status": 200, "body": [50, b"ba"], "tried": [{"why": "died"}]}
 
 

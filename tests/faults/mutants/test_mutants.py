@@ -10,8 +10,6 @@ from tests.faults.mutants.table import Mutant
 from tests.faults.simulation import watchdog
 from tests.faults.simulation.simulator import play
 
-pytestmark = pytest.mark.system
-
 NOTHING = Mutant("nothing", "scheduling/suspects.py", "\nSHARE = 4\n", "\nSHARE = 2 + 2\n")
 
 

@@ -9,8 +9,6 @@ from tests.support.core import story
 from tests.unit.core.outcomes import test_lane_faults as test_lane_time_limits
 from tests.unit.core.transcripts.transcript import play, transcripts
 
-pytestmark = pytest.mark.system
-
 MUTANTS = [
     Mutant(name, file, old, new)
     for file, slips in RARE_IN_RANGES.items()

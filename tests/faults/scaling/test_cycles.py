@@ -2,11 +2,7 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.faults.scaling.cycles import KINDS, run
-
-pytestmark = pytest.mark.system
 
 ROUNDS = 6
 

@@ -11,8 +11,6 @@ from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.worlds.cancelling import play_cancelling
 from tests.support.compiled import needs_plain_python
 
-pytestmark = pytest.mark.system
-
 
 def test_no_promise_is_broken_by_cancelling() -> None:
     results = [play_cancelling(seed) for seed in range(150)]

@@ -8,8 +8,6 @@ from tests.faults.simulation.simulator import play
 from tests.faults.simulation.situations.situations import names
 from tests.support.compiled import needs_plain_python
 
-pytestmark = pytest.mark.system
-
 FIRST_SEEDS = {
     "work that is done is done again": 20,
     "a drain that does not end": 20,

@@ -8,8 +8,6 @@ from tests.faults.mutants.table import Mutant
 from tests.faults.simulation import fault_harm, item_harm
 from tests.faults.simulation.harm import harm_of, harm_of_range, random_load
 
-pytestmark = pytest.mark.system
-
 HARMFUL = [
     Mutant(
         "sheds without being behind",

@@ -16,8 +16,6 @@ from tests.faults.simulation.worlds.lane_processes import LaneFault
 from tests.faults.simulation.worlds.lanes import Concurrency, LaneSimulation, play_lanes
 from tests.faults.simulation.worlds.scenario import Fault, draw
 
-pytestmark = pytest.mark.system
-
 
 def test_no_promise_is_broken_and_every_fault_occurs() -> None:
     results = [play_lanes(seed) for seed in range(100)]

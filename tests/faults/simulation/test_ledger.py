@@ -5,8 +5,6 @@ import pytest
 from tests.faults.simulation.records.ledger import Ledger
 from tests.faults.simulation.simulator import play
 
-pytestmark = pytest.mark.system
-
 
 # In the first four somebody's try runs out of time when its request is over: no action tells of it.
 @pytest.mark.parametrize("seed", [72, 138, 145, 421, *range(3000, 3006)])

@@ -17,8 +17,6 @@ from tests.faults.simulation.worlds import worlds
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault
 from tests.support.processes import PROJECT
 
-pytestmark = pytest.mark.system
-
 SEEDS = 120
 
 

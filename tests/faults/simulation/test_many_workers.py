@@ -4,8 +4,6 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
-import pytest
-
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
@@ -23,8 +21,6 @@ from tests.faults.simulation.simulator import Simulation
 from tests.faults.simulation.tape import Tape
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault, draw
 from tests.faults.simulation.worlds.tasks import value_of
-
-pytestmark = pytest.mark.system
 
 WORKERS = 1000
 SEED = 0

@@ -1,14 +1,10 @@
 """Simulated clusters whose pools have ranges. ``tests/faults/mutants`` has the proof that their
 checks notice mistakes."""
 
-import pytest
-
 from balancer.core.events import AskIdle, StartWorker, StopWorker
 from tests.faults.simulation.worlds import worlds
 from tests.faults.simulation.worlds.range_launcher import RangeFault
 from tests.faults.simulation.worlds.ranges import play_ranges
-
-pytestmark = pytest.mark.system
 
 
 def test_no_promise_is_broken_and_every_fault_occurs() -> None:

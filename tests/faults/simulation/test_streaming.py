@@ -19,8 +19,6 @@ from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.worlds.streaming import play_streaming
 from tests.support.compiled import needs_plain_python
 
-pytestmark = pytest.mark.system
-
 
 def test_no_promise_is_broken_by_streams() -> None:
     results = [play_streaming(seed) for seed in range(150)]

@@ -12,8 +12,6 @@ from tests.faults.simulation.simulator import play, replay
 from tests.faults.simulation.tape import Recording, Tape, from_text, to_text
 from tests.support.compiled import needs_plain_python
 
-pytestmark = pytest.mark.system
-
 
 class ForgetsAnswersOfSecondTries(Dispatcher):
     """Breaks P1, but only for a request whose first try has failed."""

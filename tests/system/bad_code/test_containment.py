@@ -21,7 +21,7 @@ from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.engines.test_dask import dask_cluster
 
-pytestmark = [pytest.mark.system, pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 
 JOBS = "tests.support.containment.jobs"
 LIMIT = ("--memory-limit", "100MiB")

@@ -3,15 +3,11 @@
 import re
 import time
 
-import pytest
-
 from tests.support.clients import asker
 from tests.support.cluster import Cluster
 from tests.support.processes import is_alive
 from tests.support.stream import stream
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.system
 
 JOBS = "tests.support.handlers.jobs:work"
 

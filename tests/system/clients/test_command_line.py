@@ -17,8 +17,6 @@ from tests.support.processes import PROJECT, is_sleeping, running, take_terminal
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.client.test_command_line import knowing
 
-pytestmark = pytest.mark.system
-
 ROOT = PROJECT
 COMMAND = [sys.executable, "-m", "balancer.client"]
 ENVIRONMENT = {**os.environ, "TERM": "dumb"}

@@ -7,8 +7,6 @@ from tests.support.handlers import embedded_jobs as jobs
 from tests.support.waiting import wait_until
 from tests.system.clients.test_submitted_calls import Requests
 
-pytestmark = pytest.mark.system
-
 TIMEOUT_S = 2
 
 

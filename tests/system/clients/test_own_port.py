@@ -24,8 +24,6 @@ from tests.support.machines.source_ports import (
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 ADDRESS = f"tcp://127.0.0.1:{PORT}"
 
 

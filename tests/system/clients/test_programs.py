@@ -12,8 +12,6 @@ from tests.support.fakes.fake_balancer import Answer, Asked, balancing, echo, si
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 BALANCER = """
 from tests.support.fakes.fake_balancer import FakeBalancer
 print(FakeBalancer().address, flush=True)

@@ -14,8 +14,6 @@ from tests.support.cluster import Cluster
 from tests.support.machines.key_files import write_keys
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 COUNT = "tests.support.handlers.keyed_jobs:count"
 LONG_LIMITS = ("--drain-timeout", f"{NEVER_S:g}s", "--stream-idle", f"{NEVER_S:g}s")
 

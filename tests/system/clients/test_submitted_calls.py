@@ -9,8 +9,6 @@ from tests.support.cluster import command_here
 from tests.support.handlers import embedded_jobs as jobs
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 def start(**options):
     return Cluster(jobs.note_and_wait, **jobs.LONG_LIMITS, **options)

@@ -12,8 +12,6 @@ from tests.support.http import HttpClient
 from tests.support.ports import free_address
 from tests.system.concurrency.lane_cluster import Calls
 
-pytestmark = pytest.mark.system
-
 
 @contextmanager
 def served(folder, app, *arguments, workers=2):

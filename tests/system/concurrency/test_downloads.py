@@ -20,7 +20,6 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.concurrency.download_apps import LENGTH
 from tests.system.concurrency.lane_cluster import Calls
 
-pytestmark = pytest.mark.system
 BOTH = pytest.mark.parametrize("app", ["asgi", "wsgi"])
 APPS = "tests.system.concurrency.download_apps"
 LIMITS = "--deadline", "2s", "--hang-kill-after", "0.3s", "--drain-timeout", "0.2s"

@@ -16,8 +16,6 @@ from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.support.web.gateway import pid_of
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 APP = "tests.system.concurrency.ended_streams_app:app"
 CANCELLED, DISCONNECTED, RUNS_ON = ["CancelledError"], ["http.disconnect"], []
 

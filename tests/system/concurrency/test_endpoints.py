@@ -17,7 +17,6 @@ from tests.support.machines.remote_worker import SECRET, Worker, wait_for_links
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.concurrency.lane_cluster import HANDLER, Calls
 
-pytestmark = pytest.mark.system
 WITH_AND_WITHOUT_KEY = pytest.mark.parametrize("secrets", [(), (SECRET,)], ids=["plain", "key"])
 
 

@@ -11,7 +11,6 @@ from tests.support.steps import balancer_pid
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.concurrency.lane_cluster import lane_cluster
 
-pytestmark = pytest.mark.system
 BOTH = pytest.mark.parametrize("route", ["wait", "wait_in_thread"])
 
 

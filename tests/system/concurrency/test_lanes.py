@@ -11,8 +11,6 @@ from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.concurrency.lane_cluster import lane_cluster
 
-pytestmark = pytest.mark.system
-
 
 @pytest.mark.parametrize(("route", "is_main"), [("wait", True), ("wait_in_thread", False)])
 def test_requests_spread_over_the_workers_and_each_knows_its_own_id(tmp_path, route, is_main):

@@ -13,8 +13,6 @@ from tests.support.web.event_streams import event_streams, next_event
 from tests.support.web.gateway import gateway
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 APP = "tests.system.concurrency.many_streams_app:app"
 FUNCTION = "tests.system.concurrency.many_streams_app:values"
 STREAMS = 1000

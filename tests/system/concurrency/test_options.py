@@ -17,8 +17,6 @@ from tests.support.waiting import PATIENCE_S, Gate, wait_until
 from tests.system.concurrency import option_jobs
 from tests.system.engines.test_dask import dask_cluster
 
-pytestmark = pytest.mark.system
-
 JOBS = "tests.system.concurrency.option_jobs"
 WAIT = f"{JOBS}:wait"
 EIGHT = ("--concurrency", "8")

@@ -3,14 +3,11 @@
 from contextlib import closing, contextmanager
 
 import msgpack
-import pytest
 import zmq
 
 from balancer import Client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.waiting import PATIENCE_S, wait_until
-
-pytestmark = pytest.mark.system
 
 
 class WorkerByHand:

@@ -15,8 +15,6 @@ from tests.support.waiting import NEVER_S, wait_until, wait_until_async
 from tests.support.web.event_streams import event_streams, next_event
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 APP = f"{__name__}:app"
 LANES = "--concurrency", "4"
 NO_RENEWAL = "--deadline-max", "2h"

@@ -11,8 +11,6 @@ from tests.support.steps import WORK
 from tests.support.waiting import NEVER_S, PATIENCE_S, Gate, wait_until
 from tests.system.concurrency.test_options import EIGHT, JOBS, WAIT, command, hold
 
-pytestmark = pytest.mark.system
-
 SHORT_TRY = (*LONG_TIMEOUTS, "--try-timeout", "3s", "--hang-kill-after", "0.5s")
 
 

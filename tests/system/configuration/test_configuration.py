@@ -13,8 +13,6 @@ from tests.support.cluster import Cluster, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 JOBS = """
 def handle(request):
     return ["handled", request]

@@ -9,8 +9,6 @@ from balancer import Cluster, task
 from balancer.errors import ClusterFailed
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 LONG = {"deadline": NEVER_S, "deadline_max": NEVER_S, "timeout": PATIENCE_S}
 
 

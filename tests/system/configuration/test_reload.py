@@ -16,8 +16,6 @@ from tests.support.load import Load, plain_sender
 from tests.support.ports import free_address
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 HANDLERS = """
 import os, time
 

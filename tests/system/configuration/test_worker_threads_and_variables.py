@@ -10,8 +10,6 @@ from balancer.config.cluster import from_options
 from balancer.launcher.workers.arguments_and_environment import worker_environment
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(autouse=True)
 def sixteen_cores(monkeypatch):

@@ -18,8 +18,6 @@ from tests.support.machines.network import Network, why_unavailable
 from tests.support.processes import PROJECT
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 IMAGE = (PROJECT / "balancer/docs/kubernetes/Containerfile").read_text()
 ARGUMENTS = json.loads(IMAGE.partition("\nCMD ")[2])[1:]
 TOKEN = "a-token-of-sufficient-length"

@@ -16,8 +16,6 @@ from tests.support.processes import process_tree
 from tests.support.steps import WORK
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 ECHO = ("workers.demo:echo", "-w", "1")
 
 

@@ -21,8 +21,6 @@ from tests.support.ports import free_address
 from tests.support.steps import balancer_pid
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 ECHO = "workers.demo:echo"
 SHOP = "def price(request):\n    return [{!r}, open('version').read()]\n"
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")

@@ -17,10 +17,7 @@ from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.cli.test_systemd_command import settings_of, started, unit_in
 
-pytestmark = [
-    pytest.mark.system,
-    pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed"),
-]
+pytestmark = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
 
 PAGE = page("balancer/docs/guides/deployment.md")
 [SITE] = re.findall(r"^server \{.*?^\}", PAGE.text, re.M | re.S)

@@ -38,10 +38,7 @@ def may_unshare() -> bool:
         return False
 
 
-pytestmark = [
-    pytest.mark.system,
-    pytest.mark.skipif(not may_unshare(), reason="unshare is not permitted here"),
-]
+pytestmark = pytest.mark.skipif(not may_unshare(), reason="unshare is not permitted here")
 
 
 @pytest.fixture(scope="module")

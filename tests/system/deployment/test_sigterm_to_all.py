@@ -12,8 +12,6 @@ from tests.support.processes import is_alive, process_tree
 from tests.support.steps import WORK, wait_for_queue
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 SLOW_START = """
 import os, time
 from pathlib import Path

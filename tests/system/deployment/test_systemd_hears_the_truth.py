@@ -27,8 +27,6 @@ from tests.unit.cli.test_systemd_command import (
     unread_messages,
 )
 
-pytestmark = pytest.mark.system
-
 JOBS = """import os, time
 class Model:
     def setup(self):

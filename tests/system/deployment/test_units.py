@@ -15,8 +15,6 @@ from tests.support.processes import running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.unit.cli.test_systemd_command import settings_of, unit_in
 
-pytestmark = pytest.mark.system
-
 JOBS = """import os, time
 def hold(request):
     open("held", "w").close()

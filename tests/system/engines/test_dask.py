@@ -23,8 +23,6 @@ from tests.support.ports import free_port
 from tests.support.processes import is_alive, process_tree, running
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 NANNY_KILLS_AFTER_S = 8
 """``dask worker`` gives its process this long after SIGTERM."""
 LEAK = """import os

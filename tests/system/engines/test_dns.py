@@ -16,8 +16,6 @@ from tests.support.processes import process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.engines.test_endpoints import EMPTY_POOL, set_endpoints, slots
 
-pytestmark = pytest.mark.system
-
 RESOLVER_FILES = {
     "hosts": "",
     "host.conf": "multi on\n",

@@ -15,8 +15,6 @@ from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\nprobe = true\n'
 
 

@@ -21,8 +21,6 @@ from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.engines.test_dns import own_resolver
 
-pytestmark = pytest.mark.system
-
 FOLDER = PROJECT / "balancer/docs/kubernetes"
 OBJECTS = {
     f"{one['kind']}/{one['metadata']['name']}": one

@@ -21,8 +21,6 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.engines.test_endpoints import is_listening, set_endpoints, slots
 from tests.system.machines.remote_worker.test_several_workers import two_free_ports
 
-pytestmark = pytest.mark.system
-
 JOBS = """
 import os, time
 

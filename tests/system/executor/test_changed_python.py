@@ -13,8 +13,6 @@ import pytest
 
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 PROGRAM = """
 import multiprocessing
 from balancer import Executor

@@ -8,8 +8,6 @@ import pytest
 
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 TOP = """
 import functools, logging, multiprocessing, os, sys
 from balancer import Executor

@@ -12,8 +12,6 @@ from balancer import Executor, WorkerDied
 from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 class Tensor:
     """Passes the descriptor of its memory, as PyTorch does."""

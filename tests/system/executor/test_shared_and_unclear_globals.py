@@ -8,8 +8,6 @@ import pytest
 
 from tests.system.executor.test_functions_by_value import output_of
 
-pytestmark = pytest.mark.system
-
 START = """
 def run(function, *args):
     print(executor.submit(function, *args).result(), flush=True)

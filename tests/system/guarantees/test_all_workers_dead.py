@@ -3,14 +3,10 @@
 import os
 import signal
 
-import pytest
-
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.steps import WORK, balancer_pid, wait_until_all, worker_pids
 from tests.support.waiting import NEVER_S, wait_until
-
-pytestmark = pytest.mark.system
 
 
 def kill_all(cluster):

@@ -12,8 +12,6 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.steps import NEVER_MS, WORK, balancer_pid, paused, wait_for_queue, worker_pids
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def started():

@@ -1,12 +1,8 @@
 """A client with few requests, beside one that has filled the queue."""
 
-import pytest
-
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.steps import WORK, wait_for_queue
-
-pytestmark = pytest.mark.system
 
 HEAVY, LIGHT = 20, 3
 

@@ -24,8 +24,6 @@ from tests.support.processes import PROJECT, is_alive, running
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.engines.test_dask import dask_cluster
 
-pytestmark = pytest.mark.system
-
 POOLS = """
 [[pool]]
 handler = "jobs:work"

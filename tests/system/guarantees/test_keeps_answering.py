@@ -11,8 +11,6 @@ from tests.support.ports import free_port
 from tests.support.processes import running
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 HANDLER = """
 import os, time
 is_spoilt = False

@@ -15,8 +15,6 @@ from tests.support.processes import is_alive, process_tree
 from tests.support.steps import WORK, balancer_pid
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture
 def cluster():

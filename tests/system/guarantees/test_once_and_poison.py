@@ -15,8 +15,6 @@ from tests.support.proxy import Proxy
 from tests.support.steps import WORK, paused, wait_for_queue, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 WORKERS = 3
 
 

@@ -16,7 +16,6 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.steps import balancer_pid, worker_pids
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 SHOP = """\

@@ -9,8 +9,6 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster, is_req_rep_only
 from tests.support.steps import ask_every_worker, balancer_pid, paused, wait_until_all, worker_pids
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 PAUSE_S = 1.8
 """Longer than a link lives without a heartbeat, shorter than a balancer may be silent."""
 

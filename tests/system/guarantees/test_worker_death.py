@@ -14,8 +14,6 @@ from tests.support.processes import PROJECT, is_alive, process_tree
 from tests.support.steps import WORK, balancer_pid, paused, wait_until_all, worker_pids
 from tests.support.waiting import NEVER_S, wait_until
 
-pytestmark = pytest.mark.system
-
 SLOTS = ["work-1", "work-2", "work-3"]
 STRAY = """
 import os

@@ -11,8 +11,6 @@ import pytest
 from balancer.worker.lanes.thread_jobs import ThreadJobs
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 IDLE = """
 from balancer.worker.lifetime.background_work import background_work
 assert not (work := background_work()), work"""

@@ -11,8 +11,6 @@ from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 JOBS = """
 import os, subprocess, sys, threading, time
 from concurrent.futures import ProcessPoolExecutor

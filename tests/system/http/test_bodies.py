@@ -17,8 +17,6 @@ from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.http_exchange import HttpExchange, Response, ServerState
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 BODY_MAX = 3 << 20
 LIKE_A_HEAD = b"\r\nupgrade: x\r\nConnection: upgrade\r\n\r\nUpgrade: y"
 BYTES = f"Content-Type: {BINARY}"

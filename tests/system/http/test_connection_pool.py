@@ -14,8 +14,6 @@ from tests.support.cluster import Cluster
 from tests.support.fakes.fake_balancer import balancing
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until_async
 
-pytestmark = pytest.mark.system
-
 
 async def ask(pool, value, once=False):
     async def send():

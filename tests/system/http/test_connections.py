@@ -12,8 +12,6 @@ from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.waiting import wait_until
 from tests.support.web.gateway import Gateway, gateway
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[Gateway]:

@@ -11,8 +11,6 @@ from balancer.web.gateway.http_request import BINARY
 from tests.support.waiting import wait_until
 from tests.support.web.gateway import Gateway, gateway
 
-pytestmark = pytest.mark.system
-
 ROUTES = """
 [[pool]]
 handler = "tests.support.handlers.http_handlers:Api"

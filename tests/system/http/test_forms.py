@@ -14,8 +14,6 @@ from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.gateway import Gateway, gateway
 
-pytestmark = pytest.mark.system
-
 MODULE = "tests.system.http.form_handlers"
 FORM = "multipart/form-data"
 PNG = b"\x89PNG\r\n"

@@ -14,8 +14,6 @@ from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.waiting import wait_until
 from tests.support.web.gateway import API, Gateway, gateway
 
-pytestmark = pytest.mark.system
-
 MIB = 1024 * 1024
 
 

@@ -22,8 +22,6 @@ from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.gateway import API, Gateway, gateway
 
-pytestmark = pytest.mark.system
-
 MODULE = "tests.support.handlers.http_handlers"
 FUNCTION = f"{MODULE}:echo_later"
 

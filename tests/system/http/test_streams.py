@@ -13,8 +13,6 @@ from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.waiting import wait_until
 from tests.support.web.gateway import Gateway, gateway
 
-pytestmark = pytest.mark.system
-
 EVENTS, LINES = "text/event-stream", "application/x-ndjson"
 
 

@@ -18,7 +18,6 @@ from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.engines.test_dask import dask_cluster
 
-pytestmark = pytest.mark.system
 JOB = "logging_jobs:job"
 JSON = ("--log-format", "json")
 

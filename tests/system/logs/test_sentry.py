@@ -14,7 +14,6 @@ from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
 HERE = Path(__file__).parent
 
 

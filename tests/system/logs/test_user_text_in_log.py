@@ -9,8 +9,6 @@ import balancer
 from balancer.embedded.launcher_process import _pass_on
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 
-pytestmark = pytest.mark.system
-
 FORGED = "worker a-1 is lost"
 TEXTS = [
     f"x{end}{FORGED}" for end in ("\n", "\r", "\r\n", "\n\n", "\x85", "\u2028", "\x1b[2K\x1b[G")

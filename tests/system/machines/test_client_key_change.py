@@ -12,8 +12,6 @@ from tests.support.fixtures.keyed_cluster import LONG_LIMITS
 from tests.support.machines.key_files import write_keys
 from tests.support.waiting import NEVER_S, wait_until
 
-pytestmark = pytest.mark.system
-
 OLD, NEW = new_secret(), new_secret()
 
 

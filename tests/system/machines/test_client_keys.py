@@ -26,8 +26,6 @@ from tests.unit.client.connection.test_connection import (
 )
 from tests.unit.client.test_command_line import run
 
-pytestmark = pytest.mark.system
-
 WORK = "tests.support.handlers.curve_gateway_jobs:work"
 
 

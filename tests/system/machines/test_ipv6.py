@@ -13,8 +13,6 @@ from tests.support.ports import free_port
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(autouse=True)
 def _needs_ipv6():

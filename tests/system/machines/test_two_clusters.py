@@ -14,8 +14,6 @@ from tests.support.machines.key_files import write_keys
 from tests.support.processes import process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 WORK = "tests.support.handlers.keyed_jobs:work"
 
 

@@ -9,8 +9,6 @@ from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def demo() -> Iterator[Cluster]:

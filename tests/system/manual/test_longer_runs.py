@@ -9,8 +9,6 @@ import pytest
 from tests.support.manual.pages import PAGES
 from tests.support.processes import PROJECT
 
-pytestmark = pytest.mark.system
-
 COMMANDS = [
     command.split()
     for page in PAGES

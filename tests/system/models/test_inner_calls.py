@@ -14,8 +14,6 @@ from tests.support.ports import free_port
 from tests.support.steps import WORK, wait_until_all
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 HANDLERS = "tests.system.models.handlers"
 
 

@@ -14,8 +14,6 @@ from tests.support.handlers.validated import MODELS
 from tests.support.load import http_sender
 from tests.support.ports import free_port
 
-pytestmark = pytest.mark.system
-
 REQUESTS = 300
 QUERY = {"text": "shoes", "topK": 3, "language": "german"}
 UUID = "12345678-1234-5678-1234-567812345678"

@@ -8,8 +8,6 @@ from pydantic import BaseModel, BeforeValidator, Field
 from balancer import BadRequest, task
 from balancer.worker.loading.call_arguments import taking_requests
 
-pytestmark = pytest.mark.system
-
 
 class Box(BaseModel):
     first: int

@@ -9,8 +9,6 @@ from balancer import Cluster as EmbeddedCluster
 from balancer.worker.handler import collecting
 from tests.support.cluster import Cluster, run_cluster_command
 
-pytestmark = pytest.mark.system
-
 COMPLETE, ROWS = "tests.system.models.handlers:complete", "tests.system.models.handlers:Rows"
 
 

@@ -11,8 +11,6 @@ from tests.support.load import Load, plain_sender
 from tests.support.steps import hang, wait_until_all, worker_pids
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 
 @contextmanager
 def exclusive(folder, *options, workers=2):

@@ -18,10 +18,9 @@ from tests.support.ports import free_port
 from tests.support.processes import running
 from tests.support.waiting import wait_until
 
-pytestmark = [
-    pytest.mark.system,
-    pytest.mark.skipif(not shutil.which("prometheus"), reason="prometheus is not installed"),
-]
+pytestmark = pytest.mark.skipif(
+    not shutil.which("prometheus"), reason="prometheus is not installed"
+)
 
 APP = """import os, time
 def app(environ, start_response):

@@ -13,8 +13,6 @@ from tests.support.ports import free_port
 from tests.support.steps import totals
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 STREAMS = ("tests.support.handlers.streaming_jobs:Jobs", "-w", "1", *LONG_TIMEOUTS)
 
 

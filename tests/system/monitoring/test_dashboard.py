@@ -16,8 +16,6 @@ from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.gateway import pid_of
 
-pytestmark = pytest.mark.system
-
 MODULE = "balancer.web.dashboard"
 
 

@@ -18,8 +18,6 @@ from tests.support.processes import is_alive, running
 from tests.support.steps import WORK, balancer_pid, hang, paused, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def started():

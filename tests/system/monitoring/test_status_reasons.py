@@ -9,8 +9,6 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.steps import WORK
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def cluster():

@@ -15,8 +15,6 @@ from tests.support.cluster import Cluster, command_here
 from tests.support.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 SILENT = "the balancer does not answer"
 
 

@@ -18,8 +18,6 @@ from tests.support.fakes.fake_cluster import FakeCluster, event, worker
 from tests.support.terminals import DOWN, UP, top
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 BEGINS_FRAME = b"\x1b[?2026h"
 THREE = [worker("slow-1"), worker("slow-2", "busy"), worker("slow-3")]
 

@@ -4,12 +4,8 @@ import os
 import signal
 import sys
 
-import pytest
-
 from tests.support.cluster import Cluster
 from tests.support.terminals import top
-
-pytestmark = pytest.mark.system
 
 
 def test_top_kills_a_worker_and_outlives_the_balancer_and_the_cluster() -> None:

@@ -20,8 +20,6 @@ from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:

@@ -20,8 +20,6 @@ from tests.support.processes import PROJECT, is_alive, process_tree, running
 from tests.support.steps import ask_every_worker, full_status, wait_for_queue, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 COMMANDS_PAGE = (PROJECT / "balancer" / "docs" / "reference" / "commands.md").read_text()
 HANDLER = r"""
 import os, sys, threading, time

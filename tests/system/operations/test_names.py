@@ -13,8 +13,6 @@ from tests.support.processes import is_alive, process_tree
 from tests.support.steps import WORK
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 ECHO = ("workers.demo:echo", "-w", "1")
 
 

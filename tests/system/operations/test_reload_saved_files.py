@@ -20,8 +20,6 @@ from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 ANSWER = "def answer(request):\n    return {!r}\n"
 SLOW_START = """
 import pathlib, time

@@ -8,8 +8,6 @@ from tests.support.cluster import Cluster, command_here
 from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 OLD_RELEASE = """
 import os, time
 def handle(folder):

@@ -14,8 +14,6 @@ from tests.support.processes import is_alive
 from tests.support.stream import stream
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 WORKERS = 2
 SLOW_START = """
 import os, pathlib, time

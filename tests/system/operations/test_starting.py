@@ -16,8 +16,6 @@ from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 TRANSLATOR, SPEECH, PING = (
     f"tests.system.operations.slow_loading:{name}" for name in ("Translator", "Speech", "ping")
 )

@@ -18,8 +18,6 @@ from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 IN_THE_BACKGROUND = ("sh", "-c", 'stty tostop; set -m; "$@" & wait', "sh")
 AS_NOHUP_DOES = ("env", "--ignore-signal=HUP")
 

@@ -19,8 +19,6 @@ from tests.support.load import Load
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 JOBS = ("tests.support.handlers.jobs:work", "--try-timeout", "200s", "--deadline", "300s")
 
 

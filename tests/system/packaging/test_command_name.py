@@ -15,8 +15,6 @@ from balancer.text.run_and_install_commands import command_name
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 NAMES = {
     "failover-cluster": [str(Path(sys.executable).with_name("failover-cluster"))],
     "run_cluster.py": [sys.executable, str(PROJECT / "run_cluster.py")],

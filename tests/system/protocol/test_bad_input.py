@@ -20,8 +20,6 @@ from tests.support.steps import (
 )
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 MEMORY_MARGIN_BYTES = 64 << 20
 """A leak of one large payload per message would be several times as much."""
 GOOD = msgpack.packb("good")

@@ -16,8 +16,6 @@ from tests.support.cluster import Cluster
 from tests.support.fakes.zmtp_dealer import GREETING, READY
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def cluster():

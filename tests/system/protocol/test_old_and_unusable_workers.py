@@ -3,7 +3,6 @@
 import json
 from contextlib import ExitStack, closing, contextmanager
 
-import pytest
 import zmq
 
 from tests.faults.interop.runs import LONG_JOB_S
@@ -13,8 +12,6 @@ from tests.support.fakes.old_workers import old_worker, sending, serving
 from tests.support.fakes.worker_peers import peer
 from tests.support.ports import free_address
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.system
 
 
 @contextmanager

@@ -14,8 +14,6 @@ from tests.support.ports import free_address
 from tests.support.steps import totals
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 IN_FLIGHT = 500
 Connect = Callable[[str], zmq.Socket[bytes]]
 

@@ -6,8 +6,6 @@ import pytest
 
 from balancer import Cluster
 
-pytestmark = pytest.mark.system
-
 
 def receiving_socket(request):
     """Return the class of the socket from which the worker has read this request."""

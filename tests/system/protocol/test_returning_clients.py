@@ -12,8 +12,6 @@ from tests.support.proxy import Proxy
 from tests.support.steps import WORK, totals, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def started():

@@ -17,8 +17,6 @@ from tests.support.processes import running
 from tests.support.steps import ask_every_worker, full_status, wait_for_queue, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 Start = Callable[..., subprocess.Popen[bytes]]
 PYZMQ_WORKER = Path(__file__).with_name("pyzmq_worker.py")
 

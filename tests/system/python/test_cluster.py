@@ -13,8 +13,6 @@ from tests.support.handlers import embedded_jobs as jobs
 from tests.support.programs import program
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 def test_a_function_answers_and_the_cluster_can_be_steered() -> None:
     with Cluster(jobs.double, workers=1, try_timeout="20s") as cluster:

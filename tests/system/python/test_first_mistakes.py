@@ -8,8 +8,6 @@ from balancer import AsyncClient, Cluster
 from balancer.errors import NoRoute, TooLarge, Unavailable
 from tests.support.handlers.embedded_jobs import echo
 
-pytestmark = pytest.mark.system
-
 
 class Model:
     def predict(self, request):

@@ -15,8 +15,6 @@ from balancer import Cluster, HandlerError
 from tests.support.waiting import PATIENCE_S
 from tests.system.python.failing_jobs import Failing
 
-pytestmark = pytest.mark.system
-
 MODULE = "tests.system.python.failing_jobs"
 OPTIONS: dict[str, dict[str, Any]] = {
     "local": {"workers": 0},

@@ -9,8 +9,6 @@ from tests.support import cluster as launched
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.python.failing_jobs import Count, delete, preview
 
-pytestmark = pytest.mark.system
-
 MODULE = "tests.system.python.failing_jobs"
 
 

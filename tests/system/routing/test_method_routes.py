@@ -14,8 +14,6 @@ from tests.support.steps import (
 )
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 PICTURES = "tests.support.handlers.jobs:Pictures"
 
 

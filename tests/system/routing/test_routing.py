@@ -3,13 +3,9 @@
 from collections import Counter
 from pathlib import Path
 
-import pytest
-
 from balancer import Client
 from tests.support.cluster import Cluster
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.system
 
 SHOP = """
 import os

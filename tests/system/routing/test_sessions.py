@@ -2,15 +2,11 @@
 
 import time
 
-import pytest
-
 from balancer import Client
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.steps import WORK, wait_for_queue
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.system
 
 KEYS = [f"user-{number}" for number in range(40)]
 

@@ -25,8 +25,6 @@ from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.server.links.test_link import read_until
 
-pytestmark = pytest.mark.system
-
 PROGRAMS = "tests.support.handlers.background_programs"
 RANGE = ("-w", "0..2", "--scale-down-after", "200ms")
 SEVERAL_QUESTIONS_S = 1.0

@@ -14,8 +14,6 @@ from tests.support.cluster_processes import arguments_of
 from tests.support.waiting import wait_until
 from tests.system.engines.test_dask import dask_cluster, processes
 
-pytestmark = pytest.mark.system
-
 JOBS = """
 import os, time
 from pathlib import Path

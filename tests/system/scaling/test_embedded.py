@@ -10,8 +10,6 @@ from tests.support.handlers.embedded_jobs import LONG_LIMITS, double
 from tests.support.handlers.jobs import work
 from tests.support.waiting import NEVER_S, Gate, wait_until
 
-pytestmark = pytest.mark.system
-
 
 def names(cluster):
     return [worker["name"] for worker in cluster.status()["workers"]]

@@ -13,8 +13,6 @@ from tests.support.processes import process_tree
 from tests.support.steps import balancer_pid, full_status, wait_for_queue
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 JOBS = "tests.system.scaling.range_jobs"
 SOON = ("--scale-down-after", "100ms")
 both_ways = pytest.mark.parametrize("options", [(), ("--preload",)], ids=str)

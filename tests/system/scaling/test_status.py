@@ -12,8 +12,6 @@ from tests.support.waiting import NEVER_S, Gate, wait_until
 from tests.support.web.browser import chromium
 from tests.system.monitoring.test_dashboard import metrics_of
 
-pytestmark = pytest.mark.system
-
 SHRINKS_SOON = (*LONG_TIMEOUTS, "--scale-down-after", "100ms")
 NEVER_SHRINKS = (*LONG_TIMEOUTS, "--scale-down-after", f"{NEVER_S}s")
 

@@ -9,8 +9,6 @@ import pytest
 
 from tests.support.processes import PROJECT
 
-pytestmark = pytest.mark.system
-
 PROGRAM = """\
 # mypy: enable-error-code="exhaustive-match"
 from balancer.control.balancer_protocol import Answer, Command, Report

@@ -7,8 +7,6 @@ import pytest
 
 from tests.support.processes import PROJECT
 
-pytestmark = pytest.mark.system
-
 
 @pytest.mark.parametrize(
     "command",

@@ -1,11 +1,7 @@
 """The replacement of a slow worker is tried again if it cannot start."""
 
-import pytest
-
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-
-pytestmark = pytest.mark.system
 
 HANDLER = """
 import os, time

@@ -9,8 +9,6 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.steps import WORK, hang, paused, totals, wait_until_all, worker_pids
 from tests.support.waiting import Gate, wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def patient():

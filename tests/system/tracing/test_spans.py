@@ -22,7 +22,6 @@ from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.tracing.collector import attributes_of, collecting
 
-pytestmark = pytest.mark.system
 JOBS = "tests.system.tracing.jobs"
 
 

@@ -17,8 +17,6 @@ from tests.support.values.samples import PLAIN, TYPED, Doubler, Values
 from tests.support.waiting import PATIENCE_S
 from tests.support.web.gateway import gateway
 
-pytestmark = pytest.mark.system
-
 PATIENT = {"timeout": PATIENCE_S, "deadline": 2 * PATIENCE_S, "try_timeout": PATIENCE_S}
 
 

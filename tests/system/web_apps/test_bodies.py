@@ -32,8 +32,6 @@ from tests.tools.benchmarks.web.memory import (
     upload_and_kill,
 )
 
-pytestmark = pytest.mark.system
-
 KIB, MIB = 1 << 10, 1 << 20
 
 

@@ -14,8 +14,6 @@ from tests.support.fixtures.secured_cluster import connect_with_tls, write_files
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 SIZE_BYTES, HUGE_BYTES = 3_000_000, 50_000_000
 
 

@@ -6,8 +6,6 @@ from tests.support.cluster import command_here
 from tests.support.waiting import wait_until
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 APP = """
 import asyncio, os
 ticks = []

@@ -12,8 +12,6 @@ from balancer.text.app_names import split_app
 from tests.support.cluster import command_here
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 FACTORY = "tests.system.web_apps.factory:create_app"
 SECRET = "db://me:hidden@a.b/c (d), 5% $e é"
 SPEC = f"{FACTORY}({SECRET!r}, debug=True)"

@@ -15,8 +15,6 @@ from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 MAX_BODY = 1 << 20
 
 

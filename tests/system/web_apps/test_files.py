@@ -19,8 +19,6 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.servers import cluster
 from tests.system.web_apps.test_leaving_clients import with_remote_worker
 
-pytestmark = pytest.mark.system
-
 APP = f"{__name__}:app"
 SIZE_BYTES = 30_000_000
 

@@ -24,8 +24,6 @@ from tests.system.web_apps.generated.differences import (
     OTHER_PROGRAMS,
 )
 
-pytestmark = pytest.mark.system
-
 INTERPRETER = "tests.system.web_apps.generated.interpreter"
 PROGRAMS_TOGETHER = 8
 NO_SHRINKING = [Phase.generate]

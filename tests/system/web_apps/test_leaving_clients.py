@@ -20,8 +20,6 @@ from tests.support.waiting import NEVER_S, wait_until
 from tests.support.web.gateway import gateway, pid_of
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 APP = f"{__name__}:app"
 
 

@@ -14,8 +14,6 @@ import pytest
 from tests.support.waiting import PATIENCE_S
 from tests.support.web.servers import cluster, other_server
 
-pytestmark = pytest.mark.system
-
 OF_THE_SERVER = {"date", "server", "connection"}
 JSON, FORM = ({"Content-Type": f"application/{kind}"} for kind in ("json", "x-www-form-urlencoded"))
 MULTIPART = {"Content-Type": "multipart/form-data; boundary=cut"}

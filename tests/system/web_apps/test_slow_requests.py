@@ -18,8 +18,6 @@ from tests.support.waiting import wait_until
 from tests.support.web.gateway import gateway, pid_of
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 APP = "tests.system.web_apps.slow:app"
 LONG_DEADLINE = ("--deadline", "5m")
 PAST_USUAL_LIMIT_S = Limits().reclaim_after_s + 2

@@ -5,8 +5,6 @@ import pytest
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 APP = """
 import time
 

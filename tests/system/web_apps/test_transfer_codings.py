@@ -7,8 +7,6 @@ import pytest
 from tests.support.web.served import answer, head
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def api():

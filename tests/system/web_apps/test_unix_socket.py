@@ -18,8 +18,6 @@ from tests.support.fixtures.secured_cluster import TOKEN, write_files
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 APP = "tests.system.web_apps.factory:create_app()"
 
 

@@ -17,8 +17,6 @@ from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.support.web.gateway import gateway
 from tests.support.web.servers import cluster
 
-pytestmark = pytest.mark.system
-
 FASTAPI = "tests.system.web_apps.fastapi_app:app"
 FACTORY = """
 def make(settings=None):

@@ -17,8 +17,6 @@ from tests.tools.benchmarks.plans import Kind, Plan
 from tests.tools.benchmarks.rounds import Scale, Turn, play
 from tests.tools.benchmarks.rows.rows_of_echo import OUTSTANDING, ROWS, section_of
 
-pytestmark = pytest.mark.system
-
 ECHO = replace(next(row for row in ROWS if row.name == "echo"), settings=(Setting(workers=1),))
 FEW = Scale(requests_max=40)
 CHOSEN = ["direct", "loop", "strict", "client"]

@@ -5,8 +5,6 @@ import pytest
 from tests.tools.comparison.clusters import open_own
 from tests.tools.comparison.runs import measure
 
-pytestmark = pytest.mark.system
-
 
 def test_this_project_answers_all_requests_while_a_worker_is_killed():
     with open_own() as running:

@@ -7,8 +7,6 @@ import pytest
 from tests.support.waiting import NEVER_S
 from tests.tools.manual import recording, screenshot
 
-pytestmark = pytest.mark.system
-
 
 def last_frame(svg: str) -> list[str]:
     groups = ElementTree.fromstring(svg).iterfind("{*}g[@opacity='1']")

@@ -1,24 +1,19 @@
 """The rules of supervision, with a small real process and a short interval of the heartbeat."""
 
 import signal
-import socket
 import sys
 import time
-from contextlib import closing
-from select import select
 from unittest.mock import Mock
 
 import pytest
 
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
-from balancer.launcher.services.dask_process import DaskProcess
-from balancer.launcher.services.dns_process import DnsProcess
 from balancer.launcher.supervised_process import MISSED_WHILE_FROZEN_MAX, SupervisedProcess
 from balancer.process.event_loop import Loop
+from tests.support.pings import INTERVAL_S
 from tests.support.waiting import NEVER_S, Gate, wait_until
 
-INTERVAL_S = 0.02
 CHILD = """
 import json, os, socket, sys, time
 launcher = socket.socket(fileno=int(sys.argv[-3]))
@@ -142,48 +137,3 @@ def test_a_process_is_asked_to_stop_and_killed_if_it_does_not(child, op, grace_s
     child.ask_to_stop({"op": op}, grace_s)
     child.wait_until(lambda: child.exit_causes)
     assert (child.exit_causes, child.restarts) == ([cause], 0)
-
-
-def assert_that_it_answers_pings(process, loop, condition):
-    """Start the process. It must answer three pings after the condition has become true."""
-
-    def turn():
-        loop.after(INTERVAL_S, lambda: None)
-        loop.turn()
-
-    process.start()
-    try:
-        wait_until(condition, step=turn)
-        for _ in range(3):
-            process.ping_s = None
-            wait_until(lambda: process.ping_s, step=turn)
-        assert process.restarts == 0
-    finally:
-        process.kill()
-        wait_until(lambda: process.process is None, step=turn)
-
-
-def test_pings_are_answered_while_a_dns_look_up_hangs(tmp_path, monkeypatch):
-    begun = tmp_path / "begun"
-    (tmp_path / "sitecustomize.py").write_text(
-        "import socket, time\n"
-        f"socket.getaddrinfo = lambda *_, **__: (open({str(begun)!r}, 'w'), time.sleep({NEVER_S}))"
-    )
-    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    monkeypatch.setattr(supervised_process, "PING_INTERVAL_S", 0.2)
-    with closing(Loop()) as loop:
-        endpoints = Mock(dns_names=["dns://localhost:1"], found={})
-        process = DnsProcess(Mock(loop=loop, config=Config(), endpoints=endpoints), Mock())
-        assert_that_it_answers_pings(process, loop, begun.exists)
-
-
-@pytest.mark.system
-def test_pings_are_answered_while_the_dask_scheduler_is_silent(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(supervised_process, "PING_INTERVAL_S", 0.2)
-    with closing(Loop()) as loop, socket.create_server(("127.0.0.1", 0)) as scheduler:
-        config = Config(on=f"dask://127.0.0.1:{scheduler.getsockname()[1]}")
-        context = Mock(loop=loop, config=config, worker_key="key", project_path=".")
-        process = DaskProcess(context, Mock(spare_on_engine=set()))
-        process._had_workers = True  # else a silent scheduler ends the cluster
-        assert_that_it_answers_pings(process, loop, lambda: select([scheduler], [], [], 0)[0])

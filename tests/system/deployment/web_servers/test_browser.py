@@ -2,14 +2,10 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.support.clients import asker
 from tests.support.fixtures.secured_cluster import TOKEN, SecuredCluster
 from tests.support.waiting import wait_until
 from tests.support.web.browser import chromium
-
-pytestmark = pytest.mark.system
 
 TILE = '.tile[data-worker="work-1"]'
 

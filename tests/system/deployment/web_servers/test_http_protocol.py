@@ -24,8 +24,6 @@ from tests.support.fixtures.secured_cluster import write_files
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until, wait_until_async
 from tests.support.web.served import Served, answer, begin, head, read_all, responding
 
-pytestmark = pytest.mark.system
-
 LIMIT_S = 60
 LARGE = bytes(8_000_000)
 CLOSE = "Connection: close"

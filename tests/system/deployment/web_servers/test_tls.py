@@ -13,8 +13,6 @@ from tests.support.fixtures.secured_cluster import TOKEN, connect_with_tls, writ
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.support.web.dashboard import Dashboard
 
-pytestmark = pytest.mark.system
-
 
 def connect(cluster, server="http"):
     return socket.create_connection(("127.0.0.1", cluster.ports[server]), PATIENCE_S)

@@ -13,8 +13,6 @@ from tests.support.fixtures.secured_cluster import TOKEN, write_files
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.dashboard import Dashboard
 
-pytestmark = pytest.mark.system
-
 SECOND = "the-second-token-of-the-tests"
 
 

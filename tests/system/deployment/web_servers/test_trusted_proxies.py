@@ -6,8 +6,6 @@ import pytest
 
 from balancer.web.trusted_proxies import TrustedProxies
 
-pytestmark = pytest.mark.system
-
 HEADERS = [
     (b"x-forwarded-for", b"192.0.2.1"),
     (b"x-forwarded-proto", b"https"),

@@ -11,8 +11,6 @@ from tests.system.executor.generated import programs
 from tests.system.executor.generated.model import Global
 from tests.system.executor.generated.programs import KINDS, numbered, steps
 
-pytestmark = pytest.mark.system
-
 BODY = """
 import multiprocessing
 from balancer import Executor

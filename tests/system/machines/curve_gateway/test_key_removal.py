@@ -1,14 +1,10 @@
 """A removed key loses its access, but not the answers to its open requests."""
 
-import pytest
-
 from balancer.net.keys.curve import new_secret
 from tests.support.handlers.curve_gateway_jobs import is_served, receive, send
 from tests.support.machines.key_files import write_keys
 from tests.support.proxy import Proxy
 from tests.support.waiting import wait_until
-
-pytestmark = pytest.mark.system
 
 
 def test_an_answer_that_is_on_its_way_arrives(own_cluster, connect, tmp_path):

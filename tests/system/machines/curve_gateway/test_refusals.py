@@ -14,8 +14,6 @@ from tests.support.handlers.curve_gateway_jobs import is_served, receive, send
 from tests.support.machines.key_files import write_keys
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 def raw(cluster, host="127.0.0.1"):
     port = int(cluster.address.split(":")[2])

@@ -14,8 +14,6 @@ from tests.support.machines.key_files import write_keys
 from tests.support.measured_processes import pss_bytes
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 MB = 1_000_000
 
 

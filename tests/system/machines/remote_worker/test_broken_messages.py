@@ -3,14 +3,11 @@
 import os
 
 import msgpack
-import pytest
 import zmq
 
 from balancer.net.keys.curve import protect_client
 from tests.support.machines.remote_worker import SECRET, linked
 from tests.support.waiting import PATIENCE_S, wait_until
-
-pytestmark = pytest.mark.system
 
 
 def test_a_peer_leaves_behind_a_message_without_the_empty_frame(tmp_path):

@@ -2,8 +2,6 @@
 
 import socket
 
-import pytest
-
 from balancer.wire.zmtp.kill_order import encode_order, new_token
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS
@@ -11,8 +9,6 @@ from tests.support.machines.remote_worker import Worker, cluster_for, linked, wa
 from tests.support.processes import is_alive
 from tests.support.steps import wait_for_queue
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
-
-pytestmark = pytest.mark.system
 
 OVERTIME = (*LONG_TIMEOUTS, "--try-timeout", "300ms", "--hang-kill-after", "100ms", "--overtime")
 SLOW_START = "tests.support.handlers.remote_worker_jobs:SlowStart"

@@ -4,14 +4,10 @@ import sched
 import socket
 import threading
 
-import pytest
-
 from balancer.server.links import host_names
 from balancer.server.links.host_names import HostNames
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.waiting import PATIENCE_S
-
-pytestmark = pytest.mark.system
 
 
 def test_a_worker_is_reached_through_a_lookup(tmp_path):

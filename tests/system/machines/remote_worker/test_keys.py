@@ -8,8 +8,6 @@ from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, linked, wait_for_links
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 OTHER = new_secret()
 
 

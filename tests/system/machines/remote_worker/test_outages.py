@@ -11,8 +11,6 @@ from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.machines.remote_worker import Worker, cluster_for, linked, wait_for_links
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 MODULE = """
 import os
 

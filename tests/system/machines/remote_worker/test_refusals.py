@@ -12,8 +12,6 @@ from balancer.wire.zmtp.curve_handshake import GREETING
 from tests.support.machines.remote_worker import SECRET, linked
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def worker(tmp_path_factory):

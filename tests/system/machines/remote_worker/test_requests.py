@@ -10,8 +10,6 @@ import pytest
 from tests.support.machines.remote_worker import linked
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.system
-
 
 @pytest.fixture(scope="module")
 def client(tmp_path_factory):

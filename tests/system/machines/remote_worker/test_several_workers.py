@@ -22,8 +22,6 @@ from tests.support.ports import free_port
 from tests.support.processes import PROJECT, is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 JOBS = """
 import os, time
 from pathlib import Path

@@ -12,10 +12,7 @@ from tests.support.ports import free_address
 from tests.support.proxy import Proxy
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
-pytestmark = [
-    pytest.mark.system,
-    pytest.mark.skipif(sys.platform != "linux", reason="only Linux has TCP_INFO"),
-]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has TCP_INFO")
 MB = 1_000_000
 
 

@@ -14,8 +14,6 @@ from tests.support.ports import free_port
 from tests.support.processes import PROJECT, is_alive, running
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.system
-
 SSH, SSHD = shutil.which("ssh"), shutil.which("sshd")
 
 

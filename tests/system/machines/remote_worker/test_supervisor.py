@@ -15,8 +15,6 @@ from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, li
 from tests.support.processes import PROJECT, is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.system
-
 
 @pytest.mark.parametrize(
     ("options", "timeout_s"),

@@ -13,8 +13,6 @@ from tests.support.fixtures.dashboard import TOKEN
 from tests.support.waiting import wait_until
 from tests.support.web.dashboard import READER_TIMEOUT, REQUEST_TIMEOUT, Dashboard
 
-pytestmark = pytest.mark.system
-
 
 def status_line(connection: socket.socket) -> bytes:
     return connection.recv(1000).partition(b"\r\n")[0]

@@ -16,8 +16,6 @@ from tests.support.waiting import wait_until
 from tests.support.web.browser import ENTER, ESCAPE, Browser, chromium
 from tests.support.web.dashboard import POLL_INTERVAL, Dashboard
 
-pytestmark = pytest.mark.system
-
 FOREIGN = """
 const [url, token, done] = arguments;
 (async () => {

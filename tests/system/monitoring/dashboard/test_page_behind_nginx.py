@@ -12,8 +12,6 @@ from tests.support.processes import running
 from tests.support.waiting import wait_until
 from tests.support.web.browser import chromium
 
-pytestmark = pytest.mark.system
-
 NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}
 http {{
     access_log off; client_body_temp_path t; proxy_temp_path t;

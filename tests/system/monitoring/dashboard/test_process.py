@@ -11,8 +11,6 @@ import pytest
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.dashboard import Dashboard
 
-pytestmark = pytest.mark.system
-
 
 def test_the_dashboard_serves_on_an_ipv6_address() -> None:
     try:

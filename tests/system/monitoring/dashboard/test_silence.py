@@ -6,8 +6,6 @@ from tests.support.fakes.fake_cluster import FakeCluster, event, worker
 from tests.support.waiting import wait_until
 from tests.support.web.dashboard import REPLY_TIMEOUT, Dashboard, Reader
 
-pytestmark = pytest.mark.system
-
 
 @pytest.mark.parametrize("how", ["gone", "silent"])
 def test_the_dashboard_recovers_when_a_stopped_or_silent_cluster_returns(how):

@@ -11,8 +11,6 @@ from tests.support.load import Result
 from tests.tools.benchmarks.concurrency import kills, rates, streams
 from tests.tools.benchmarks.concurrency.servers import Setting
 
-pytestmark = pytest.mark.system
-
 SMALL = Setting(clients=4, rounds=1, turn_s=1, kills=1, streams=(10,), silence_s=0.1)
 
 

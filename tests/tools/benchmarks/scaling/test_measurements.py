@@ -9,8 +9,6 @@ from tests.tools.benchmarks.scaling import burst, loads, swing
 from tests.tools.benchmarks.scaling.clusters import JOB_S, Figure
 from tests.tools.benchmarks.scaling.lifetimes import Lifetimes
 
-pytestmark = pytest.mark.system
-
 
 def test_the_burst_gives_a_speed_and_a_share_of_the_import() -> None:
     speed, share = burst.measure(rounds=1, import_s=0.01, jobs=8)

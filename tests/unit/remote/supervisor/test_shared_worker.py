@@ -3,15 +3,6 @@
 import pytest
 
 from balancer.remote.supervisor.shared_worker import Peer, warning_about
-from tests.support.machines.remote_worker import cluster_for, linked
-
-
-@pytest.mark.system
-def test_a_worker_names_two_clusters_that_use_it(tmp_path):
-    (tmp_path / "second").mkdir()
-    with linked(tmp_path) as (worker, _), cluster_for(tmp_path / "second", worker.address):
-        worker.wait_for_log("two clusters use this worker")
-        assert "give each its own workers" in worker.log()
 
 
 @pytest.mark.parametrize(("heard_at", "is_shared"), [(49.0, False), (50.5, False), (53.0, True)])
