@@ -5,6 +5,7 @@ import contextlib
 import random
 import socket
 from collections import deque
+from contextlib import suppress
 
 PORTS = range(20_000, 32_000)
 """Systems give the ports from 32768 on to outgoing connections."""
@@ -39,3 +40,11 @@ def free_address() -> str:
 def _release(keep: int = 0) -> None:
     while len(_claims) > keep:
         _claims.popleft().close()
+
+
+def two_free_ports():
+    for _ in range(100):
+        first = free_port()
+        with suppress(OSError), socket.create_server(("127.0.0.1", first + 1)):
+            return first
+    raise OSError("no two free ports in a row")

@@ -7,7 +7,7 @@ import tomllib
 import balancer
 from tests.support.checkout import files_of_a_clone
 from tests.support.processes import PROJECT
-from tests.unit.test_imports import LOADS_NEITHER, SOURCES, tree_of
+from tests.unit.product_sources import LOADS_NEITHER, SOURCES, tree_of
 
 DOTTED_NAME = re.compile(r"(?<![\w./-])balancer(?:\.\w+)+")
 FILE_NAME = re.compile(r"``([\w/]+\.py)\b")

@@ -11,7 +11,7 @@ from collections import defaultdict
 from itertools import accumulate
 
 from tests.faults.chaos.configuration import BY_HAND, TRY_TIMEOUT_S, WORKERS
-from tests.faults.chaos.history import STRIKES, Fault, History, Operation, Outcome
+from tests.support.history import STRIKES, Fault, History, Operation, Outcome
 
 EARLY_MARGIN_S = 0.05
 """So long before its deadline a request may be given up: nothing can be done in what is left."""

@@ -18,7 +18,7 @@ from tests.faults.chaos.allowed_failures import (
     Faults,
     is_allowed,
 )
-from tests.faults.chaos.history import STRIKES, History, Operation, Outcome, Run
+from tests.support.history import STRIKES, History, Operation, Outcome, Run
 from tests.support.waiting import PATIENCE_S
 
 TIMER_MARGIN_S = 0.05

@@ -23,10 +23,10 @@ import zmq
 from balancer.client import AsyncClient, Client
 from balancer.wire.reply import Reply, Try
 from tests.faults.chaos import request_kinds
-from tests.faults.chaos.history import Journal, Operation, Outcome, digest
 from tests.faults.chaos.pauses import CHECK_INTERVAL_S, Pauses
 from tests.faults.chaos.raw_connection import RawConnection
 from tests.faults.chaos.request_kinds import Request
+from tests.support.history import Journal, Operation, Outcome, digest
 from tests.support.waiting import PATIENCE_S
 
 THREADS = 2

@@ -12,7 +12,7 @@ from tests.faults.chaos import request_kinds
 from tests.faults.chaos.reloading import reload
 from tests.faults.chaos.request_kinds import Request
 from tests.faults.chaos.world import World, until
-from tests.support.cluster_processes import arguments_of, held
+from tests.support.clusters.cluster_processes import arguments_of, held
 from tests.support.waiting import PATIENCE_S
 
 IDLE_CONNECTIONS = 60

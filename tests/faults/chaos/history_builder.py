@@ -2,7 +2,7 @@
 
 from tests.faults.chaos.checks import violations
 from tests.faults.chaos.configuration import PATIENT_S
-from tests.faults.chaos.history import Fault, Freeze, History, Operation, Outcome, Run
+from tests.support.history import Fault, Freeze, History, Operation, Outcome, Run
 
 START = 1_000.0
 

@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from tests.faults.chaos.history import Journal, digest
+from tests.support.history import Journal, digest
 from workers import Decline, current
 
 RUNS_VARIABLE = "CHAOS_RUNS"

@@ -13,8 +13,8 @@ from typing import Any
 import msgpack
 import zmq
 
-from tests.faults.chaos.history import Journal, digest
 from tests.faults.chaos.jobs import RUNS_VARIABLE
+from tests.support.history import Journal, digest
 
 GARBAGE = [
     [b"\xc1"],

@@ -16,12 +16,11 @@ from tests.faults.chaos import request_kinds
 from tests.faults.chaos.checks import Violation, violations
 from tests.faults.chaos.configuration import BY_HAND, ONE_AT_A_TIME, WORKERS, Jobs
 from tests.faults.chaos.faults import FAULTS, LANE_FAULTS, REQUEST_FAULTS, TEMPLATE_FAULTS, inject
-from tests.faults.chaos.history import History, load
 from tests.faults.chaos.pauses import CHECK_INTERVAL_S
 from tests.faults.chaos.request_kinds import Request
 from tests.faults.chaos.schedule import Due, Round, plan
 from tests.faults.chaos.world import PROBE, PROXIED_SHELLS, SHELLS, World, until
-from tests.support.cluster_processes import (
+from tests.support.clusters.cluster_processes import (
     PreloadCheck,
     Size,
     held,
@@ -30,6 +29,7 @@ from tests.support.cluster_processes import (
     size_of,
     zombies_of,
 )
+from tests.support.history import History, load
 from tests.support.waiting import PATIENCE_S
 
 HEAL_TIMEOUT_S = PATIENCE_S

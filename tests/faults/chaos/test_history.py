@@ -3,7 +3,7 @@
 from dataclasses import asdict
 from pathlib import Path
 
-from tests.faults.chaos.history import (
+from tests.support.history import (
     Fault,
     Freeze,
     Journal,

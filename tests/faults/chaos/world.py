@@ -32,12 +32,17 @@ from tests.faults.chaos.configuration import (
     Jobs,
     edition_of,
 )
-from tests.faults.chaos.history import Journal, OpenOperations
 from tests.faults.chaos.jobs import LOCKS_VARIABLE, RUNS_VARIABLE
 from tests.faults.chaos.pauses import Pauses
 from tests.faults.chaos.request_kinds import Request
 from tests.support.cluster import Cluster
-from tests.support.cluster_processes import arguments_of, children_of, templates_of, workers_of
+from tests.support.clusters.cluster_processes import (
+    arguments_of,
+    children_of,
+    templates_of,
+    workers_of,
+)
+from tests.support.history import Journal, OpenOperations
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT
 from tests.support.proxy import Proxy

@@ -19,16 +19,9 @@ import psutil
 
 from balancer import Client
 from tests.support.cluster import Cluster
+from tests.support.containment.clusters import JOBS, LIMIT, local, next_worker, submit, worker_of
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.bad_code.test_containment import (
-    JOBS,
-    LIMIT,
-    local,
-    next_worker,
-    submit,
-    worker_of,
-)
 
 FAULTS = ("hang", "segfault", "cancel", "kill", "memory")
 REQUESTS = [

@@ -17,11 +17,11 @@ from pathlib import Path
 from balancer.control.queries import ask
 from balancer.control.readiness import IN_ROTATION
 from tests.support.cluster import Cluster
+from tests.support.clusters.stream import TIMEOUTS, stream
 from tests.support.handlers import jobs
 from tests.support.load import Load, plain_sender
 from tests.support.machines.dask_commands import runs_handler, scheduler_command, worker_command
 from tests.support.machines.network import Network, why_unavailable
-from tests.support.stream import TIMEOUTS, stream
 from tests.support.waiting import wait_until
 
 RATE_PER_S = 50

@@ -7,16 +7,15 @@ from dataclasses import dataclass
 import msgpack
 import zmq
 
-from balancer.server.links.worker_heartbeat import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
 from tests.faults.interop.jobs import result_of
 from tests.faults.interop.peers import Peer
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
+from tests.support.fakes.old_workers import LONG_JOB_S
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S
 
 KILL_EVERY = 100
-LONG_JOB_S = 1.5 * (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
 OPTIONS = ("--try-timeout", f"{PATIENCE_S}s", "--deadline", f"{2 * PATIENCE_S}s")
 
 

@@ -7,7 +7,7 @@ import os
 import time
 from pathlib import Path
 
-from tests.faults.chaos.history import Journal
+from tests.support.history import Journal
 
 DIRECTORY_VARIABLE = "CYCLES_DIRECTORY"
 LEDGER = "ledger.jsonl"

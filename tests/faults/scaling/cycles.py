@@ -20,7 +20,7 @@ from balancer.control.runtime_directory import path_of
 from balancer.wire.reply import Reply
 from tests.faults.scaling.cycle_jobs import DIRECTORY_VARIABLE, LEDGER, SPRUNG
 from tests.support.cluster import Cluster
-from tests.support.cluster_processes import (
+from tests.support.clusters.cluster_processes import (
     children_of,
     held,
     marked,

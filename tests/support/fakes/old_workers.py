@@ -9,6 +9,8 @@ import threading
 import time
 from contextlib import contextmanager, suppress
 
+from balancer.server.links.worker_heartbeat import HEARTBEAT_IVL_MS, HEARTBEAT_TIMEOUT_MS
+
 SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
 GREETING_3_0 = SIGNATURE + b"\x03\x00" + b"NULL".ljust(52, b"\0")
 READY = b"\x04\x19\x05READY\x0bSocket-Type\x00\x00\x00\x03REP"
@@ -71,3 +73,6 @@ def old_worker(version, job_s=0.0):
                 self.wfile.write((b"\x01\x01" if version == 1 else b"\x01\x00") + head + body)
 
     return Handler
+
+
+LONG_JOB_S = 1.5 * (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000

@@ -21,7 +21,7 @@ import pytest
 
 from tests.support.manual.pages import Block, Page
 from tests.support.processes import is_alive, process_tree
-from tests.support.terminals import Terminal as Screen
+from tests.support.top.terminals import Terminal as Screen
 from tests.support.waiting import NEVER_S, wait_until
 
 INSTALL_TIMEOUT_S = NEVER_S

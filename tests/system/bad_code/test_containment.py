@@ -5,37 +5,26 @@ import signal
 import sys
 import urllib.error
 import urllib.request
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from balancer import Client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.containment import jobs
+from tests.support.containment.clusters import JOBS, LIMIT, local, next_worker, submit, worker_of
 from tests.support.containment.jobs import PROGRAMS
+from tests.support.machines.dask_cluster import dask_cluster
 from tests.support.machines.remote_worker import linked
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.engines.test_dask import dask_cluster
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 
-JOBS = "tests.support.containment.jobs"
-LIMIT = ("--memory-limit", "100MiB")
 EVERY_KIND = pytest.mark.parametrize("site", ["local", "preload", "remote", "dask"], indirect=True)
 PRELOADED = pytest.mark.parametrize("site", ["preload"], indirect=True)
-
-
-@contextmanager
-def local(handler, *options, **keywords):
-    with (
-        Cluster(handler, "-w", "1", *LONG_TIMEOUTS, *options, **keywords) as cluster,
-        Client(cluster.address, timeout=PATIENCE_S) as client,
-    ):
-        yield SimpleNamespace(client=client, cluster=cluster, log=cluster.log)
 
 
 @pytest.fixture(scope="module")
@@ -72,27 +61,6 @@ def programs(folder):
 
 def temp_dirs(folder):
     return [*map(Path, (folder / "temp_dirs").read_text().split())]
-
-
-def worker_of(folder):
-    begun = folder / "begun"
-    return int(wait_until(lambda: begun.exists() and begun.read_text()))
-
-
-def next_worker(site, old):
-    """Return the pid of the next process. Requests do not wait long for a remote one."""
-
-    def ask():
-        reply = site.client.send(0, route="pid")
-        return reply.status == 200 and reply.body != old and reply.body
-
-    return wait_until(ask)
-
-
-def submit(site, route, folder, how=None, **options):
-    next_worker(site, None)
-    request = {"folder": str(folder), "how": how} if how is not None else str(folder)
-    return site.client.submit(request, route=route, **options)
 
 
 # --- programs -------------------------------------------------------------------------------------

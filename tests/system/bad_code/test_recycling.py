@@ -5,8 +5,8 @@ import time
 
 from tests.support.clients import asker
 from tests.support.cluster import Cluster
+from tests.support.clusters.stream import stream
 from tests.support.processes import is_alive
-from tests.support.stream import stream
 from tests.support.waiting import wait_until
 
 JOBS = "tests.support.handlers.jobs:work"

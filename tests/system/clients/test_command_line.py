@@ -6,19 +6,16 @@ import pty
 import select
 import signal
 import subprocess
-import sys
 from collections.abc import Iterator
 
 import pytest
 
+from tests.support.client.command_line import COMMAND, knowing
 from tests.support.fakes.fake_balancer import balancing, silence
 from tests.support.ports import free_address
-from tests.support.processes import PROJECT, is_sleeping, running, take_terminal
+from tests.support.processes import is_sleeping, running, take_terminal
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.client.test_command_line import knowing
 
-ROOT = PROJECT
-COMMAND = [sys.executable, "-m", "balancer.client"]
 ENVIRONMENT = {**os.environ, "TERM": "dumb"}
 
 

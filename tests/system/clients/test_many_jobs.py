@@ -5,7 +5,7 @@ import pytest
 from balancer import Cluster, DeadlineExceeded
 from tests.support.handlers import embedded_jobs as jobs
 from tests.support.waiting import wait_until
-from tests.system.clients.test_submitted_calls import Requests
+from tests.system.clients.held_requests import Requests
 
 TIMEOUT_S = 2
 

@@ -8,6 +8,7 @@ from balancer import Client, Cluster
 from tests.support.cluster import command_here
 from tests.support.handlers import embedded_jobs as jobs
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.system.clients.held_requests import Requests
 
 
 def start(**options):
@@ -18,29 +19,6 @@ def start(**options):
 def cluster():
     with start(workers=1) as cluster:
         yield cluster
-
-
-class Requests:
-    """Makes the requests of ``note_and_wait``, and sees which have begun."""
-
-    def __init__(self, folder):
-        self._folder = folder
-        (folder / "begun").touch()
-
-    def quick(self, name):
-        return [str(self._folder), name, False]
-
-    def held(self, name):
-        return [str(self._folder), name, True]
-
-    def release(self, name):
-        (self._folder / name).touch()
-
-    def begun(self):
-        return (self._folder / "begun").read_text().splitlines()
-
-    def wait_for(self, name):
-        wait_until(lambda: name in self.begun(), what=f"the start of {name}")
 
 
 @pytest.fixture

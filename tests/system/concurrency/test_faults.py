@@ -6,8 +6,8 @@ import signal
 import pytest
 
 from balancer import ClusterError
+from tests.support.clusters.steps import balancer_pid
 from tests.support.processes import is_alive
-from tests.support.steps import balancer_pid
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.concurrency.lane_cluster import lane_cluster
 

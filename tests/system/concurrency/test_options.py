@@ -10,16 +10,13 @@ import balancer
 from balancer.errors import Unavailable
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.clusters.steps import full_status, worker_pids
 from tests.support.load import Load
+from tests.support.machines.dask_cluster import dask_cluster
 from tests.support.processes import is_alive
-from tests.support.steps import full_status, worker_pids
 from tests.support.waiting import PATIENCE_S, Gate, wait_until
 from tests.system.concurrency import option_jobs
-from tests.system.engines.test_dask import dask_cluster
-
-JOBS = "tests.system.concurrency.option_jobs"
-WAIT = f"{JOBS}:wait"
-EIGHT = ("--concurrency", "8")
+from tests.system.concurrency.option_steps import EIGHT, JOBS, WAIT, command, hold, running
 
 
 @pytest.fixture
@@ -27,28 +24,11 @@ def gate(tmp_path):
     return Gate(tmp_path / "gate")
 
 
-def running(cluster):
-    return [(one["running"], one["concurrency"]) for one in full_status(cluster)["workers"]]
-
-
-def hold(cluster, client, gate, number):
-    """Send requests that wait for the gate, and return their numbers once all of them run."""
-    numbers = [client.send({"until": gate.path}) for _ in range(number)]
-    wait_until(lambda: sum(held or 0 for held, _ in running(cluster)) == number)
-    return numbers
-
-
 def answers(client, numbers):
     """Return the pids that answered. Each request must have needed only one attempt."""
     replies = [client.reply(number) for number in numbers]
     assert {(reply.status, *reply.tried) for reply in replies} == {(200,)}
     return {reply.body for reply in replies}
-
-
-def command(cluster, *arguments):
-    done = command_here(*arguments, "--name", cluster.name)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 @pytest.mark.parametrize("options", [(), ("--preload",), ("--req-rep-only",)], ids=str)

@@ -7,9 +7,9 @@ import pytest
 import balancer
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import WORK
+from tests.support.clusters.steps import WORK
 from tests.support.waiting import NEVER_S, PATIENCE_S, Gate, wait_until
-from tests.system.concurrency.test_options import EIGHT, JOBS, WAIT, command, hold
+from tests.system.concurrency.option_steps import EIGHT, JOBS, WAIT, command, hold
 
 SHORT_TRY = (*LONG_TIMEOUTS, "--try-timeout", "3s", "--hang-kill-after", "0.5s")
 

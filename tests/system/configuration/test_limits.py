@@ -9,8 +9,8 @@ import pytest
 from balancer.core.default_limits import Limits
 from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import NEVER_MS, WORK, wait_for_queue, wait_until_all
 from tests.support.fakes.zmtp_dealer import GREETING, READY
-from tests.support.steps import NEVER_MS, WORK, wait_for_queue, wait_until_all
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
 ONE_WORKER = (WORK, "-w", "1", *LONG_TIMEOUTS, "--hang-kill-after", f"{NEVER_S}s")

@@ -10,10 +10,10 @@ from balancer.control.runtime_directory import NameTaken, RuntimeDirectory, cont
 from balancer.process.descriptor_limit import DESCRIPTORS_MAX
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.clusters.steps import WORK
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import process_tree
-from tests.support.steps import WORK
 from tests.support.waiting import PATIENCE_S, wait_until
 
 ECHO = ("workers.demo:echo", "-w", "1")

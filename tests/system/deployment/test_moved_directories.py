@@ -17,8 +17,8 @@ from balancer.control.runtime_directory import RuntimeDirectory, path_of
 from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.clusters.steps import balancer_pid
 from tests.support.ports import free_address
-from tests.support.steps import balancer_pid
 from tests.support.waiting import PATIENCE_S, wait_until
 
 ECHO = "workers.demo:echo"

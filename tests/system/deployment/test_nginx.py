@@ -11,11 +11,11 @@ from http.client import HTTPConnection
 
 import pytest
 
+from tests.support.clusters.systemd_units import settings_of, started, unit_in
 from tests.support.manual.pages import page
 from tests.support.ports import free_address, free_port
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.cli.test_systemd_command import settings_of, started, unit_in
 
 pytestmark = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
 

@@ -7,9 +7,9 @@ import pytest
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import WORK, wait_for_queue
 from tests.support.ports import free_port
 from tests.support.processes import is_alive, process_tree
-from tests.support.steps import WORK, wait_for_queue
 from tests.support.waiting import PATIENCE_S, wait_until
 
 SLOW_START = """

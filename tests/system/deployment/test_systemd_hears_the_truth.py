@@ -15,10 +15,7 @@ import pytest
 from balancer import Client
 from balancer.net.keys.key_file import create_key_file
 from tests.support.cluster import LONG_TIMEOUTS, run_cluster_command
-from tests.support.ports import free_address, free_port
-from tests.support.processes import running
-from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.cli.test_systemd_command import (
+from tests.support.clusters.systemd_units import (
     reload,
     settings_of,
     started,
@@ -26,6 +23,9 @@ from tests.unit.cli.test_systemd_command import (
     unit_in,
     unread_messages,
 )
+from tests.support.ports import free_address, free_port
+from tests.support.processes import running
+from tests.support.waiting import PATIENCE_S, wait_until
 
 JOBS = """import os, time
 class Model:

@@ -10,10 +10,10 @@ import pytest
 from balancer import Client
 from balancer.net.keys.key_file import create_key_file
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.clusters.systemd_units import settings_of, unit_in
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
-from tests.unit.cli.test_systemd_command import settings_of, unit_in
 
 JOBS = """import os, time
 def hold(request):

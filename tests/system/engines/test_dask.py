@@ -5,9 +5,7 @@ import re
 import shutil
 import subprocess
 import time
-from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -18,7 +16,8 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.handlers import jobs
 from tests.support.handlers import remote_worker_jobs as keyed_jobs
 from tests.support.load import Load, plain_sender
-from tests.support.machines.dask_commands import runs_handler, scheduler_command, worker_command
+from tests.support.machines.dask_cluster import dask_cluster, processes
+from tests.support.machines.dask_commands import worker_command
 from tests.support.ports import free_port
 from tests.support.processes import is_alive, process_tree, running
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -33,17 +32,6 @@ def work(size_bytes):
 """
 
 
-@contextmanager
-def dask_cluster(folder, *worker_options, **options):
-    port, log = free_port(), folder / "log"
-    worker = [*worker_command("127.0.0.1", f"127.0.0.1:{port}", folder), *worker_options]
-    with log.open("w") as output, ExitStack() as stack:
-        for command in (scheduler_command("127.0.0.1", port), worker):
-            process = stack.enter_context(running(command, cwd=folder, stderr=output, **options))
-        wait_until(lambda: "Registered to" in log.read_text())
-        yield SimpleNamespace(on=f"dask://127.0.0.1:{port}", folder=folder, pid=process.pid)
-
-
 @pytest.fixture(scope="module")
 def dask(tmp_path_factory):
     with dask_cluster(tmp_path_factory.mktemp("dask")) as dask:
@@ -54,10 +42,6 @@ def dask(tmp_path_factory):
 def project(tmp_path):
     shutil.copy(jobs.__file__, tmp_path)
     return tmp_path
-
-
-def processes(dask):
-    return set(filter(runs_handler, process_tree(dask.pid)))
 
 
 def leftovers(dask):

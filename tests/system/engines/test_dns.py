@@ -14,15 +14,12 @@ from tests.support.cluster import Cluster
 from tests.support.machines.network import Network, why_unavailable
 from tests.support.processes import process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.engines.test_endpoints import EMPTY_POOL, set_endpoints, slots
-
-RESOLVER_FILES = {
-    "hosts": "",
-    "host.conf": "multi on\n",
-    "nsswitch.conf": "hosts: files dns\n",
-    # A silent server is waited for 150 s, which is longer than a test waits.
-    "resolv.conf": "nameserver 127.0.0.1\noptions timeout:30 attempts:5\n",
-}
+from tests.system.engines.endpoint_steps import (
+    EMPTY_POOL,
+    own_resolver,
+    set_endpoints,
+    slots,
+)
 
 
 @pytest.fixture
@@ -31,14 +28,6 @@ def host():
         pytest.skip(reason)
     with Network() as network:
         yield network.add_host()
-
-
-def own_resolver(folder):
-    """Return a prefix for a command that runs in the folder, and looks up names by its files."""
-    for name, text in RESOLVER_FILES.items():
-        (folder / name).write_text(text)
-    mounts = "".join(f"mount --bind {name} /etc/{name} && " for name in RESOLVER_FILES)
-    return ["unshare", "--mount", "sh", "-c", mounts + 'exec "$@"', "sh"]
 
 
 def cluster_on(host, folder, endpoints, *options):

@@ -2,7 +2,6 @@
 
 import os
 import signal
-import socket
 import sys
 from contextlib import ExitStack
 
@@ -14,8 +13,7 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import wait_until
-
-EMPTY_POOL = '[[pool]]\nname = "jobs"\nendpoints = []\nprobe = true\n'
+from tests.system.engines.endpoint_steps import EMPTY_POOL, is_listening, set_endpoints, slots
 
 
 @pytest.fixture(scope="module")
@@ -29,24 +27,11 @@ def addresses():
         yield addresses
 
 
-def is_listening(address):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) == 0
-
-
 @pytest.fixture
 def cluster(tmp_path):
     (tmp_path / "cluster.toml").write_text(EMPTY_POOL)
     with Cluster("--config", "cluster.toml", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
         yield cluster
-
-
-def set_endpoints(cluster, *addresses, pool="jobs"):
-    return command_here("endpoints", pool, "--name", cluster.name, *addresses)
-
-
-def slots(cluster):
-    return {worker["name"]: worker["endpoint"] for worker in cluster.look()["workers"]}
 
 
 def test_requests_wait_for_the_first_worker_and_after_the_last(cluster, addresses):

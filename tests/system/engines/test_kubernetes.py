@@ -19,7 +19,7 @@ from balancer.net.keys.key_file import create_key_file
 from tests.support.machines.network import Network, why_unavailable
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.engines.test_dns import own_resolver
+from tests.system.engines.endpoint_steps import own_resolver
 
 FOLDER = PROJECT / "balancer/docs/kubernetes"
 OBJECTS = {

@@ -15,11 +15,10 @@ from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET
-from tests.support.ports import free_address, free_port
+from tests.support.ports import free_address, free_port, two_free_ports
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.engines.test_endpoints import is_listening, set_endpoints, slots
-from tests.system.machines.remote_worker.test_several_workers import two_free_ports
+from tests.system.engines.endpoint_steps import is_listening, set_endpoints, slots
 
 JOBS = """
 import os, time

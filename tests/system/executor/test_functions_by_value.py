@@ -1,12 +1,10 @@
 """Which functions go by value, and which globals they then see. Each test runs a real script."""
 
-import subprocess
-import sys
-from textwrap import dedent, indent
+from textwrap import indent
 
 import pytest
 
-from tests.support.waiting import PATIENCE_S
+from tests.system.executor.scripts import output_of
 
 TOP = """
 import functools, logging, multiprocessing, os, sys
@@ -78,15 +76,6 @@ with Executor(1, context, initializer=prepare) as executor:
 print("checked")
 """
 GUARDED = TOP + 'if __name__ == "__main__":' + indent(BODY, "    ")
-
-
-def output_of(folder, files, *arguments, **options):
-    for name, text in files.items():
-        (folder / name).parent.mkdir(exist_ok=True)
-        (folder / name).write_text(dedent(text))
-    options |= {"cwd": folder, "capture_output": True, "text": True, "timeout": PATIENCE_S}
-    shown = subprocess.run([sys.executable, *arguments], **options)
-    return shown.stdout + shown.stderr
 
 
 @pytest.mark.parametrize("method", ["spawn", "forkserver", "fork"])

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from balancer import Executor
-from tests.support.alarms import Interrupted, handling, interrupt
+from tests.support.client.alarms import Interrupted, handling, interrupt
 from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S
 

@@ -6,7 +6,7 @@ from textwrap import dedent, indent
 
 import pytest
 
-from tests.system.executor.test_functions_by_value import output_of
+from tests.system.executor.scripts import output_of
 
 START = """
 def run(function, *args):

@@ -5,7 +5,7 @@ import signal
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import WORK, balancer_pid, wait_until_all, worker_pids
+from tests.support.clusters.steps import WORK, balancer_pid, wait_until_all, worker_pids
 from tests.support.waiting import NEVER_S, wait_until
 
 

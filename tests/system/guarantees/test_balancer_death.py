@@ -9,7 +9,14 @@ from balancer.client import Client
 from balancer.errors import Unavailable
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import NEVER_MS, WORK, balancer_pid, paused, wait_for_queue, worker_pids
+from tests.support.clusters.steps import (
+    NEVER_MS,
+    WORK,
+    balancer_pid,
+    paused,
+    wait_for_queue,
+    worker_pids,
+)
 from tests.support.waiting import PATIENCE_S, wait_until
 
 

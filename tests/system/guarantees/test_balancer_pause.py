@@ -4,7 +4,7 @@ import time
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import WORK, balancer_pid, paused, wait_until_all
+from tests.support.clusters.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.waiting import wait_until
 
 TRY_TIMEOUT_S = 0.5

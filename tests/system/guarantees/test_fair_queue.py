@@ -2,7 +2,7 @@
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import WORK, wait_for_queue
+from tests.support.clusters.steps import WORK, wait_for_queue
 
 HEAVY, LIGHT = 20, 3
 

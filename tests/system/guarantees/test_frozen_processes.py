@@ -15,14 +15,14 @@ from balancer.launcher.supervised_process import MISSED_WHILE_FROZEN_MAX, PING_I
 from balancer.net.keys.curve import new_secret
 from balancer.process.process_state import descendants
 from tests.support.cluster import Cluster
-from tests.support.cluster_processes import arguments_of, is_fork
+from tests.support.clusters.cluster_processes import arguments_of, is_fork
 from tests.support.handlers import jobs
 from tests.support.http import HttpClient
+from tests.support.machines.dask_cluster import dask_cluster
 from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, is_alive, running
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.engines.test_dask import dask_cluster
 
 POOLS = """
 [[pool]]

@@ -11,8 +11,8 @@ from balancer.client import Client
 from balancer.control.runtime_directory import path_of
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import WORK, balancer_pid
 from tests.support.processes import is_alive, process_tree
-from tests.support.steps import WORK, balancer_pid
 from tests.support.waiting import PATIENCE_S, wait_until
 
 

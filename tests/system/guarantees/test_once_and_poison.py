@@ -11,8 +11,8 @@ from balancer.client import Client
 from balancer.process.restart_policy import FAILED_STARTS_MAX
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, is_req_rep_only
+from tests.support.clusters.steps import WORK, paused, wait_for_queue, wait_until_all
 from tests.support.proxy import Proxy
-from tests.support.steps import WORK, paused, wait_for_queue, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
 WORKERS = 3

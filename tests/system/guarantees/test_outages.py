@@ -13,7 +13,7 @@ from balancer.control.readiness import why_not_ready
 from balancer.process.restart_policy import FAILED_STARTS_MAX
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
-from tests.support.steps import balancer_pid, worker_pids
+from tests.support.clusters.steps import balancer_pid, worker_pids
 from tests.support.waiting import PATIENCE_S, wait_until
 
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")

@@ -6,7 +6,13 @@ import pytest
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, is_req_rep_only
-from tests.support.steps import ask_every_worker, balancer_pid, paused, wait_until_all, worker_pids
+from tests.support.clusters.steps import (
+    ask_every_worker,
+    balancer_pid,
+    paused,
+    wait_until_all,
+    worker_pids,
+)
 from tests.support.waiting import wait_until
 
 PAUSE_S = 1.8

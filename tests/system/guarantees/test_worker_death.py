@@ -10,8 +10,8 @@ import pytest
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import WORK, balancer_pid, paused, wait_until_all, worker_pids
 from tests.support.processes import PROJECT, is_alive, process_tree
-from tests.support.steps import WORK, balancer_pid, paused, wait_until_all, worker_pids
 from tests.support.waiting import NEVER_S, wait_until
 
 SLOTS = ["work-1", "work-2", "work-3"]

@@ -6,7 +6,7 @@ from balancer import Client
 from balancer.errors import HandlerError, Poisoned
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import totals
+from tests.support.clusters.steps import totals
 from tests.support.waiting import PATIENCE_S
 
 TOGETHER = "tests.support.handlers.jobs:Together"

@@ -13,10 +13,10 @@ from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.http import HttpClient
+from tests.support.machines.dask_cluster import dask_cluster
 from tests.support.ports import free_address, free_port
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.engines.test_dask import dask_cluster
 
 JOB = "logging_jobs:job"
 JSON = ("--log-format", "json")

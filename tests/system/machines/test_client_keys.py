@@ -13,18 +13,14 @@ from balancer.client import AsyncClient, Client
 from balancer.client.connection.several_addresses import connect
 from balancer.errors import KeyRefused
 from balancer.net.keys.curve import new_secret
+from tests.support.client.command_line import run
+from tests.support.client.connection import advance_until, reply_at_the_deadline, submit
 from tests.support.cluster import Cluster, command_here
 from tests.support.fixtures.keyed_cluster import keyed_cluster
 from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.client.connection.test_connection import (
-    advance_until,
-    reply_at_the_deadline,
-    submit,
-)
-from tests.unit.client.test_command_line import run
 
 WORK = "tests.support.handlers.curve_gateway_jobs:work"
 

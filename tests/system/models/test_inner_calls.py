@@ -10,8 +10,8 @@ from balancer import Cluster as EmbeddedCluster
 from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import WORK, wait_until_all
 from tests.support.ports import free_port
-from tests.support.steps import WORK, wait_until_all
 from tests.support.waiting import wait_until
 
 HANDLERS = "tests.system.models.handlers"

@@ -7,8 +7,8 @@ import pytest
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.clusters.steps import hang, wait_until_all, worker_pids
 from tests.support.load import Load, plain_sender
-from tests.support.steps import hang, wait_until_all, worker_pids
 from tests.support.waiting import wait_until
 
 

@@ -8,9 +8,9 @@ from balancer import Client
 from balancer.errors import HandlerError
 from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.clusters.steps import totals
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
-from tests.support.steps import totals
 from tests.support.waiting import PATIENCE_S, wait_until
 
 STREAMS = ("tests.support.handlers.streaming_jobs:Jobs", "-w", "1", *LONG_TIMEOUTS)

@@ -4,7 +4,6 @@ import os
 import signal
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from balancer.cli.top.worker_table import columns
 from balancer.control.status_text import render
@@ -15,6 +14,7 @@ from tests.support.ports import free_port
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.gateway import pid_of
+from tests.support.web.metrics import metrics_of
 
 MODULE = "balancer.web.dashboard"
 
@@ -31,15 +31,6 @@ def cluster(page):
         cluster.wait_for_log(f"on http://{page.host}/")
         wait_until(lambda: page.get("/readyz").status == 200)
         yield cluster
-
-
-def metrics_of(page):
-    """By name and the values of the labels, in the order of their names."""
-    return {
-        (sample.name, *(value for _, value in sorted(sample.labels.items()))): sample.value
-        for family in text_string_to_metric_families(page.get("/metrics").text)
-        for sample in family.samples
-    }
 
 
 def test_the_counters_add_up_to_what_the_clients_saw(cluster, page, tmp_path):

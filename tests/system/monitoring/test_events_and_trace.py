@@ -14,8 +14,8 @@ from balancer.control import queries
 from balancer.server.reports.log_messages import LINES_BURST
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.clusters.steps import WORK, balancer_pid, hang, paused, wait_until_all
 from tests.support.processes import is_alive, running
-from tests.support.steps import WORK, balancer_pid, hang, paused, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import WORK
+from tests.support.clusters.steps import WORK
 from tests.support.waiting import wait_until
 
 

@@ -12,7 +12,7 @@ import zmq
 from balancer.control.readiness import why_not_ready
 from balancer.control.status_text import render
 from tests.support.cluster import Cluster, command_here
-from tests.support.steps import WORK, balancer_pid, paused, wait_until_all
+from tests.support.clusters.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.waiting import wait_until
 
 SILENT = "the balancer does not answer"

@@ -15,7 +15,7 @@ from balancer.text.run_and_install_commands import TO_TYPE
 from tests.support.cluster import command_here
 from tests.support.fakes.answered_requests import answer
 from tests.support.fakes.fake_cluster import FakeCluster, event, worker
-from tests.support.terminals import DOWN, UP, top
+from tests.support.top.terminals import DOWN, UP, top
 from tests.support.waiting import PATIENCE_S, wait_until
 
 BEGINS_FRAME = b"\x1b[?2026h"

@@ -5,7 +5,7 @@ import signal
 import sys
 
 from tests.support.cluster import Cluster
-from tests.support.terminals import top
+from tests.support.top.terminals import top
 
 
 def test_top_kills_a_worker_and_outlives_the_balancer_and_the_cluster() -> None:

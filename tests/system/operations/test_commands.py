@@ -16,8 +16,13 @@ import pytest
 from balancer.launcher.text_and_json_log import LINES_MAX
 from tests.support.clients import PlainClient, asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.clusters.steps import (
+    ask_every_worker,
+    full_status,
+    wait_for_queue,
+    wait_until_all,
+)
 from tests.support.processes import PROJECT, is_alive, process_tree, running
-from tests.support.steps import ask_every_worker, full_status, wait_for_queue, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
 COMMANDS_PAGE = (PROJECT / "balancer" / "docs" / "reference" / "commands.md").read_text()

@@ -8,9 +8,9 @@ import pytest
 from balancer.control.runtime_directory import path_of
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.clusters.steps import WORK
 from tests.support.ports import free_address
 from tests.support.processes import is_alive, process_tree
-from tests.support.steps import WORK
 from tests.support.waiting import PATIENCE_S, wait_until
 
 ECHO = ("workers.demo:echo", "-w", "1")

@@ -10,8 +10,8 @@ import pytest
 
 from tests.support.clients import asker
 from tests.support.cluster import Cluster
+from tests.support.clusters.stream import stream
 from tests.support.processes import is_alive
-from tests.support.stream import stream
 from tests.support.waiting import PATIENCE_S, wait_until
 
 WORKERS = 2

@@ -10,8 +10,8 @@ from balancer.control.runtime_directory import path_of
 from balancer.launcher.shutdown import SECOND_STOP_S
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import WORK, balancer_pid, wait_for_queue
 from tests.support.processes import is_alive, process_tree
-from tests.support.steps import WORK, balancer_pid, wait_for_queue
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 

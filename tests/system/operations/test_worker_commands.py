@@ -14,7 +14,7 @@ from balancer.control.queries import ask
 from balancer.text.printable_text import quoted
 from tests.support.clients import Record, asker
 from tests.support.cluster import Cluster, command_here
-from tests.support.cluster_processes import children_of
+from tests.support.clusters.cluster_processes import children_of
 from tests.support.load import Load
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -14,10 +14,8 @@ import zmq
 
 from tests.support.clients import PlainClient, plain_client
 from tests.support.cluster import Cluster
+from tests.support.clusters.steps import balancer_pid
 from tests.support.fakes.zmtp_dealer import GREETING, READY
-from tests.support.steps import (
-    balancer_pid,
-)
 from tests.support.waiting import PATIENCE_S, wait_until
 
 MEMORY_MARGIN_BYTES = 64 << 20

@@ -5,10 +5,9 @@ from contextlib import ExitStack, closing, contextmanager
 
 import zmq
 
-from tests.faults.interop.runs import LONG_JOB_S
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
-from tests.support.fakes.old_workers import old_worker, sending, serving
+from tests.support.fakes.old_workers import LONG_JOB_S, old_worker, sending, serving
 from tests.support.fakes.worker_peers import peer
 from tests.support.ports import free_address
 from tests.support.waiting import wait_until

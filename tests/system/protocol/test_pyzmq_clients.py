@@ -10,8 +10,8 @@ import zmq
 
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import totals
 from tests.support.ports import free_address
-from tests.support.steps import totals
 from tests.support.waiting import PATIENCE_S
 
 IN_FLIGHT = 500

@@ -8,8 +8,8 @@ import pytest
 import zmq
 
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import WORK, totals, wait_until_all
 from tests.support.proxy import Proxy
-from tests.support.steps import WORK, totals, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
 

@@ -12,9 +12,14 @@ import pytest
 from balancer import Client
 from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import (
+    ask_every_worker,
+    full_status,
+    wait_for_queue,
+    wait_until_all,
+)
 from tests.support.ports import free_address
 from tests.support.processes import running
-from tests.support.steps import ask_every_worker, full_status, wait_for_queue, wait_until_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
 Start = Callable[..., subprocess.Popen[bytes]]

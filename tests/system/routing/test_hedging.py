@@ -3,7 +3,7 @@
 from balancer.core.default_limits import Limits
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import WORK, full_status, totals, wait_until_all
+from tests.support.clusters.steps import WORK, full_status, totals, wait_until_all
 from tests.support.waiting import Gate, wait_until
 
 TRIES_PER_HEDGE = Limits().tries_per_hedge

@@ -8,10 +8,7 @@ import pytest
 
 from balancer import AsyncClient, Client
 from tests.support.cluster import Cluster
-from tests.support.steps import (
-    balancer_pid,
-    totals,
-)
+from tests.support.clusters.steps import balancer_pid, totals
 from tests.support.waiting import PATIENCE_S
 
 PICTURES = "tests.support.handlers.jobs:Pictures"

@@ -5,7 +5,7 @@ import time
 from balancer import Client
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import WORK, wait_for_queue
+from tests.support.clusters.steps import WORK, wait_for_queue
 from tests.support.waiting import wait_until
 
 KEYS = [f"user-{number}" for number in range(40)]

@@ -1,7 +1,6 @@
 """An idle worker stays while it has background work, and stops when that has ended."""
 
 import os
-import re
 import signal
 import threading
 import time
@@ -17,58 +16,27 @@ from balancer.core.events import Forward, IdleAnswered, ReplyArrived, WorkerId, 
 from balancer.server.links.keyed_link import KeyedLink, KeySettings
 from balancer.server.links.lane_link import LaneLink
 from balancer.server.links.worker_socket import Target
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.http import HttpClient
+from tests.support.clusters.background_work import (
+    PROGRAMS,
+    Notes,
+    application,
+    assert_stays_for,
+    wait_for_end,
+    without_workers,
+)
+from tests.support.link_events import read_until
 from tests.support.machines.remote_worker import SECRET, Worker
-from tests.support.ports import free_port
-from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.server.links.test_link import read_until
 
-PROGRAMS = "tests.support.handlers.background_programs"
-RANGE = ("-w", "0..2", "--scale-down-after", "200ms")
 SEVERAL_QUESTIONS_S = 1.0
 """For what must not happen. On a slow machine a test then shows less, but does not fail."""
 LANES = ("--concurrency", "4")
 with_and_without_lanes = pytest.mark.parametrize("options", [(), LANES], ids=["alone", "lanes"])
 
 
-class Notes:
-    """The files of ``background_programs.py``."""
-
-    def __init__(self, folder):
-        self.folder = folder
-
-    def read(self, file):
-        path = self.folder / file
-        return path.read_text().splitlines() if path.exists() else []
-
-    def clear(self):
-        for file in ("answers", "events"):
-            (self.folder / file).unlink(missing_ok=True)
-
-    def open_gate(self):
-        (self.folder / "gate").touch()
-
-
 @pytest.fixture
 def notes(tmp_path):
     return Notes(tmp_path)
-
-
-@contextmanager
-def without_workers(notes, *arguments):
-    """Yield a cluster whose first worker has stopped, so that the notes are of one worker."""
-    with Cluster(*LONG_TIMEOUTS, *RANGE, *arguments, env={"NOTES": str(notes.folder)}) as cluster:
-        try:
-            pid = re.search(r"pid (\d+)", cluster.wait_for_log("ready after"))[1]
-            wait_for_end(int(pid))
-            notes.clear()
-            yield cluster
-        finally:
-            notes.open_gate()
-            print(cluster.log(), notes.read("answers")[-3:])
-        assert "Traceback" not in cluster.log()
 
 
 @contextmanager
@@ -78,34 +46,6 @@ def handler(notes, name, *options):
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         yield client
-
-
-@contextmanager
-def application(notes, name, *options, module=PROGRAMS):
-    port = free_port()
-    arguments = ("--app", f"{module}:{name}", "--http", f"127.0.0.1:{port}")
-    with without_workers(notes, *arguments, *options):
-        yield HttpClient(port)
-
-
-def wait_for_end(pid):
-    wait_until(lambda: not is_alive(pid), what="the end of the worker")
-
-
-def assert_stays_for(work, pid, notes):
-    """The worker names the work when it is asked, again and again. After the work it stops."""
-
-    def was_asked_twice():
-        answers = notes.read("answers")
-        assert "" not in answers
-        return len(answers) >= 2
-
-    wait_until(was_asked_twice, what="two questions")
-    assert work in notes.read("answers")[-1]
-    assert is_alive(pid)
-    assert notes.read("events") == []
-    notes.open_gate()
-    wait_for_end(pid)
 
 
 @pytest.mark.parametrize(

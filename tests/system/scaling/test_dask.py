@@ -10,9 +10,9 @@ import pytest
 from balancer.process.process_state import descendants
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
-from tests.support.cluster_processes import arguments_of
+from tests.support.clusters.cluster_processes import arguments_of
+from tests.support.machines.dask_cluster import dask_cluster, processes
 from tests.support.waiting import wait_until
-from tests.system.engines.test_dask import dask_cluster, processes
 
 JOBS = """
 import os, time

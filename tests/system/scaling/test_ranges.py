@@ -9,8 +9,8 @@ import pytest
 from balancer import Client
 from balancer.errors import Unavailable
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.clusters.steps import balancer_pid, full_status, wait_for_queue
 from tests.support.processes import process_tree
-from tests.support.steps import balancer_pid, full_status, wait_for_queue
 from tests.support.waiting import PATIENCE_S, wait_until
 
 JOBS = "tests.system.scaling.range_jobs"

@@ -5,12 +5,12 @@ import pytest
 from balancer.control.queries import ask
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.clusters.steps import WORK, full_status
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
-from tests.support.steps import WORK, full_status
 from tests.support.waiting import NEVER_S, Gate, wait_until
 from tests.support.web.browser import chromium
-from tests.system.monitoring.test_dashboard import metrics_of
+from tests.support.web.metrics import metrics_of
 
 SHRINKS_SOON = (*LONG_TIMEOUTS, "--scale-down-after", "100ms")
 NEVER_SHRINKS = (*LONG_TIMEOUTS, "--scale-down-after", f"{NEVER_S}s")

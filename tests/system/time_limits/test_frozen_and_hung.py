@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.steps import WORK, hang, paused, totals, wait_until_all, worker_pids
+from tests.support.clusters.steps import WORK, hang, paused, totals, wait_until_all, worker_pids
 from tests.support.waiting import Gate, wait_until
 
 

@@ -7,8 +7,8 @@ from contextlib import closing
 from balancer.core.default_limits import UNSEEN_GRACE_S
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import WORK, totals, wait_for_queue, wait_until_all
 from tests.support.processes import is_alive
-from tests.support.steps import WORK, totals, wait_for_queue, wait_until_all
 from tests.support.waiting import NEVER_S, Gate, wait_until
 
 TRY_TIMEOUT_S = 0.3

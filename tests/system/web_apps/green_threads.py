@@ -9,14 +9,14 @@ from contextlib import closing
 import pytest
 
 from tests.support.cluster import LONG_TIMEOUTS
-from tests.support.waiting import PATIENCE_S, wait_until
-from tests.support.web.servers import cluster
-from tests.system.scaling.test_background_work import (
+from tests.support.clusters.background_work import (
     Notes,
     application,
     assert_stays_for,
     wait_for_end,
 )
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.web.servers import cluster
 
 PATCHES = {
     "gevent": "from gevent import monkey; monkey.patch_all()",

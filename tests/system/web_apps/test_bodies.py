@@ -21,8 +21,7 @@ from tests.support.ports import free_address
 from tests.support.processes import PROJECT, process_tree
 from tests.support.waiting import wait_until
 from tests.support.web.gateway import gateway
-from tests.support.web.servers import cluster
-from tests.tools.benchmarks.web.memory import (
+from tests.support.web.large_transfers import (
     APP,
     MB,
     Growth,
@@ -31,6 +30,7 @@ from tests.tools.benchmarks.web.memory import (
     upload,
     upload_and_kill,
 )
+from tests.support.web.servers import cluster
 
 KIB, MIB = 1 << 10, 1 << 20
 

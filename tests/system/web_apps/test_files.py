@@ -17,7 +17,7 @@ from tests.support.fixtures.secured_cluster import connect_with_tls, write_files
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.servers import cluster
-from tests.system.web_apps.test_leaving_clients import with_remote_worker
+from tests.system.web_apps.remote_app import with_remote_worker
 
 APP = f"{__name__}:app"
 SIZE_BYTES = 30_000_000

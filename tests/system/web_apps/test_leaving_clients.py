@@ -3,22 +3,20 @@
 import asyncio
 import os
 import signal
-import subprocess
 import time
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from balancer.worker.app.exchange import SILENCE_S
 from balancer.worker.sockets import keyed_inbox
-from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.handlers.bare_apps import note
-from tests.support.ports import free_address
-from tests.support.processes import PROJECT
 from tests.support.waiting import NEVER_S, wait_until
-from tests.support.web.gateway import gateway, pid_of
+from tests.support.web.gateway import pid_of
 from tests.support.web.servers import cluster
+from tests.system.web_apps.remote_app import with_remote_worker
 
 APP = f"{__name__}:app"
 
@@ -45,26 +43,11 @@ async def die_with_an_unread_answer(receive):
     os.kill(os.getpid(), signal.SIGKILL)
 
 
-@contextmanager
-def with_remote_worker(tmp_path, app=APP, options=LONG_TIMEOUTS):
-    address, key, config = free_address(), tmp_path / "key", tmp_path / "cluster.toml"
-    key.write_text(command_here("key").stdout)
-    key.chmod(0o600)
-    config.write_text(f'app = "{app}"\nkey = "{key}"\n[[pool]]\nendpoints = ["{address}"]\n')
-    command = run_cluster_command("worker", "--app", app, "--bind", address, "--key", str(key))
-    with subprocess.Popen(command, cwd=PROJECT) as worker:
-        try:
-            with gateway("--config", str(config), *options, workers=1) as server:
-                yield server
-        finally:
-            worker.terminate()
-
-
 @pytest.mark.parametrize("link", ["stream", "req-rep", "key"])
 def test_the_application_gets_a_disconnect_and_its_worker_stays(link, tmp_path):
     file, options = tmp_path / "steps", ["--req-rep-only"] * (link == "req-rep")
     local = cluster(APP, *LONG_TIMEOUTS, *options, workers=1)
-    with with_remote_worker(tmp_path) if link == "key" else local as server:
+    with with_remote_worker(tmp_path, APP) if link == "key" else local as server:
         pid = server.get("/").text
         with server.connect() as client:
             client.sendall(f"POST /listens?{file} HTTP/1.1\r\nHost: a\r\n\r\n".encode())

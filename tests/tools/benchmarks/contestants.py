@@ -12,7 +12,7 @@ from typing import Any
 
 from balancer.net.keys.curve import new_secret
 from tests.support.cluster import Cluster, run_cluster_command
-from tests.support.cluster_processes import children_of
+from tests.support.clusters.cluster_processes import children_of
 from tests.support.machines.key_files import write_keys
 from tests.support.measured_processes import Peer, PeerFailed, deadline, peer
 from tests.support.ports import free_address, free_port

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.support.clients import Asker, Record
 from tests.support.cluster import Cluster
-from tests.support.cluster_processes import children_of, held, templates_of
+from tests.support.clusters.cluster_processes import children_of, held, templates_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
 

@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 from tests.support.clients import Asker, Record, asker
 from tests.support.cluster import Cluster
-from tests.support.cluster_processes import PreloadCheck
+from tests.support.clusters.cluster_processes import PreloadCheck
 from tests.support.load import Load
 from tests.support.measured_processes import cpu_s
 from tests.support.web.gateway import gateway, pid_of

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from tests.support.cluster import Cluster, run_cluster_command
 from tests.support.processes import PROJECT
-from tests.support.terminals import Terminal
+from tests.support.top.terminals import Terminal
 from tests.support.waiting import PATIENCE_S
 
 PICTURE = PROJECT / "balancer/docs/pictures/failover.svg"

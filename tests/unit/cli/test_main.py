@@ -28,9 +28,9 @@ from balancer.control.channel import listen
 from balancer.control.runtime_directory import RuntimeDirectory
 from balancer.text.run_and_install_commands import TO_TYPE
 from tests.support.cluster import command_here
+from tests.support.fakes.statuses import status, worker
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
-from tests.unit.control.test_status_text import status, worker
 
 
 def run(*arguments: str, **environ: str) -> tuple[int, str, str]:

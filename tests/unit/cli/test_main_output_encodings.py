@@ -10,8 +10,8 @@ import pytest
 
 from balancer.web.gateway.http_response import encode_json
 from tests.support.fakes.fake_balancer import balancing
+from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
-from tests.system.clients.test_command_line import ROOT
 
 VALUE = {"größe": ["€ \x85 ソ \U0001f680"]}
 
@@ -19,7 +19,7 @@ VALUE = {"größe": ["€ \x85 ソ \U0001f680"]}
 def output(encoding: str, *arguments: str) -> bytes:
     variables = {**os.environ, "PYTHONIOENCODING": encoding}
     command = [sys.executable, *arguments]
-    return subprocess.check_output(command, cwd=ROOT, env=variables, timeout=PATIENCE_S)
+    return subprocess.check_output(command, cwd=PROJECT, env=variables, timeout=PATIENCE_S)
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1", "shift_jis", "utf-8"])

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from time import monotonic
 from typing import Any
 
@@ -24,33 +24,16 @@ from tests.support.fakes.fake_balancer import (
     silence,
 )
 from tests.support.ports import free_address
-from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until_async
-
-
-def run(main: Coroutine[Any, Any, None]) -> None:
-    async def in_time() -> None:
-        async with asyncio.timeout(PATIENCE_S):
-            await main
-
-    asyncio.run(in_time())
+from tests.support.waiting import NEVER_S, PATIENCE_S
+from tests.unit.client.async_steps import has_come, numbers, run
 
 
 def shuffled(asked: Asked) -> Answer:
     return Later(random.uniform(0.0, 0.02), answered(asked.payload))
 
 
-async def numbers(count: int) -> AsyncIterator[int]:
-    for number in range(count):
-        await asyncio.sleep(0)
-        yield number
-
-
 async def anext_of(answers: AsyncIterator[Any]) -> Any:
     return await anext(answers)
-
-
-async def has_come(up: Any, count: int) -> None:
-    await wait_until_async(lambda: len(up.asked) >= count, what=f"{count} requests")
 
 
 def test_a_call_returns_the_body_or_raises_and_send_returns_the_reply() -> None:

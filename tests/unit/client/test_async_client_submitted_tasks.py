@@ -20,7 +20,7 @@ from tests.support.fakes.fake_balancer import (
     silence,
 )
 from tests.support.waiting import wait_until, wait_until_async
-from tests.unit.client.test_async_client import has_come, numbers, run
+from tests.unit.client.async_steps import has_come, numbers, run
 
 
 def later(asked: Asked) -> Answer:

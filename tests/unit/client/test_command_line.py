@@ -1,47 +1,14 @@
 """The command line of the client, run in this process: arguments, input and output."""
 
-import io
 import math
-import os
-import sys
-import tempfile
 from typing import Any
 
 import pytest
 
-from balancer.client.command_line import main
-from balancer.core.events import AttemptFailure, FailedAttempt, Reason
-from tests.support.fakes.fake_balancer import Answer, Asked, answered, balancing, echo, refused
+from balancer.core.events import AttemptFailure, FailedAttempt
+from tests.support.client.command_line import knowing, run
+from tests.support.fakes.fake_balancer import answered, balancing
 from tests.support.ports import free_address
-
-
-def run(
-    *arguments: str | os.PathLike[str], stdin: str = "", **variables: str
-) -> tuple[int, str, str]:
-    """Return the exit status, the output and the errors of the command."""
-    output, errors = (io.TextIOWrapper(io.BytesIO(), "utf-8", write_through=True) for _ in range(2))
-    with (
-        pytest.MonkeyPatch.context() as patch,
-        tempfile.TemporaryFile("w+", encoding="utf-8") as lines,
-    ):
-        lines.buffer.write(stdin.encode("utf-8", "surrogateescape"))
-        lines.seek(0)
-        for name, stream in (("stdin", lines), ("stdout", output), ("stderr", errors)):
-            patch.setattr(sys, name, stream)
-        for name, value in variables.items():
-            patch.setenv(name, value)
-        try:
-            status = main([*map(os.fspath, arguments)])
-        except SystemExit as end:
-            status = end.code
-    return status, output.buffer.getvalue().decode(), errors.buffer.getvalue().decode()
-
-
-def knowing(asked: Asked) -> Answer:
-    if asked.payload == "unknown":
-        return refused(Reason.EXHAUSTED)
-    return echo(asked)
-
 
 # --- requests as arguments ----------------------------------------------------------------------
 

@@ -14,7 +14,7 @@ import pytest
 
 from balancer.client import Client
 from balancer.client.interruptible_lock import InterruptibleLock
-from tests.support.alarms import (
+from tests.support.client.alarms import (
     CtrlC,
     Interrupted,
     handling,
@@ -22,14 +22,7 @@ from tests.support.alarms import (
     interrupt_main_thread,
     press_ctrl_c,
 )
-from tests.support.fakes.fake_balancer import (
-    Answer,
-    Asked,
-    balancing,
-    echo,
-    held,
-    silence,
-)
+from tests.support.fakes.fake_balancer import Answer, Asked, balancing, echo, held, silence
 from tests.support.ports import free_address
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 

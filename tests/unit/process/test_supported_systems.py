@@ -14,7 +14,7 @@ from tests.support.cluster import run_cluster_command
 from tests.support.fakes.fake_cluster import FakeCluster, worker
 from tests.support.manual.pages import PAGES
 from tests.support.processes import PROJECT
-from tests.support.terminals import Terminal
+from tests.support.top.terminals import Terminal
 from tests.support.waiting import wait_until
 from tests.unit.process.linux_traits import linux_traits
 

@@ -6,7 +6,7 @@ from balancer.core.events import Forward, ForwardBatch
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
 from balancer.wire.worker_messages import decode_batch
 from tests.support.fakes.worker_peers import peer
-from tests.unit.server.test_transport import WORKER, Loop
+from tests.unit.server.transport_loop import WORKER, Loop
 
 
 def test_each_task_of_a_batch_has_its_own_route_unless_that_is_too_long():

@@ -16,10 +16,10 @@ from balancer.config.config_error_and_checks import ConfigError
 from balancer.net.keys.certificate import Certificate
 from balancer.text.printable_text import MESSAGE_CHARACTERS_MAX, excerpt
 from balancer.text.text_files import read_lines
+from tests.support.client.command_line import run as run_client
 from tests.support.ports import free_address
+from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
-from tests.system.clients.test_command_line import ROOT
-from tests.unit.client.test_command_line import run as run_client
 
 LONG = "long word " * 9000
 WORD = "w" * 90_000
@@ -97,7 +97,7 @@ def test_an_endless_file_is_refused_in_one_line(arguments: list[str], cause: str
     with open("/dev/zero", "rb") as endless:
         done = subprocess.run(
             [sys.executable, *arguments],
-            cwd=ROOT,
+            cwd=PROJECT,
             stdin=endless,
             capture_output=True,
             text=True,

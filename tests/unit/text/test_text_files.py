@@ -7,9 +7,10 @@ import pytest
 from balancer.config.cluster import load
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.text.text_files import read_lines
+from tests.support.client.command_line import COMMAND
 from tests.support.fakes.fake_balancer import balancing
+from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
-from tests.system.clients.test_command_line import COMMAND, ROOT
 
 LINES = ["# größe 😀 \u0a0d", "", "name = 'blue'", "[[pool]]", "handler = 'jobs:größe'"]
 
@@ -64,7 +65,7 @@ def test_piped_requests_are_decoded_and_an_undecodable_line_is_named(data, error
     with balancing() as up:
         command = [*COMMAND, "--connect", up.address]
         ended = subprocess.run(
-            command, input=data, cwd=ROOT, capture_output=True, timeout=PATIENCE_S
+            command, input=data, cwd=PROJECT, capture_output=True, timeout=PATIENCE_S
         )
     assert (ended.returncode, ended.stdout.decode()) == (bool(error), "é\nb\n")
     assert error in ended.stderr.decode()

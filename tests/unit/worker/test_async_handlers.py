@@ -8,14 +8,8 @@ from balancer.core.events import WorkerReply
 from balancer.wire.encoding import decode_payload
 from balancer.worker.handler import load
 from tests.support.handlers.worker_jobs import ENDS
-from tests.support.worker_process import (
-    ask,
-    send,
-    serving,
-    wait_for_log,
-    wait_until_asleep,
-)
-from tests.unit.worker.test_handler import about
+from tests.support.worker_process import ask, send, serving, wait_for_log, wait_until_asleep
+from tests.unit.worker.request_info import about
 
 JOBS = "tests.unit.worker.async_jobs"
 

@@ -17,10 +17,7 @@ from tests.support.handlers.jobs import Pictures, Together
 from tests.support.handlers.worker_jobs import Diary
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S
-
-
-def about() -> Current:
-    return Current("r1", 1, deadline=1_000.0)
+from tests.unit.worker.request_info import about
 
 
 def refusal(spec: str) -> str:

@@ -17,7 +17,7 @@ from balancer.worker.handler import load
 from tests.support.handlers import tasks
 from tests.support.waiting import PATIENCE_S
 from tests.support.worker_process import link, send, started
-from tests.unit.worker.test_handler import about
+from tests.unit.worker.request_info import about
 
 TASKS = "tests.support.handlers.tasks"
 

@@ -8,7 +8,7 @@ import pytest
 import zmq
 
 from balancer import Client
-from tests.support.cluster_processes import children_of
+from tests.support.clusters.cluster_processes import children_of
 from tests.support.handlers.curve_gateway_jobs import is_served, receive, send
 from tests.support.machines.key_files import write_keys
 from tests.support.measured_processes import pss_bytes

@@ -5,9 +5,9 @@ import socket
 from balancer.wire.zmtp.kill_order import encode_order, new_token
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS
+from tests.support.clusters.steps import wait_for_queue
 from tests.support.machines.remote_worker import Worker, cluster_for, linked, wait_for_links
 from tests.support.processes import is_alive
-from tests.support.steps import wait_for_queue
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 OVERTIME = (*LONG_TIMEOUTS, "--try-timeout", "300ms", "--hang-kill-after", "100ms", "--overtime")

@@ -18,7 +18,7 @@ from balancer.worker.arguments import parse_arguments
 from tests.support.fixtures.keyed_cluster import LONG_LIMITS
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, cluster_for, wait_for_links
-from tests.support.ports import free_port
+from tests.support.ports import two_free_ports
 from tests.support.processes import PROJECT, is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -38,14 +38,6 @@ def work(request):
         time.sleep(0.01)
     return NUMBER
 """
-
-
-def two_free_ports():
-    for _ in range(100):
-        first = free_port()
-        with suppress(OSError), socket.create_server(("127.0.0.1", first + 1)):
-            return first
-    raise OSError("no two free ports in a row")
 
 
 class Command:

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.support.cluster_processes import children_of
+from tests.support.clusters.cluster_processes import children_of
 from tests.support.fixtures.keyed_cluster import LONG_LIMITS
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, linked, wait_for_links

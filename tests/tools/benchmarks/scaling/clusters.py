@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from tests.support.cluster import Cluster
-from tests.support.cluster_processes import all_children_of, children_of, templates_of
+from tests.support.clusters.cluster_processes import all_children_of, children_of, templates_of
 
 JOB_S = 0.2
 WORKERS_MAX = 8

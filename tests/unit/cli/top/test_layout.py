@@ -1,21 +1,18 @@
 """The screen at the sizes of terminals that people have, and at sizes that nobody has."""
 
 from copy import deepcopy
-from io import StringIO
 
 import pytest
 from rich.cells import cell_len
-from rich.console import Console
 
-from balancer.cli.top.layout import render
 from balancer.cli.top.state_and_keystrokes import Message, Model
 from balancer.cli.top.worker_table import STYLES
 from balancer.text.run_and_install_commands import TO_TYPE
 from tests.support.fakes.answered_requests import answer
-from tests.support.fakes.fake_cluster import event, pool, status, worker
+from tests.support.fakes.fake_cluster import event, pool, worker
+from tests.support.top.screen import NOW, model_of, shown
 
 WHY = "killed by SIGKILL 3.2 s ago, 3rd restart in 0.4 s"
-NOW = 1_300.0
 
 
 def five_workers() -> list[Message]:
@@ -26,29 +23,6 @@ def five_workers() -> list[Message]:
         worker("slow-4", "drained", why="drained by hand"),
         worker("slow-5", last_death="exit status 3", last_death_age_s=130.0),
     ]
-
-
-def model_of(*workers: Message, seconds: int = 100) -> Model:
-    """It has seen so many seconds pass."""
-    model = Model("shop", interval_s=1.0)
-    model.on_connected()
-    said = status("shop", *workers)
-    for second in range(seconds):
-        answer(said, {0.002: 1000 + 10 * second, 0.012: 20})
-        model.on_message(NOW - seconds + second, deepcopy(said))
-    return model
-
-
-def shown(model: Model, width: int = 80, height: int = 24, now: float = NOW) -> str:
-    """As plain text; it is exactly as large as the terminal."""
-    console = Console(file=StringIO(), width=width, height=height, force_terminal=False)
-    with console.capture() as capture:
-        console.print(render(model, width, height, now))
-    *lines, rest = capture.get().split("\n")
-    assert rest == ""
-    assert len(lines) == height
-    assert {cell_len(line) for line in lines} == {width}
-    return "\n".join(line.rstrip() for line in lines)
 
 
 def row(screen: str, name: str) -> str:

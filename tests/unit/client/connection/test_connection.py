@@ -12,21 +12,9 @@ from balancer.client.connection.call_queue import CallQueue
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dial_and_reconnect import FORGET_DRAINING_S, ReconnectPolicy
 from balancer.core.events import Reason
+from tests.support.client.connection import advance_until, reply_at_the_deadline, submit
 from tests.support.fakes.fake_balancer import balancing, refused, silence
-from tests.support.waiting import NEVER_S, wait_until
-
-
-def submit(connection, once=False):
-    return connection.submit(PackedRequest.pack(1, timeout_s=NEVER_S, once=once), None, monotonic())
-
-
-def advance_until(connection, condition):
-    wait_until(lambda: connection.advance(monotonic()) or condition())
-
-
-def reply_at_the_deadline(connection, call):
-    connection.advance(call.ends_at)
-    return call.reply()
+from tests.support.waiting import NEVER_S
 
 
 def drains(asked):

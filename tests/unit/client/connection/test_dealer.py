@@ -5,11 +5,10 @@ import select
 import signal
 import subprocess
 import sys
-from contextlib import closing, contextmanager
+from contextlib import closing
 from time import monotonic
 
 import pytest
-import zmq
 
 from balancer.client import Client
 from balancer.client.call import PackedRequest
@@ -17,9 +16,9 @@ from balancer.client.connection import thread_connection
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dealer import PlainDealer
 from tests.support.fakes.fake_balancer import answered, balancing, held
-from tests.support.ports import free_address
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.unit.client.connection.conftest import router
 
 BALANCER = """
 from tests.support.fakes.fake_balancer import FakeBalancer, silence
@@ -29,15 +28,6 @@ print(FakeBalancer(silence).address, flush=True)
 
 def connection_of(client):
     return client._connection._connection
-
-
-@contextmanager
-def router(**options):
-    with zmq.Context() as context, context.socket(zmq.ROUTER) as socket:
-        for name, value in {"linger": 0, "rcvtimeo": int(PATIENCE_S * 1000), **options}.items():
-            setattr(socket, name, value)
-        socket.bind(address := free_address())
-        yield socket, address
 
 
 def answer_next(socket):

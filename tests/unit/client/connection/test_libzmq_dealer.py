@@ -6,7 +6,7 @@ import pytest
 import zmq
 
 from balancer.client.connection.libzmq_dealer import LibzmqDealer
-from tests.support.alarms import Interrupted
+from tests.support.client.alarms import Interrupted
 from tests.support.waiting import wait_until
 
 ANSWER = [b"id", b"", b"answer"]

@@ -1,13 +1,7 @@
 """A handler asks for a later attempt: when that comes, and when the request ends instead."""
 
-from balancer.core.events import Outcome, ReplyArrived, RetryLater
-from tests.support.core.story import Story, answer, dies, request, worker_id
-
-
-def later(worker: str, delay_s: float = 0.0) -> ReplyArrived:
-    return ReplyArrived(
-        worker_id(worker), RetryLater(Outcome.RETRY, error="locked", delay_s=delay_s)
-    )
+from tests.support.core.story import Story, answer, dies, request
+from tests.unit.core.worker_replies import later
 
 
 def test_the_request_is_tried_again_twice_as_late_each_time() -> None:

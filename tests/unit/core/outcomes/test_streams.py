@@ -4,22 +4,14 @@ import pytest
 
 from balancer.core.default_limits import Limits
 from balancer.core.events import (
-    CHUNK_STATUS,
-    END_STATUS,
     Batching,
-    ChunkArrived,
-    ChunkAsked,
     ClientId,
     DrainStarted,
     Event,
-    Outcome,
     Reconfigured,
-    RequestArrived,
     RequestsArrived,
     SlotRetired,
-    StreamClosed,
     StreamKept,
-    WorkerReply,
 )
 from balancer.core.pool_settings import NO_ROUTE, PoolSettings
 from tests.support.core.story import (
@@ -35,31 +27,8 @@ from tests.support.core.story import (
     ready,
     request,
     undelivered,
-    worker_id,
 )
-
-ID = b"s"
-ENDS_STREAM = "end the stream of a"
-
-
-def begins(number: int, client: str = "client", **wishes: object) -> RequestArrived:
-    return request(number, client, stream=ID, **wishes)
-
-
-def asks(number: int, client: str = "client", **wishes: object) -> ChunkAsked:
-    return ChunkAsked(request(number, client, **wishes), ID)
-
-
-def closes(client: str = "client") -> StreamClosed:
-    return StreamClosed(ClientId(client.encode()), ID)
-
-
-def chunk(worker: str) -> ChunkArrived:
-    return ChunkArrived(worker_id(worker), WorkerReply(Outcome.ANSWER, CHUNK_STATUS, b"\x01"))
-
-
-def end(worker: str) -> ChunkArrived:
-    return ChunkArrived(worker_id(worker), WorkerReply(Outcome.ANSWER, END_STATUS, b"\xc0"))
+from tests.unit.core.worker_replies import ENDS_STREAM, ID, asks, begins, chunk, closes, end
 
 
 def streaming(*workers: str, **limits: object) -> Story:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from balancer.core.events import ChunkArrived, SlotRetired, StreamKept, WorkerId
 from tests.support.core.story import Story, request
-from tests.unit.core.outcomes.test_streams import ENDS_STREAM, ID, asks, begins, chunk, end
+from tests.unit.core.worker_replies import ENDS_STREAM, ID, asks, begins, chunk, end
 
 LANE = WorkerId("a", 1, 1)
 END = replace(end("a"), worker=LANE)

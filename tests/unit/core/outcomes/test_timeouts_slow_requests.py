@@ -28,7 +28,7 @@ from tests.support.core.story import (
     request,
     worker_id,
 )
-from tests.unit.core.outcomes.test_streams import asks, begins, chunk, closes
+from tests.unit.core.worker_replies import asks, begins, chunk, closes
 
 APP = {"overtime": True, "keeps_slow_workers": True}
 """With the default times: try_timeout 10 s, hang_kill_after 2 s and deadline 30 s."""

@@ -11,7 +11,7 @@ from tests.support.core.story import (
     request,
     undelivered,
 )
-from tests.unit.core.outcomes.test_failover_later_retries import later
+from tests.unit.core.worker_replies import later
 
 
 def declined(story: Story) -> int:

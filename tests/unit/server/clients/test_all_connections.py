@@ -16,7 +16,7 @@ from balancer.net.listener import CannotBind, Listener
 from balancer.process.descriptor_limit import descriptors_for_clients
 from balancer.server.clients import all_connections
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.server.clients.test_frontend import Loop
+from tests.unit.server.clients.frontend_loop import Loop
 
 SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
 OLD_ID = b"\x01\0"

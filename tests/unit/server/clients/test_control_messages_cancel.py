@@ -10,7 +10,7 @@ import zmq
 
 from balancer.core.events import RequestArrived, RequestCancelled
 from tests.support.waiting import PATIENCE_S
-from tests.unit.server.clients.test_frontend import Connect, Loop
+from tests.unit.server.clients.frontend_loop import Connect, Loop
 
 
 @pytest.fixture

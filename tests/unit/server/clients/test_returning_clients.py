@@ -18,7 +18,7 @@ from balancer.server.clients import returning_clients
 from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, Decoder, encode_command
 from tests.support.fakes.zmtp_dealer import GREETING
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
-from tests.unit.server.clients.test_frontend import Loop, answer_to
+from tests.unit.server.clients.frontend_loop import Loop, answer_to
 
 SIGNATURE = GREETING[:10]
 LIMITS = Limits(max_body_bytes=2_000_000, deadline_s=NEVER_S, deadline_max_s=NEVER_S)

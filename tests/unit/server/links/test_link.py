@@ -15,7 +15,6 @@ import zmq
 
 from balancer.core.events import (
     BatchReplied,
-    Event,
     Forward,
     Outcome,
     ReplyArrived,
@@ -36,6 +35,7 @@ from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.unix_stream_frames import encode
 from tests.support.fakes.old_workers import old_worker, serving
 from tests.support.fakes.worker_peers import Peer, StreamPeer, peer, peer_process
+from tests.support.link_events import read_until
 from tests.support.ports import free_address
 from tests.support.processes import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -72,18 +72,6 @@ def dial() -> Iterator[Dial]:
 def worker() -> Iterator[Peer]:
     with peer() as worker:
         yield worker
-
-
-def read_until(link: Link, kind: type[Event]) -> list[Event]:
-    """What the link tells, up to the first event of that kind."""
-    events = list(link.read())
-
-    def read_more() -> None:
-        assert select.select(link.filenos(), [], [], PATIENCE_S)[0], f"nothing after {events}"
-        events.extend(link.read())
-
-    wait_until(lambda: kind in map(type, events), what=kind.__name__, step=read_more)
-    return events
 
 
 def ready(link: Link) -> Link:

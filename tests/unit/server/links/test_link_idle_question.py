@@ -20,8 +20,8 @@ from balancer.server.links.link import Link
 from balancer.server.links.worker_socket import Target
 from balancer.wire import lane_messages, worker_messages
 from balancer.wire.worker_reply import UNKNOWN_WORK
+from tests.support.link_events import read_until
 from tests.support.waiting import PATIENCE_S
-from tests.unit.server.links.test_link import read_until
 
 WORKER = WorkerId("w-1", 1)
 NO_WORK = worker_messages.encode_idle_answer("")

@@ -10,8 +10,8 @@ from balancer.core.events import IdleAnswered, Reconfigured, SlotRemoved, SlotSp
 from balancer.core.pool_settings import PoolSettings, WorkerRange
 from balancer.server.reports.monitoring import Monitoring
 from tests.support.fakes.fake_cluster import pool, status, worker
-from tests.unit.cli.top.test_layout import NOW, model_of, shown
-from tests.unit.server.reports.test_lane_reports import FIRST, Watched
+from tests.support.top.screen import NOW, model_of, shown
+from tests.unit.server.reports.watched_core import FIRST, Watched
 
 STARTS_ON_DEMAND = worker("a-1", "starting", is_scaling=True)
 STOPS = worker("a-2", "stopping", is_scaling=True)

@@ -11,7 +11,7 @@ from balancer import AsyncClient, BadRequest, Cluster, HandlerError, task
 from balancer.worker.handler import load
 from balancer.worker.loading.descriptions import describe_handler
 from balancer.worker.loading.handler_import import UnknownHandler, routes_of
-from tests.unit.worker.test_handler import about
+from tests.unit.worker.request_info import about
 
 
 def passing(function):

@@ -10,7 +10,7 @@ from balancer.worker.logs.exception_text import (
     format_traceback,
 )
 from tests.support.handlers import worker_jobs as jobs
-from tests.unit.worker.test_handler import about
+from tests.unit.worker.request_info import about
 
 
 def test_an_error_is_its_type_and_its_message() -> None:

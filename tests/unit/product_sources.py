@@ -1,0 +1,34 @@
+"""The product's modules and their syntax trees, and what each process must not load."""
+
+import ast
+from functools import cache
+
+from tests.support.processes import PROJECT
+
+LOADS_NEITHER = {
+    "balancer.executor.executor": "balancer.executor.executor_thread",
+    "balancer.executor.executor_thread": "cloudpickle dataclasses pathlib msgpack zmq",
+    "balancer.embedded.cluster": "balancer.core.events",
+    "run_cluster": "zmq msgpack asyncio rich",
+    "balancer.launcher.launcher": "zmq msgpack asyncio",
+    "balancer.worker.__main__": "asyncio tomllib dataclasses inspect balancer.core opentelemetry",
+    "balancer.client.client": "opentelemetry",
+    "balancer.remote.supervisor.__main__": "zmq asyncio",
+    "balancer.server.__main__": "asyncio tomllib opentelemetry",
+    "balancer.web.dashboard.__main__": "starlette httptools prometheus_client",
+    "balancer.web.dashboard.web_server": "zmq msgpack tomllib workers",
+    "balancer.web.gateway.__main__": "starlette uvicorn httptools zmq msgpack",
+}
+"""What a process must be able to start without: it costs time, or must not be forked."""
+
+
+SOURCES = {
+    ".".join(path.relative_to(PROJECT).with_suffix("").parts).removesuffix(".__init__"): path
+    for pattern in ("run_cluster.py", "balancer/**/*.py", "workers/**/*.py")
+    for path in PROJECT.glob(pattern)
+}
+
+
+@cache
+def tree_of(module):
+    return ast.parse(SOURCES[module].read_text(encoding="utf-8"))
