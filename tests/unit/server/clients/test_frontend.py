@@ -284,7 +284,9 @@ def test_a_client_of_the_first_version_of_the_protocol_is_served(loop: Loop) -> 
         loop.frontend.flush()
         received = b""
         while b"still good" not in received:
-            received += raw.recv(1 << 16)
+            data = raw.recv(1 << 16)
+            assert data, "the balancer has closed the connection"
+            received += data
 
 
 class Reluctant:
@@ -343,7 +345,7 @@ def test_a_client_that_does_not_read_gets_an_answer_or_a_small_error_for_each_re
             assert msgpack.unpackb(other.recv_multipart()[-1])["body"] == "at once"
             loop.assert_idle()  # there is no room that it could wake up for
             while len(client.bodies) + len(client.errors) < len(sent):
-                client.read()
+                assert client.read(), "the balancer has closed the connection"
                 assert loop.turn() == []
             assert client.bodies == sent[: len(client.bodies)]
             assert 10 <= len(client.bodies) <= 30
@@ -378,7 +380,7 @@ def test_a_long_refusal_becomes_a_short_507_for_a_client_that_does_not_read(
             loop.frontend.refuse(Refuse(loop.arrival().request, Reason.EXHAUSTED, 100, tried))
             loop.frontend.flush()
             while not client.errors:
-                client.read()
+                assert client.read(), "the balancer has closed the connection"
                 assert loop.turn() == []
             (error,) = client.errors
             assert (error["status"], error["attempts"], error["may_have_run"]) == (507, 100, False)
@@ -398,13 +400,13 @@ def test_requests_of_a_client_with_too_many_unread_answers_wait_until_it_reads(
                 assert asked < 100, "it is heard without end"
             loop.assert_idle()  # what it sends does not wake us
             while len(client.bodies) < asked:
-                client.read()
+                assert client.read(), "the balancer has closed the connection"
                 for event in loop.turn():
                     assert isinstance(event, RequestArrived)
                     loop.frontend.answer(answer_to(event, "heard at last"))
                     loop.frontend.flush()
             while client.bodies[-1] != "heard at last":
-                client.read()
+                assert client.read(), "the balancer has closed the connection"
                 loop.turn()
 
 
@@ -437,7 +439,7 @@ def test_a_large_answer_goes_on_as_its_client_reads(tmp_path: Path) -> None:
         with closing(Reluctant(loop)) as client:
             client.ask_and_answer("x" * 900_000)
             while not client.bodies:
-                client.read()
+                assert client.read(), "the balancer has closed the connection"
                 assert loop.turn() == []
             assert client.bodies == ["x" * 900_000]
 
@@ -489,7 +491,9 @@ def test_a_client_that_reads_no_pongs_is_served_when_it_reads(tmp_path: Path) ->
         loop.frontend.flush()
         received = b""
         while b"served" not in received:
-            received += client.recv(1 << 20)
+            data = client.recv(1 << 20)
+            assert data, "the balancer has closed the connection"
+            received += data
             assert loop.turn() == []
 
 
