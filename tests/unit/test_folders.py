@@ -1,8 +1,9 @@
-"""The visible top level of the repository, and the size of the product's folders."""
+"""The top level of the repository, the size of the product's folders, and the shape of tests."""
 
 from collections import Counter
 
 from tests.support.checkout import files_of_a_clone
+from tests.support.processes import PROJECT
 
 TOP_LEVEL = {"README.md", "balancer", "pyproject.toml", "run_cluster.py", "tests", "workers"}
 FILES_MAX = 20
@@ -17,3 +18,15 @@ def test_no_folder_of_code_has_too_many_files():
     folders = (path.parent.as_posix() for path in files_of_a_clone() if path.parts[0] == "balancer")
     crowded = {folder for folder, count in Counter(folders).items() if count > FILES_MAX}
     assert crowded <= {"balancer/docs/guides"}
+
+
+def test_the_tests_have_five_rooms():
+    names = {path.parts[1] for path in files_of_a_clone() if path.parts[0] == "tests"}
+    rooms = {"unit", "system", "faults", "tools", "support"}
+    assert names == rooms | {"README.md", "conftest.py", "__init__.py"}
+
+
+def test_each_folder_of_unit_tests_is_a_folder_of_the_product():
+    paths = (path for path in files_of_a_clone() if path.parts[:2] == ("tests", "unit"))
+    folders = {"/".join(path.parts[2:-1]) for path in paths} - {"core/transcripts"}
+    assert [folder for folder in folders if not (PROJECT / "balancer" / folder).is_dir()] == []

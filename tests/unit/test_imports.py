@@ -1,12 +1,14 @@
 """The rules for imports: the layers in ``imports.toml``, and what a process may load."""
 
 import ast
+import re
 from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
 from importlinter.cli import lint_imports
 
+from tests.support.processes import PROJECT
 from tests.unit.product_sources import LOADS_NEITHER, SOURCES, tree_of
 
 ON_THE_PATH_OF_A_REQUEST = (
@@ -101,3 +103,71 @@ def test_no_module_uses_a_name_that_could_run_code_from_a_peer():
         nodes = ast.walk(tree_of(module))
         names = {getattr(node, "id", None) or getattr(node, "attr", None) for node in nodes}
         assert names & RUNS_WHAT_A_PEER_SENDS == set(), module
+
+
+# --- the imports of the tests ---------------------------------------------------------------------
+
+ALLOWED_IN_TESTS = {
+    # The simulation plays the planted bugs, and plants some of its own to compare their harm.
+    "tests.faults.mutants": ("tests.faults.simulation.", "tests.unit.core."),
+    "tests.faults.simulation": ("tests.faults.mutants.",),
+    # The quick tier plays a few seeds of the simulation.
+    "tests.unit.core": ("tests.faults.simulation.",),
+    "tests.unit.server.reports": ("tests.faults.simulation.",),
+    # The generated parts of the manual are compared with what their generator writes.
+    "tests.unit": ("tests.tools.manual.generate",),
+}
+"""For a folder of ``tests/``, the beginnings of the module names that it may import as an
+exception. The planted bugs that few seeds reach must be caught by the unit tests of the core."""
+
+
+def may_import(importer, module):
+    """Return whether a module of ``tests/`` may import another module of ``tests/``.
+
+    Each module may import from ``support/``, from its own folder and from the folders above it.
+    Outside ``unit/``, a folder such as ``faults/simulation/`` counts as one with all below it.
+    A test file and a ``conftest.py`` are never imported.
+    """
+    folder, (home, _, name) = importer.rpartition(".")[0], module.rpartition(".")
+    if module.startswith(ALLOWED_IN_TESTS.get(folder, ())):
+        return True
+    if name.startswith("test_") or name == "conftest":
+        return False
+    if module.startswith("tests.support.") or importer.startswith(f"{home}."):
+        return True
+    room_and_folder = importer.split(".")[1:3]
+    return room_and_folder[0] != "unit" and module.split(".")[1:3] == room_and_folder
+
+
+def test_tests_share_their_helpers_only_through_support():
+    files = {
+        ".".join(path.relative_to(PROJECT).with_suffix("").parts): path
+        for path in PROJECT.glob("tests/**/*.py")
+    }
+    # A pattern is several times as quick as parsing. It also finds a module that a string names.
+    pattern = re.compile(r"(?<![`\w])(tests(?:\.\w+)+)(?: import (\([^)]*|.*))?")
+    forbidden = [
+        (importer, module)
+        for importer, path in files.items()
+        if importer != __name__
+        for name, members in pattern.findall(path.read_text(encoding="utf-8"))
+        for module in (name, *(f"{name}.{member}" for member in re.findall(r"\w+", members)))
+        if module in files and module != importer and not may_import(importer, module)
+    ]
+    assert forbidden == [], "move the helper into tests/support/"
+
+
+@pytest.mark.parametrize(
+    ("importer", "module", "is_allowed"),
+    [
+        ("unit.core.pools.test_pool", "support.core.story", True),
+        ("unit.core.outcomes.test_streams", "unit.core.worker_replies", True),
+        ("faults.simulation.simulator", "faults.simulation.checks.checkers", True),
+        ("unit.core.pools.test_pool", "unit.core.outcomes.helper", False),
+        ("unit.core.pools.test_pool", "unit.core.pools.test_routes", False),
+        ("system.http.test_forms", "system.python.owner", False),
+        ("support.cluster", "system.python.owner", False),
+    ],
+)
+def test_the_rule_for_the_imports_of_tests(importer, module, is_allowed):
+    assert may_import(f"tests.{importer}", f"tests.{module}") == is_allowed
