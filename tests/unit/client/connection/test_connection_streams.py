@@ -12,7 +12,7 @@ from balancer.core.events import Reason
 from balancer.wire.encoding import decode_map
 from tests.support.fakes.fake_balancer import answered, refused
 from tests.support.waiting import NEVER_S, wait_until
-from tests.unit.client.connection.conftest import router
+from tests.unit.client.connection.plain_router import router
 
 
 class Scene:

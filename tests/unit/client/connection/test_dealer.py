@@ -18,7 +18,7 @@ from balancer.client.connection.dealer import PlainDealer
 from tests.support.fakes.fake_balancer import answered, balancing, held
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
-from tests.unit.client.connection.conftest import router
+from tests.unit.client.connection.plain_router import router
 
 BALANCER = """
 from tests.support.fakes.fake_balancer import FakeBalancer, silence
