@@ -1,4 +1,4 @@
-"""Every decision of the balancer, in pure code without a clock, a socket or a file.
+"""The core: every decision of the balancer, in pure code that uses no clock, socket or file.
 
-The law: the same events at the same times always give the same actions.
+The same events at the same times always give the same actions. Start with ``dispatcher.py``.
 """

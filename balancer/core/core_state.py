@@ -8,12 +8,13 @@ from balancer.core.timers import Timers
 
 
 class CoreState:
-    """The limits, pools, open requests, timers and actions of one core.
+    """The limits, pools, open requests, timers and pending actions of the core.
 
-    Each part of the core holds this object and reads from it when it needs a value. None keeps a
-    copy, so a reload assigns ``limits`` here and nowhere else. Only a running attempt keeps the
-    limits with which it began (``AttemptLimits``). A pool's ``limits`` and ``HedgeRules`` are
-    derived from these, and a reload derives them again.
+    Each part of the core has a reference to this object, and reads a value from it whenever it
+    needs the value. No part keeps a copy, so a reload of the configuration only has to assign
+    ``limits`` here. There are two exceptions. A running attempt keeps the limits with which it
+    began (``AttemptLimits``). And each pool has ``limits`` and ``HedgeRules`` that are derived from
+    the limits here, so a reload derives them again.
     """
 
     __slots__ = ("actions", "limits", "open_requests", "pools", "timers")
@@ -23,7 +24,9 @@ class CoreState:
         self.pools = pools
         pools.derive_limits(limits)
         self.open_requests: dict[RequestId, Request] = {}
-        """The requests that were accepted and have not ended. Only ``Requests`` changes this."""
+        """The requests that were accepted and have not ended. Only the class ``Requests`` adds and
+        removes them."""
         self.timers = Timers(self.open_requests)
         self.actions: list[Action] = []
-        """What the balancer must do, in order. The dispatcher takes them after each event."""
+        """What the balancer must do, in order. The parts of the core append their actions, and the
+        dispatcher hands the list to the main loop after each event."""

@@ -1,4 +1,9 @@
-"""The configurable limits of the balancer: timeouts, queue sizes, retries and batches."""
+"""The configurable limits of the balancer: timeouts, queue sizes, retries and batches.
+
+An *attempt* is one forwarding of a request to a worker. A *slot* is a worker's place in its pool. A
+worker is *in rotation* while it is idle, or busy with an attempt that has not timed out. An
+*ejected* worker is taken out of the rotation for a while, because it has failed repeatedly.
+"""
 
 from dataclasses import dataclass
 
@@ -8,69 +13,87 @@ class Limits:
     """The balancer's configurable timeouts, queue sizes and retry limits, with their defaults."""
 
     deadline_s: float = 30.0
-    """Total time of a request from arrival to answer, unless the client asks for another."""
+    """The total time of a request from its arrival to its answer, unless the client asks for
+    another time."""
     deadline_max_s: float = 300.0
-    """The longest total time that a client can ask for. A longer one is reduced to this."""
+    """The longest total time that a client can ask for. A longer time is reduced to this limit."""
     try_timeout_s: float = 10.0
-    """How long one worker may take before the request goes to another."""
+    """How long one attempt may take before the request goes to another worker."""
     overtime: bool = False
-    """Whether a worker that takes longer may finish, as long as the request's deadline lasts.
-    Another process takes its slot meanwhile. Does not apply to requests with their own
-    ``try_timeout_s``."""
+    """Whether a worker that exceeds ``try_timeout_s`` may still finish, until the request's
+    deadline. A new process takes the worker's slot meanwhile. A request that brings its own
+    ``try_timeout_s`` never has overtime."""
     keeps_slow_workers: bool = False
-    """Whether a worker with ``overtime`` keeps its slot for as long as a whole request may take,
-    even if no client waits for it any more. For web applications, which keep state in memory."""
+    """Whether a slow worker with ``overtime`` keeps its slot for as long as a whole request may
+    take, even if no client waits for its answer any more. This is meant for web applications, which
+    would lose the state in their memory if the process were replaced."""
     try_start_min_s: float = 0.001
-    """An attempt starts only if the request has at least this much time left."""
+    """An attempt starts only if the request has at least this much time left until its deadline."""
     queue_limit: int = 1024
+    """How many requests may wait for a worker, in all pools together."""
     queue_limit_bytes: int = 64 * 1024 * 1024
+    """The limit for the total size of the requests that wait for a worker."""
     queue_timeout_s: float | None = None
-    """The longest wait for a first worker. None: until the deadline."""
+    """How long a request may wait for its first attempt. None means until its deadline."""
     sticky_wait_s: float | None = 0.05
-    """How long a request with a key waits for the busy worker that the key prefers, although others
-    may be idle. None: as long as that worker is in rotation."""
+    """How long a request with a session key waits for the busy worker that the key prefers,
+    although other workers may be idle. None means for as long as the preferred worker is in
+    rotation."""
     stream_idle_s: float = 60.0
-    """How long a worker waits for the client of its stream to ask for the next chunk."""
+    """How long a worker that streams a result waits for the client to ask for the next chunk. After
+    that time the stream is ended."""
     client_limit: int = 1024
     """How many requests of one client may be open at the same time."""
     max_body_bytes: int = 16 * 1024 * 1024
+    """The size of the largest payload that is accepted."""
     retry_budget: float = 0.2
-    """Retries after a timeout or a second death, as a share of the first attempts in the window."""
+    """How many retries are allowed within ``retry_budget_window_s``, as a share of the first
+    attempts in that time. Only the retries after a timeout, or after a request has lost its second
+    worker, are counted."""
     retry_budget_window_s: int = 10
+    """Over how many recent seconds the retry budget counts first attempts and retries."""
     retry_budget_per_worker: int = 2
-    """Retries that each worker adds to the budget of a window, so that a quiet pool has some."""
+    """How many retries each worker adds to the retry budget. Without them, a cluster with few
+    requests could not retry at all."""
     strikes: int = 3
-    """How many workers one request may kill or hang before it is refused as poison."""
+    """How many workers one request may kill or hang before it is refused as ``poisoned``."""
     revive_grace_s: float | None = None
-    """How long a request waits for a worker to come back if no other is left to ask. None: until
-    the request's deadline for a worker that our launcher starts, otherwise UNSEEN_GRACE_S."""
+    """How long a request waits for a dead worker to come back, if no other worker is left to ask.
+    With None, the request waits until its deadline for a worker that our launcher starts, and
+    UNSEEN_GRACE_S for any other worker."""
     hang_kill_after_s: float = 2.0
-    """How long a worker may go on after its attempt has timed out. It is then killed, or with
-    ``overtime`` a new process is started beside it."""
+    """How long a worker may go on after its attempt has timed out. The worker is then killed. With
+    ``overtime``, a new process is started instead, and the slow worker may finish."""
     scale_down_after_s: float = 60.0
-    """How long a worker of a pool with a range is idle before it stops."""
+    """How long a worker must be idle before it is stopped, in a pool whose number of workers is a
+    range."""
     ejection_tries: int = 3
     """After this many invalid replies or timeouts in a row, a worker is ejected."""
     ejection_s: float | None = 5.0
-    """Duration of the first ejection. It doubles each time, until a good reply comes. None: off."""
+    """How long a worker's first ejection lasts. Each further ejection lasts twice as long, until
+    the worker gives a good reply. None turns ejection off."""
     ejection_max_s: float = 300.0
+    """The longest time that an ejection can last."""
     once_ids_limit: int = 65_536
-    """How many ids of requests marked ``once`` are remembered."""
+    """How many ids of at-most-once requests are remembered in order to refuse duplicates."""
     batch_max: int = 1
-    """How many requests a worker may get in one message. 1: each is sent alone."""
+    """How many requests a worker may get in one message. With 1, each request is sent alone."""
     batch_budget_s: float = 0.001
-    """How long a batch may take, estimated from the pool's recent requests. Workers that handle a
-    whole batch in one call have no such limit."""
+    """How long a worker may be expected to take for a batch, judging by the pool's recent requests.
+    This limits the size of a batch, except for handlers that take a whole batch in one call."""
     batch_wait_s: float = 0.0
-    """How long a request waits for others to share a batch, for workers that handle it in one
-    call."""
+    """How long a request waits for more requests to fill its batch. This applies only to handlers
+    that take a whole batch in one call."""
     hedge_after: float | str | None = None
-    """After how many seconds a slow request is sent to a second worker, too. HEDGE_P95: after the
-    time in which 95 % of the pool's recent requests were done. None: never."""
+    """After how many seconds a slow request is *hedged*: sent to a second worker while the first
+    goes on. HEDGE_P95 stands for the time in which 95 % of the pool's recent requests were done.
+    None turns hedging off."""
     tries_per_hedge: int = 50
-    """How many other attempts of the pool allow one such second one: at most 2 % more work."""
+    """How many ordinary attempts a pool must make for each hedge. With 50, hedging adds at most 2 %
+    to the attempts."""
     on_empty_next_pool: bool = False
-    """Whether an empty reply excludes the whole pool, as its other workers would say the same."""
+    """Whether a request skips the rest of a pool after one of its workers has replied with nothing.
+    That saves attempts where all workers of the pool would give the same reply."""
 
     def deadline(self, arrived_at: float, timeout_s: float | None) -> float:
         """Return the deadline of a request, from its arrival and the timeout that it asked for."""
@@ -92,10 +115,12 @@ class Limits:
 
     @property
     def grace_s(self) -> float:
-        """Return how long a request waits for a worker whose restart the balancer cannot
-        observe."""
+        """Return how long a request waits for a dead worker to come back, in the cases in which it
+        does not wait until its deadline (see ``revive_grace_s``)."""
         return UNSEEN_GRACE_S if self.revive_grace_s is None else self.revive_grace_s
 
 
 UNSEEN_GRACE_S = 1.0
+"""How long a request waits by default for a dead worker that our launcher does not start. The
+balancer cannot see whether anybody restarts such a worker."""
 HEDGE_P95 = "p95"

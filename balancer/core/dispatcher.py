@@ -4,12 +4,15 @@ Nothing else changes the core's state. The dispatcher passes each event to one p
 the table in its constructor says. The parts share one ``CoreState``, which collects their actions.
 Events that concern several parts, such as a reload or a drain, are handled at the end of this file.
 
-After each event, ``_serve_waiting_requests`` looks at the requests that wait:
+After each event, ``_serve_waiting_requests`` checks whether a waiting request can go on. Only the
+first step is needed for a plain failover:
 
-1. If a worker has come or gone, they are scheduled again.
-2. Suspects go whose turn has come (``suspects.py``).
-3. Pools with a range start workers for those that still wait (``scaling.py``).
-4. Pools with ``overflow`` send them to idle workers of their fallback pools meanwhile.
+1. If a worker has come or gone, all waiting requests are scheduled again.
+2. A *suspect* is a request that is held back because it may kill or hang workers. The suspects
+   whose turn has come are scheduled (``scheduling/suspects.py``).
+3. Pools with a *range*, whose number of workers follows the load, start workers for the requests
+   that still wait (``scaling.py``).
+4. Pools with ``overflow`` send their waiting requests to idle workers of their fallback pools.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -49,9 +52,10 @@ Handler = Callable[[Any, float], None]
 
 
 class Dispatcher:
-    """Turns events, such as a new request, into actions to perform before the next event.
+    """Turns each event, such as a new request, into the actions that the balancer must perform
+    before it passes on the next event.
 
-    This class is not thread-safe, and time must not run backwards.
+    This class is not thread-safe, and ``now`` must never decrease from one call to the next.
     """
 
     def __init__(
@@ -115,7 +119,8 @@ class Dispatcher:
             ev.DeadlinePassed: waits.on_deadline_passed,
             ev.QueueTimedOut: waits.on_queue_timed_out,
             ev.GraceEnded: waits.on_grace_ended,
-            ev.SuspectsDue: lambda event, now: None,  # ``_serve_waiting_requests`` serves them
+            # This timer needs no handler. It only makes ``_serve_waiting_requests`` run.
+            ev.SuspectsDue: lambda event, now: None,
             ev.StickyWaitEnded: waits.on_sticky_wait_ended,
             ev.BatchWaitEnded: self._on_batch_wait_ended,
             ev.RetryDue: later_attempts.on_retry_due,
@@ -128,7 +133,7 @@ class Dispatcher:
             ev.StreamKept: streams.on_kept,
             ev.StreamClosed: streams.on_closed,
             ev.StreamIdle: streams.on_idle,
-            # About workers with lanes.
+            # About workers with lanes, which run several requests at once.
             ev.WorkerBlocked: lane_faults.on_blocked,
             ev.WorkerUnblocked: lane_faults.on_unblocked,
             ev.CancelIgnored: lane_faults.on_cancel_ignored,
@@ -153,8 +158,9 @@ class Dispatcher:
     def expire(self, now: float) -> list[Action]:
         """Handle all timers that are due, and return the actions that follow from them.
 
-        The timers are handled one at a time, because each may cancel the next. Hundreds of workers
-        may time out together, so waiting requests are looked at only after the last of those.
+        The timers are handled one at a time, because the handler of one timer may cancel the next.
+        The attempts of hundreds of workers may time out together. The waiting requests are then
+        scheduled again only once, after the last of these timeouts.
         """
         timers = self._core.timers
         while (event := timers.pop_due(now)) is not None:
@@ -170,7 +176,9 @@ class Dispatcher:
         return self._core.timers.next()
 
     def _serve_waiting_requests(self, now: float) -> None:
-        """Look at the waiting requests. Begin again if that has changed which workers there are."""
+        """Let the waiting requests go on where that is possible, in the four steps that are listed
+        at the top of this file. A step may change which workers are available, which sets
+        ``must_reschedule``. The steps then begin again."""
         pools = self._core.pools
         while True:
             if pools.must_reschedule:
@@ -178,7 +186,8 @@ class Dispatcher:
                 self._scheduler.reschedule_all(now)
             if self._suspects.is_active and not pools.must_reschedule:
                 self._suspects.serve(now)
-            # Scaling comes first, or a pool without workers would leave all to its fallback pool.
+            # Scaling comes before overflow. Otherwise a pool that has shrunk to no workers would
+            # pass all its requests to its fallback pool, and never start a worker.
             if pools.have_range and not pools.must_reschedule:
                 self._scaling.follow(now)
             if pools.have_overflow and not pools.must_reschedule:
@@ -192,7 +201,7 @@ class Dispatcher:
 
     @property
     def pools(self) -> Pools:
-        """Return the pools and their workers, for reading only."""
+        """Return the pools and their workers. The caller must not change them."""
         return self._core.pools
 
     @property
@@ -200,7 +209,8 @@ class Dispatcher:
         return self._core.limits
 
     def ends_streams(self, worker_id: ev.WorkerId, now: float) -> bool:
-        """Return True if the streams of a worker with lanes end at their next chunk."""
+        """Return True if this process with lanes is to stop, and has waited long enough for its
+        streams. They are then ended at their next chunk."""
         worker = self._core.pools.find(worker_id)
         return bool(worker and worker.lanes and now >= worker.lanes.streams_end_at)
 
@@ -210,8 +220,12 @@ class Dispatcher:
 
     @property
     def has_no_idle_worker(self) -> bool:
-        """Return True if a new request could only be queued, so reading from clients can wait.
-        Return False during a shutdown or a streamed result, whose messages need no idle worker."""
+        """Return True if a new request could only be queued, so that the main loop may put off
+        reading from clients.
+
+        Return False during a shutdown, and while a stream waits for its client. A client's message
+        can then be handled without an idle worker.
+        """
         for pool in self._core.pools.order:
             if pool.idle:
                 return False
@@ -231,7 +245,7 @@ class Dispatcher:
         return len(self._requests)
 
     def requests(self) -> list[Request]:
-        """Return the open requests, for reading only."""
+        """Return the open requests. The caller must not change them."""
         return self._requests.all()
 
     @property
@@ -239,7 +253,8 @@ class Dispatcher:
         return self._requests.queue
 
     def retry_budget(self, now: float) -> tuple[int, float]:
-        """Return how many retries were made lately, and how many are allowed."""
+        """Return how many retries were made in the window of the retry budget, and how many the
+        budget allows."""
         return self._requests.budget.balance(now, len(self._core.pools))
 
     # --- requests and their clients -----------------------------------------------------------
@@ -285,7 +300,8 @@ class Dispatcher:
         self._workers.on_slot_spare(event.slot, pools.named(event.pool), state, now)
 
     def _on_reconfigured(self, event: ev.Reconfigured, now: float) -> None:
-        """Use new limits and pools from now on. Open requests keep their timers."""
+        """Apply the limits and pools of a reloaded configuration. The deadlines and timers of open
+        requests stay as they are."""
         self._core.limits = event.limits
         self._core.pools.arrange(event.pools, event.settings)
         self._core.pools.derive_limits(event.limits)

@@ -1,4 +1,16 @@
-"""The inputs (events) and the outputs (actions) of the balancer's decision logic."""
+"""The inputs (events) and the outputs (actions) of the balancer's decision logic.
+
+These terms are used below:
+
+- An *attempt* is one forwarding of a request to a worker.
+- A *slot* is a worker's place in its pool. One process after another fills the slot.
+- A *lane* is the place for one request in a worker process that runs several requests at once
+  (``--concurrency``).
+- A *stream* is a result that a worker sends in *chunks*, each when the client asks for it.
+- A pool with a *range* starts and stops workers as the load requires. A slot of such a pool is
+  *spare* while it has no worker.
+- A run *unwinds* if its ``finally`` and ``with`` blocks are run before its process is killed.
+"""
 
 from collections.abc import Mapping
 from dataclasses import field
@@ -16,27 +28,32 @@ StreamId = bytes | str
 
 
 class WorkerId(NamedTuple):
-    """Identifies a worker process: the worker's name (slot), and a number that restarts raise."""
+    """Identifies a worker process, or one of its lanes."""
 
     slot: str
+    """The name of the worker. It stays the same when the process is replaced."""
     incarnation: int
+    """The number of the process in its slot. Each new process has a higher number."""
     lane: int = 0
-    """From 1, one of the lanes of a worker with ``--concurrency``. 0 is the process itself."""
+    """The number of the lane, counted from 1. With 0, the id stands for the process itself."""
 
 
 class Outcome(StrEnum):
     """The kind of a worker's reply: an answer, declined, invalid, expired and so on."""
 
     ANSWER = "answer"
+    """The reply is for the client. It has a result, or an error of the handler."""
     EMPTY = "empty"
-    """The handler declined the request, which is for another handler."""
+    """The handler has declined the request, so that another worker is asked."""
     NOTHING = "nothing"
-    """The handler returned None, but returns values for other requests. It declined, too."""
+    """The handler has returned None, although it returns values for other requests. This also
+    counts as declining the request."""
     DONE = "done"
-    """The handler never returns a value, and has done its work."""
+    """The handler has run the request, and is a function that never returns a value."""
     GARBLED = "garbled"
+    """The reply is invalid."""
     EXPIRED = "expired"
-    """The worker refused: the attempt's time was over before the handler was called."""
+    """The worker has not called its handler, because the time of the attempt was already over."""
     RETRY = "retry"
     """The handler could not do its work now, and asks for another attempt later."""
 
@@ -45,26 +62,27 @@ class Batching(StrEnum):
     """How a worker handles several requests in one message."""
 
     NONE = "none"
-    """It does not support that."""
+    """The worker takes only one request in each message."""
     EACH = "each"
-    """It calls its handler once for each request, in their order."""
+    """The worker calls its handler once for each request, in their order."""
     WHOLE = "whole"
-    """It calls its handler once for all requests."""
+    """The worker calls its handler once with all requests."""
 
 
 class Sticky(StrEnum):
     """Whether a request with a session key was answered by that key's usual worker."""
 
     HIT = "hit"
-    """The key's home: the first of all workers of the pool in the key's own order."""
+    """The answer came from the worker that the key prefers to all others of the pool."""
     MOVED = "moved"
-    """Another one."""
+    """The answer came from another worker."""
 
 
 class AttemptFailure(StrEnum):
     """Why an attempt failed. Clients get these words in ``tried``."""
 
     UNDELIVERED = "undelivered"
+    """The worker has certainly not begun the request."""
     EMPTY = "empty"
     GARBLED = "garbled"
     TIMEOUT = "timeout"
@@ -72,7 +90,7 @@ class AttemptFailure(StrEnum):
     RETRY = "retry"
     """The handler has asked for a later attempt."""
     HEDGED = "hedged"
-    """Not a failure: the worker was slow, so another one got the request, too."""
+    """The attempt has not failed, but was so slow that a second worker got the request, too."""
 
 
 class Reason(StrEnum):
@@ -123,6 +141,7 @@ class WorkerReply:
     outcome: Outcome
     status: int = 200
     value: bytes | memoryview = b""
+    """The handler's result, encoded with msgpack. The core passes it on without reading it."""
     error: str = ""
 
 
@@ -131,7 +150,7 @@ class RetryLater(WorkerReply):
     """The reply of a worker whose handler asks for a later attempt."""
 
     delay_s: float = 0.0
-    """When to ask again. 0: the core decides."""
+    """How long to wait before the next attempt. With 0, the core chooses the delay."""
 
 
 @record
@@ -148,43 +167,55 @@ class FailedAttempt:
 
 @record
 class RequestArrived:
+    """Event: a client has sent a request. The core gets its options, but not its payload."""
+
     request: RequestId
     client: ClientId
     size_bytes: int = 0
     timeout_s: float | None = None
+    """The total time that the client allows, or None for the cluster's ``deadline``."""
     try_timeout_s: float | None = None
+    """The time that the client allows for each attempt, or None for the pool's ``try_timeout``."""
     once: bool = False
+    """True if the request must never run twice."""
     priority: int = 1
+    """0 is high, 1 is normal, and 2 is low."""
     id: bytes | str | None = None
-    """The client's own id for it. A repeated request that is marked ``once`` is recognized by
-    it."""
+    """The id that the client has given to the request. If a request that is marked ``once`` is sent
+    again, the balancer recognizes the duplicate by this id."""
     route: str | None = None
-    """Decides which pools serve the request, if pools have routes."""
+    """The name by which the client selects a handler. It decides which pools serve the request, if
+    the pools have routes."""
     sender: bytes = b""
-    """Tells apart what takes turns within one connection: the clients behind a proxy, and each
-    ``map``."""
+    """Tells apart the sources of requests that share one connection: the clients behind a proxy, or
+    several calls of ``map``. In the queue, these senders take turns."""
     key: str | None = None
-    """Requests with the same key go to the same worker, if possible."""
+    """The session key. Requests with the same key go to the same worker, if possible."""
     exclusive: bool = False
     """True if the request may run again, but only after its earlier run has ended."""
     outer: int | None = None
-    """For an *inner call*: the request of this balancer whose handler has sent it."""
+    """If the request was sent by a handler in one of this balancer's own workers: the number of the
+    request that this handler is running. Such a request is an *inner call*."""
     stream: StreamId | None = None
-    """Set if the client takes the result in chunks, should the handler yield them."""
+    """The client's id for the stream, if the client accepts a result in chunks. Whether the result
+    really is a stream depends on the handler."""
     is_item: bool = False
-    """True for one of many jobs, as of a ``map``. Its timeout begins when its work begins."""
+    """True if the request is an *item*: one of many jobs that a client submits, as with ``map``.
+    The timeout of an item begins when a worker starts on it, and not when it arrives."""
 
 
 @record
 class RequestsArrived:
-    """Several requests arrived together. They are handled in order, but some may share a batch."""
+    """Event: several requests have arrived together. They are handled in order, and some of them
+    may be sent to a worker as one batch."""
 
     arrivals: tuple[RequestArrived, ...]
 
 
 @record
 class RequestUnreadable:
-    """A message with an invalid envelope or header arrived. The client gets an error reply."""
+    """Event: a message with an invalid envelope or header has arrived. The client gets an error
+    reply."""
 
     request: RequestId
     client: ClientId
@@ -193,57 +224,64 @@ class RequestUnreadable:
 
 @record
 class OnceIdsRestored:
-    """Event: the ids of at-most-once requests that may have run before the balancer restarted,
-    oldest first. It must come before the first request."""
+    """Event: these are the ids of the at-most-once requests that may have run before the balancer
+    restarted, oldest first. The event must come before the first request."""
 
     ids: tuple[bytes | str, ...]
 
 
 @record
 class RequestCancelled:
-    """A client has cancelled its request."""
+    """Event: a client has cancelled its request."""
 
     request: RequestId
     stops_work: bool = True
-    """False if a worker that has begun may finish, as after a client's disconnect."""
+    """True if a worker that runs the request is to be stopped. False if that worker may finish, as
+    it does when a client disconnects."""
 
 
 @record
 class RequestsRecalled:
-    """A client wants back its requests that wait and have not run, to send them elsewhere."""
+    """Event: a client asks the balancer to give back its requests that are waiting and have not
+    run, so that the client can send them elsewhere."""
 
     client: ClientId
 
 
 @record
 class ClientGone:
+    """Event: a client has disconnected."""
+
     client: ClientId
 
 
 @record
 class ChunkAsked:
-    """A client asks for the next chunk of its stream. This is a request of its own, which only the
-    worker of the stream can answer."""
+    """Event: a client asks for the next chunk of its stream. This is a request of its own, which
+    only the worker of the stream can answer."""
 
     arrival: RequestArrived
     stream: StreamId
     may_be_silent: bool = False
-    """True if the chunk may take until the deadline, as long as the worker's event loop runs."""
+    """True if the stream may rightly send nothing for a long time, because it waits for events. The
+    chunk may then take until the deadline, as long as the worker's event loop runs."""
 
 
 @record
 class StreamClosed:
-    """A client needs no further chunk of its stream."""
+    """Event: a client needs no further chunk of its stream."""
 
     client: ClientId
     stream: StreamId
     is_delivered: bool = False
-    """True if the client has the whole response, so the reports show the stream as answered."""
+    """True if the client has received the whole response. The reports then show the stream as
+    answered, and not as cancelled."""
 
 
 @record
 class StreamKept:
-    """A client is still busy with the last chunk of its stream, and will ask for more."""
+    """Event: a client is still busy with the latest chunk of its stream, and will ask for more. The
+    stream must not be ended as idle."""
 
     client: ClientId
     stream: StreamId
@@ -251,44 +289,47 @@ class StreamKept:
 
 @record
 class SlotAdded:
-    """Event: a pool has a new place (slot) for a worker, with or without a process yet."""
+    """Event: a pool has a new slot, whose process may not have started yet."""
 
     slot: str
     pool: str
     is_ours: bool = True
-    """True if our launcher can kill the worker, and restarts it after that."""
+    """True if our launcher starts the worker, and so can kill and restart it."""
 
 
 @record
 class SlotRemoved:
-    """Event: a worker's place in its pool was removed at once, so its running attempts fail."""
+    """Event: a slot was removed without waiting for its worker, whose running attempts fail."""
 
     slot: str
 
 
 @record
 class SlotRetired:
-    """Event: a pool needs this worker no more. It finishes its requests and gets no new ones."""
+    """Event: a pool does not need this slot any more. Its worker finishes the requests that it has,
+    and gets no new ones."""
 
     slot: str
 
 
 @record
 class SlotVacated:
-    """Event: this process finishes its requests and gets no new ones. Its slot stays, and gets the
-    next process after this one has ended."""
+    """Event: this process is to finish the requests that it has, and gets no new ones. Its slot
+    stays in the pool, and gets a new process only after this process has ended."""
 
     worker: WorkerId
 
 
 @record
 class SlotSpare:
-    """Event: a slot of a pool with a range has no worker, and gets one when the core asks."""
+    """Event: a slot of a pool with a range has no worker. The launcher starts a worker there when
+    the core asks for one with ``StartWorker``."""
 
     slot: str
     pool: str
     is_free: bool = True
-    """False while its last process still exits."""
+    """False while the slot's last process is still exiting, so that no new process can start
+    yet."""
 
 
 @record
@@ -297,32 +338,38 @@ class IdleAnswered:
 
     worker: WorkerId
     background_work: str = ""
-    """A text for the log that names a task or a thread. Empty if the worker has none."""
+    """The name of a task or thread that still runs in the worker, as a text for the log. It is
+    empty if the worker has no background work."""
 
 
 @record
 class Reconfigured:
-    """The configuration was reloaded: these are the new limits, and the pools in their order."""
+    """Event: the configuration was reloaded. These are the new limits, and the names of the pools
+    in the order in which they are asked."""
 
     limits: Limits
     pools: tuple[str, ...]
     settings: Mapping[str, PoolSettings] = field(default_factory=dict)
-    """The settings of pools. Pools that are not named here have the defaults."""
+    """The settings of each pool, by its name. A pool that is missing here has the defaults."""
 
 
 @record
 class WorkerConnected:
-    """A new worker process is alive, but gets no requests until it has answered a first ping."""
+    """Event: a new worker process is alive. It gets no requests until it has answered a first
+    ping."""
 
     worker: WorkerId
     beside_older: bool = False
-    """True if the older process lives on until this one is ready. Otherwise it is dead."""
+    """True if the slot's older process goes on working until the new process is ready. False if the
+    older process is dead."""
     host: str = field(default="", compare=False)
-    """The machine of a worker that is reached over the network."""
+    """The worker's machine, if the worker is reached over the network. Otherwise empty."""
     has_supervisor: bool = False
-    """True for a worker with a key. Its own supervisor kills it when ``remaining_s`` is over."""
+    """True for a remote worker that was started with a key for encryption. Such a worker has a
+    supervisor process of its own, which kills it when ``Forward.remaining_s`` is over."""
     takes_kill_orders: bool = False
-    """True if that supervisor also carries out a ``Kill``. An older one does not."""
+    """True if the worker's supervisor also carries out a ``Kill`` action. Supervisors of older
+    versions do not."""
 
 
 @record
@@ -332,11 +379,13 @@ class WorkerReady:
     worker: WorkerId
     batching: Batching = Batching.NONE
     task_timeouts_s: Mapping[str, float] | None = None
-    """The ``try_timeout`` of its tasks by method. The name is empty for a plain function."""
+    """The ``@task(try_timeout=…)`` of the worker's functions, by method name. If the handler is a
+    plain function, its name here is the empty string."""
     lanes: int = 1
-    """How many requests it takes at once."""
+    """How many requests the worker takes at once."""
     task_retries: Mapping[str, int] | None = None
-    """The ``retries`` of its tasks, by the same names. The worker itself enforces them."""
+    """The ``@task(retries=…)`` of the worker's functions, by method name. The workers enforce this
+    limit themselves. The core needs it only to tell whether a run is a request's last."""
 
 
 @record
@@ -345,15 +394,18 @@ class WorkerLost:
 
     worker: WorkerId
     cause: str = ""
-    """A text for the log. The core does not read it."""
+    """Why the worker was lost, as a text for the log. The core does not read it."""
     undelivered: bool = False
-    """True if the worker's current attempt certainly never reached it."""
+    """True if the request that was last sent to the worker has certainly not reached it."""
     is_silent: bool = False
-    """True if its host has stopped answering. That is no evidence against its request."""
+    """True if the worker's whole host has stopped answering. The request that the worker was
+    running is then not blamed for the loss."""
     undelivered_lanes: tuple[int, ...] = ()
-    """The same as ``undelivered``, for a worker with lanes."""
+    """For a worker with lanes: the numbers of the lanes whose requests have certainly not reached
+    the worker."""
     is_over_memory: bool = False
-    """True if it was killed for its memory. That is a death like any other, which errors name."""
+    """True if the worker was killed for exceeding its memory limit. This is handled like any other
+    death, but an error for the client mentions the limit."""
 
 
 @record
@@ -375,17 +427,21 @@ class WorkerUnblocked:
 
 @record
 class WorkerClosing:
-    """Event: a worker with lanes takes no further request, and ends after those that it has."""
+    """Event: a worker with lanes takes no further request, and will exit when it has finished its
+    running requests."""
 
     worker: WorkerId
 
 
 @record
 class ReplyArrived:
+    """Event: a worker has replied to its request."""
+
     worker: WorkerId
     reply: WorkerReply
     took_s: float | None = None
-    """How long the work took, as the worker measured it, if it was asked to."""
+    """How long the work took by the worker's own measurement, if ``Forward.wants_time`` asked for
+    it."""
 
 
 @record
@@ -396,23 +452,25 @@ class ChunkArrived:
     worker: WorkerId
     reply: WorkerReply
     is_progress: bool = False
-    """True if a lane has sent more of a response whose length is known."""
+    """True if the chunk comes from a lane, and brings more bytes of an HTTP response whose total
+    length is known. Such a stream is approaching its end."""
 
 
 @record
 class BatchReplied:
-    """The worker's replies to its batch, one for each request and in their order."""
+    """Event: a worker has replied to its batch, with one reply for each request, in their order."""
 
     worker: WorkerId
     replies: tuple[WorkerReply, ...]
     took_s: float | None = None
-    """How long the work took, as the worker measured it, without the way there and back."""
+    """How long the work took by the worker's own measurement, which leaves out the time that the
+    messages were on their way."""
 
 
 @record
 class DrainStarted:
-    """The cluster begins to stop. It takes no new requests, and refuses those that are still open
-    after ``timeout_s``."""
+    """Event: the cluster begins to stop. The balancer takes no new requests, and refuses the
+    requests that are still open after ``timeout_s``."""
 
     timeout_s: float
 
@@ -422,17 +480,21 @@ class DrainStarted:
 
 @record
 class DeadlinePassed:
+    """Timer: the total time of a request is over."""
+
     request: RequestId
 
 
 @record
 class QueueTimedOut:
+    """Timer: a request has waited ``queue_timeout`` for its first attempt."""
+
     request: RequestId
 
 
 @record
 class RetryDue:
-    """Timer: the delay is over after which a handler asked to get the request again."""
+    """Timer: a handler has asked for a later attempt of this request, and the delay is over."""
 
     request: RequestId
 
@@ -453,35 +515,43 @@ class StickyWaitEnded:
 
 @record
 class AttemptTimedOut:
-    """Timer: an instant of the attempt that a worker now runs may have come."""
+    """Timer: the attempt that this worker runs may have reached one of its time limits
+    (``time_limits.py``). The timer is reused from one attempt to the next, so it can fire early."""
 
     worker: WorkerId
 
 
 @record
 class HangConfirmed:
-    """Timer: a new worker, or one whose event loop is blocked, has still not answered."""
+    """Timer: a new worker, or a worker whose event loop is blocked, has still not answered."""
 
     worker: WorkerId
 
 
 @record
 class CancelIgnored:
-    """Timer: a lane has not replied to its ``Cancel``."""
+    """Timer: a lane was told to cancel its request, and has not replied in time."""
 
     worker: WorkerId
     is_unneeded: bool
+    """The ``is_unneeded`` of the ``Cancel``, which is passed on if the process has to be killed."""
     streams_end_at: float
-    """Streams may never end, so they keep the process alive only until then."""
+    """The process is killed only when the requests in its other lanes have ended. A stream may
+    never end, so streams put off the kill only until this time."""
 
 
 @record
 class SuspectsDue:
-    """Timer: a suspect has let others go first for long enough, or they have waited for it."""
+    """Timer: check the *suspects*, which are requests that are held back because they may kill or
+    hang workers. Either a suspect has let other requests go first for long enough, or other
+    requests need the process that was reserved for suspects."""
 
 
 @record
 class EjectionEnded:
+    """Timer: a worker that got no requests for a while, because of its failures, may get requests
+    again."""
+
     worker: WorkerId
     after_errors: bool = False
 
@@ -524,7 +594,7 @@ class IdleUnanswered:
 
 @record
 class DrainTimedOut:
-    pass
+    """Timer: the cluster is stopping, and the time for finishing its open requests is over."""
 
 
 TimerEvent = (
@@ -545,6 +615,7 @@ TimerEvent = (
     | IdleUnanswered
     | DrainTimedOut
 )
+"""The events that come from the core's own timers, and not from outside."""
 Event = (
     RequestArrived
     | RequestsArrived
@@ -577,33 +648,36 @@ Event = (
 )
 
 
-# --- actions: what to do, in this order --------------------------------------------------------
+# --- actions: what the balancer must do -----------------------------------------------------------
 
 
 @record
 class Forward:
-    """Send the request to the worker. If that is impossible, report
-    WorkerLost(undelivered=True)."""
+    """Action: send the request to the worker. If the request cannot be sent, the caller reports
+    ``WorkerLost(undelivered=True)`` to the core."""
 
     worker: WorkerId
     request: RequestId
     attempt: int
+    """The number of this attempt, counted from 1 for each request."""
     remaining_s: float
-    """The time until the worker is given up."""
+    """How much time the worker is told that it has for the request."""
     expires_at: float
-    """The worker must not begin after this instant."""
+    """The worker must not begin the request after this instant."""
     wants_time: bool = False
-    """True if the worker is to measure how long the work takes, without the way there and back."""
+    """True if the worker is to measure how long the work takes, and report that with its reply."""
     declined: int = 0
-    """How many earlier attempts did no work, so that the worker need not count them as runs."""
+    """How many earlier attempts of the request did no work, for example because a worker declined
+    it. The worker does not count these attempts against ``@task(retries=…)``."""
     is_until_deadline: bool = field(default=False, compare=False)
-    """True if the request is over after ``remaining_s``. A remote supervisor that ends the run then
-    lets it unwind."""
+    """True if ``remaining_s`` ends at the request's deadline, so that no further attempt can
+    follow. If the supervisor of a remote worker ends the run at that time, it lets the run
+    unwind."""
 
 
 @record
 class ForwardBatch:
-    """Send these requests, two or more, to their worker in one message and in this order."""
+    """Action: send two or more requests to the worker in one message, in this order."""
 
     worker: WorkerId
     forwards: tuple[Forward, ...]
@@ -611,8 +685,8 @@ class ForwardBatch:
 
 @record
 class Hedge:
-    """Send the request to another worker, too, because its first one is slow. The first answer
-    counts."""
+    """Action: send the request to a second worker, because its first worker is slow. Both workers
+    go on, and the first answer counts."""
 
     forward: Forward
     slow_worker: WorkerId
@@ -623,19 +697,21 @@ class Hedge:
 
 @record
 class Continue:
-    """Ask the worker of a stream for its next chunk. If that is impossible, report WorkerLost."""
+    """Action: ask the worker of a stream for its next chunk. If the worker cannot be reached, the
+    caller reports ``WorkerLost``."""
 
     forward: Forward
 
 
 @record
 class CloseStream:
-    """Have the worker end its stream and reply with END_STATUS. If that is impossible, report
-    WorkerLost."""
+    """Action: have the worker end its stream and reply with END_STATUS. If the worker cannot be
+    reached, the caller reports ``WorkerLost``."""
 
     worker: WorkerId
     remaining_s: float | None = None
-    """The time until the worker is given up. None: its supervisor has a fixed limit."""
+    """How much time the worker has for ending the stream. With None, the supervisor of a remote
+    worker applies a fixed limit."""
 
 
 @record
@@ -646,38 +722,43 @@ class Answer:
     worker: WorkerId
     reply: WorkerReply
     attempts: int
+    """How many attempts the request has had, the successful one included."""
     tried: tuple[FailedAttempt, ...]
+    """The request's attempts that brought no answer."""
     arrived_at: float = field(default=0.0, compare=False)
-    """For observers: when the request arrived."""
+    """When the request arrived. Only logs, metrics and other reports use this."""
     started_at: float = field(default=0.0, compare=False)
-    """For observers: when the worker got the request."""
+    """When the answering worker got the request. Only reports use this."""
     sticky: Sticky | None = None
-    """Set if the request has a key."""
+    """Whether the usual worker of the request's session key has answered. None without a key."""
     route: str | None = field(default=None, compare=False)
-    """For observers: the route of the request."""
+    """The route of the request. Only reports use this."""
 
 
 @record
 class Refuse:
-    """Tell the client that it gets no answer, and why. The request is over."""
+    """Action: tell the client that it gets no answer, and why. This ends the request."""
 
     request: RequestId
     reason: Reason
     attempts: int = 0
     tried: tuple[FailedAttempt, ...] = ()
     may_have_run: bool = False
+    """False if it is certain that no handler has done the request's work."""
     retry_after_s: float | None = None
+    """An estimate of how long the client should wait before it sends the request again."""
     detail: str = ""
-    """A hint for people. Nothing depends on its words."""
+    """An explanation for people, which is added to the error. No program depends on its words."""
     arrived_at: float = field(default=0.0, compare=False)
     is_overload: bool = False
-    """True if the request was shed because its pool is behind. The reason is QUEUE_FULL."""
+    """True if the request was refused because its pool is overloaded and the request has waited too
+    long. The reason is then QUEUE_FULL, although the queue may have room."""
 
 
 @record
 class Forget:
-    """Delete what is stored for the request. Its client has disconnected or cancelled it, so no
-    reply is sent."""
+    """Action: delete what is stored for the request, and send no reply. The client has
+    disconnected, or has cancelled the request."""
 
     request: RequestId
     arrived_at: float = field(default=0.0, compare=False)
@@ -689,40 +770,44 @@ class Forget:
 class Kill:
     """Action: kill a worker that hangs in a request or in its first ping, and log its stack.
 
-    The core treats the worker as dead from now on. Otherwise a late reply could free it, and it
-    would be killed with its next request.
+    The core treats the worker as dead from now on. Otherwise a late reply could make the worker
+    idle before the kill takes effect, and the kill would hit the worker's next request.
     """
 
     worker: WorkerId
     requests: tuple[RequestId, ...]
     is_unneeded: bool = False
-    """True if the worker need not hang, but no client waits for this request any more: it was
-    cancelled, or others took as long."""
+    """True if the worker is killed only because no client waits for its run any more, so that the
+    log does not report a hang. Either the request was cancelled, or the run has taken no longer
+    than other jobs that the pool has answered."""
     task_timeout_s: float | None = None
-    """Set if the worker has exceeded this ``try_timeout`` of its task."""
+    """The ``@task(try_timeout=…)`` of the function, if the worker is killed for exceeding it."""
     is_blocked: bool = False
     """True for a worker with lanes whose event loop is blocked."""
     may_unwind: bool = False
-    """True if the handler may run its ``finally`` blocks first (``outcomes/unwinding.py``)."""
+    """True if the handler may run its ``finally`` blocks before the process is killed
+    (``outcomes/unwinding.py``)."""
 
 
 @record
 class Cancel:
-    """Action: cancel the request in a lane, where a worker without lanes would be killed. The lane
-    is taken until the worker replies in it, and that reply is dropped."""
+    """Action: cancel the request in a lane. This takes the place of ``Kill``, which would also end
+    the requests in the other lanes. The lane stays occupied until the worker replies in it, and
+    that reply is dropped. The fields that ``Kill`` has, too, mean the same here."""
 
     worker: WorkerId
     requests: tuple[RequestId, ...]
     is_unneeded: bool = False
     task_timeout_s: float | None = None
     is_blocked: bool = False
-    """True if the event loop is blocked, so that the request need not be slow by itself."""
+    """True if the worker's event loop is blocked. The request may then be late through the fault of
+    another request."""
 
 
 @record
 class Replace:
     """Action: start a replacement for a worker that has been busy for too long. The slow worker may
-    finish its request, but gets no more once the replacement is ready."""
+    finish its request, but gets no further requests once the replacement is ready."""
 
     worker: WorkerId
     requests: tuple[RequestId, ...]
@@ -730,19 +815,21 @@ class Replace:
 
 @record
 class WorkerFailing:
-    """Action: replace a worker whose handler keeps failing where others succeed, or keeps hanging
-    in its lanes, if our launcher started it."""
+    """Action: report a worker whose handler keeps failing where other workers succeed, or keeps
+    hanging in its lanes. If our launcher started the worker, have it replaced."""
 
     worker: WorkerId
     errors: int
-    """How many in a row."""
+    """How many errors or hangs the worker has had in a row."""
     is_ours: bool
     is_repeat: bool = False
-    """True if the worker is such a replacement and has never succeeded. It is not replaced."""
+    """True if the worker is itself the replacement of a failing worker, and has never succeeded. It
+    is then not replaced again."""
     has_hung: bool = False
-    """True if the requests have hung, False if the handler has raised."""
+    """True if the worker's requests have hung, and False if its handler has raised errors."""
     will_be_killed: bool = False
-    """True if the remote supervisor of the worker gets a ``Kill`` once its requests have ended."""
+    """True if the worker is remote, and its supervisor will get a ``Kill`` once the worker's other
+    requests have ended. The supervisor then starts a new process."""
 
 
 @record
@@ -761,28 +848,30 @@ class StartWorker:
 
 @record
 class AskIdle:
-    """Action: ask an idle worker whether it has background work. It gets no request until
-    ``IdleAnswered``. If that is impossible, report WorkerLost."""
+    """Action: ask an idle worker whether it has background work, before it is stopped. The worker
+    gets no request until ``IdleAnswered`` comes. If the worker cannot be reached, the caller
+    reports ``WorkerLost``."""
 
     worker: WorkerId
 
 
 @record
 class StopWorker:
-    """Action: have the launcher make the slot of an idle worker spare. ``Released`` follows."""
+    """Action: have the launcher stop an idle worker of a pool with a range, so that its slot
+    becomes spare. The action ``Released`` follows for the same worker."""
 
     worker: WorkerId
 
 
 @record
 class Ejected:
-    """A notice for logs and metrics: the worker gets no requests for a time, after failures in a
-    row."""
+    """A notice for logs and metrics: a worker has failed several times in a row, and gets no
+    requests for ``duration_s``."""
 
     worker: WorkerId
     duration_s: float
     after_errors: bool = False
-    """True if the attempts ended with errors of the handler."""
+    """True if the failures were errors of the handler, and not invalid replies or timeouts."""
 
 
 @record
@@ -806,7 +895,8 @@ class AttemptFailed:
     is_overdue: bool = False
     """True if the attempt has timed out, but the worker continues and may still answer."""
     has_other_attempt: bool = False
-    """True if the request was hedged and the other worker still has it."""
+    """True if the request was sent to two workers at once (hedged), and the other worker still runs
+    it."""
 
 
 @record

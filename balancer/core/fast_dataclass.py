@@ -11,9 +11,10 @@ Record = TypeVar("Record")
 def record(cls: type[Record]) -> type[Record]:
     """Turn a class into a fast dataclass with slots, which only type checkers see as frozen.
 
-    At run time the class is not frozen: that would make each record three times as expensive, some
-    microseconds for each request. Comparison and repr are not generated for each class, because
-    that would delay the balancer's start by 20 ms.
+    At run time the class is not frozen, because a frozen record takes three times as long to
+    create, which adds some microseconds to each request. Comparison, hash and repr come from the
+    generic functions below. If ``dataclass`` generated their code for each class, the balancer
+    would start 20 ms later.
     """
     # Without a docstring, dataclass would inspect the signature to generate one.
     cls.__doc__ = cls.__doc__ or cls.__name__

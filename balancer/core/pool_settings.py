@@ -8,28 +8,30 @@ from typing import Any
 from balancer.core.default_limits import Limits
 
 NO_ROUTE = ""
-"""The pattern of a pool that also gets the requests without a route."""
+"""The route pattern with which a pool also serves the requests that name no route."""
 
 
 class Policy(StrEnum):
     """The rule by which a pool chooses among its idle workers."""
 
     RECENT = "recent"
-    """The one that has become idle last: its memory is in the caches."""
+    """Ask the worker that has become idle last, because its memory is still in the CPU's caches."""
     ROUND_ROBIN = "round_robin"
-    """The one that has been idle for the longest time, so all take turns."""
+    """Ask the worker that has been idle for the longest time, so that all workers take turns."""
     FASTEST = "fastest"
-    """The one with the shortest average time for a request."""
+    """Ask the worker with the shortest average time for a request."""
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerRange:
-    """The settings of a pool that has as many workers as it needs. Its slots are the upper
-    bound."""
+    """The settings of a pool that starts and stops workers as the load requires. The upper bound is
+    not stored here: it is the number of the pool's slots, which are its places for workers."""
 
     least: int
+    """The lower bound: the pool keeps this many workers even if they are idle."""
     concurrency: int = 1
-    """How many requests a new worker will take at once. The pool may have no worker to tell."""
+    """How many requests a new worker will take at once. A ready worker reports this number itself,
+    but a pool may have to decide how many workers to start while it has none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,24 +39,31 @@ class PoolSettings:
     """The settings that decide which requests a pool gets, and which worker it asks first."""
 
     routes: tuple[str, ...] = ()
-    """The patterns of the routes that the pool serves. Empty: requests without a route."""
+    """The patterns of the routes that the pool serves. A pool without patterns serves the requests
+    that name no route."""
     handler_name: str | None = None
-    """While no pool has patterns, a request whose route is another pool's ``handler_name`` skips
-    this pool. None: no request skips it."""
+    """The name of the pool's handler, which a request can give as its route as long as no pool has
+    ``routes``. A request that names another pool's handler skips this pool. With None, no request
+    skips this pool."""
     weight: int | None = None
-    """The pool's share of the requests that other pools with a weight could serve, too. None: the
-    pool is asked in its place."""
+    """The pool's share of the requests that several pools with weights could serve. A pool without
+    a weight gets no share, and is asked according to its position in the order of the pools."""
     policy: Policy = Policy.RECENT
     overflow: str | None = None
-    """The pool whose idle workers take requests while all workers of this one are busy."""
+    """The name of the fallback pool, whose idle workers take this pool's requests while all workers
+    of this pool are busy."""
     on_empty_next_pool: bool | None = None
-    """Whether an empty reply excludes the whole pool. None: as ``Limits`` says."""
+    """Whether a request skips the rest of this pool after one of its workers has replied with
+    nothing. With None, the cluster's value in ``Limits`` applies."""
     range: WorkerRange | None = None
-    """None if the number of workers is fixed."""
+    """The settings for starting and stopping workers on demand, or None if the number of workers is
+    fixed."""
     stops_first: bool = False
-    """True if no process starts beside a slow one."""
+    """True if a worker's process must have ended before its replacement starts. No new process then
+    starts while a slow worker finishes its request."""
     own_limits: tuple[tuple[str, Any], ...] = ()
-    """The fields of ``Limits`` that have another value in this pool, with that value."""
+    """The limits in which this pool differs from the cluster, as pairs of a field name of
+    ``Limits`` and its value."""
 
     def is_left_after_empty(self, limits: Limits) -> bool:
         """Return True if a request that one worker declines skips the rest of this pool."""
@@ -63,4 +72,4 @@ class PoolSettings:
 
 
 NO_SETTINGS: Mapping[str, PoolSettings] = {}
-"""For pools that all have the defaults."""
+"""The settings by pool name for a cluster in which every pool has the defaults."""

@@ -1,22 +1,23 @@
-"""Start and stop the workers of a pool with a range.
+"""Start and stop the workers of a pool with a *range*: a lower and an upper bound for its size.
 
-The rule: a request that waits for busy workers gets a new one, and a worker that has been idle for
-``scale_down_after`` stops.
+The rule: a new worker is started for a request that waits for busy workers, and a worker that has
+been idle for ``scale_down_after`` is stopped. The pool has a *slot* for each worker up to its upper
+bound. A slot without a worker is *spare*.
 
-Only the worker knows whether it has background work. So it is asked before it is stopped, and gets
-no request until it has answered.
+Only the worker knows whether it has background work. So the worker is asked before it is stopped,
+and gets no request until it has answered.
 
-- A range counts only the pool's own workers. Those at endpoints are never stopped, and one that is
-  down is not expected back.
-- No more workers start than requests wait for them. Hedging starts none.
-- With lanes, the workers up to the lower bound share the requests. Each further one gets what finds
-  those before it full.
-- The queue has extra room for what the missing workers would hold.
-- A slot is free when its last process has ended.
-- A worker that dies is restarted, and then stops if it is idle. One that cannot start is retried
-  for ``scale_down_after``.
-- A worker whose event loop is blocked cannot say whether it is idle. Without lanes, it is killed
-  only if a request waits for it after ``try_timeout``.
+- A range counts only the pool's *own* workers, which the cluster starts itself. A worker that
+  somebody else runs at an endpoint is never stopped, and is not expected back when it is down.
+- No more workers are started than requests wait for them. None is started to hedge a slow request.
+- If each worker takes several requests at once (it has *lanes*), the workers up to the lower bound
+  share the requests. Each further worker gets a request only if all workers before it are full.
+- The queue has extra room for the requests that the workers of the spare slots would run.
+- A spare slot can get a new worker only when its last process has ended.
+- A worker that dies is restarted, and is stopped later if it stays idle. If a worker cannot start,
+  the launcher keeps trying for ``scale_down_after``.
+- A worker whose event loop is blocked cannot say whether it is idle. If it has no lanes, it is
+  killed only if it has not answered after ``try_timeout``, and a request waits for it.
 """
 
 from collections.abc import Iterator
@@ -41,12 +42,13 @@ from balancer.core.scheduling.overflow import may_overflow
 from balancer.core.scheduling.own_process import OwnProcess
 
 ASK_AGAIN_MIN_S = 0.1
-"""A worker that had to stay is not asked sooner, however short ``scale_down_after`` is."""
+"""If an idle worker could not be stopped, at least this much time passes before it is asked again,
+however short ``scale_down_after`` is."""
 _COMING = {State.DOWN, State.CONNECTING}
 
 
 class Scaling:
-    """Keeps the number of workers of each pool within its range, and as the requests need it."""
+    """Starts and stops workers as the requests need them, within the range of each pool."""
 
     def __init__(
         self, core: CoreState, queue: Queue, workers: Workers, own_process: OwnProcess
@@ -57,7 +59,8 @@ class Scaling:
         self._own_process = own_process
 
     def follow(self, now: float) -> None:
-        """Start the workers that are needed after an event, and time those that may not be."""
+        """Start the workers that the pools need after an event. In each pool that is above its
+        lower bound, set the timer that looks for idle workers to stop."""
         for pool in self._core.pools.order:
             if pool.spares:
                 self._grow(pool)
@@ -67,8 +70,8 @@ class Scaling:
     # --- more workers -----------------------------------------------------------------------------
 
     def _grow(self, pool: Pool) -> None:
-        """Start workers until the pool has its lower bound, and each request that waits has a
-        place in a worker that is about to come."""
+        """Start workers until the pool has reached its lower bound, and the workers that are
+        starting have room for all waiting requests."""
         bounds = pool.settings.range
         is_too_small = bounds is None or pool.own < bounds.least
         if not (is_too_small or self._queue.places or self._own_process.without_process):
@@ -91,8 +94,8 @@ class Scaling:
                     return
 
     def _waiting_for(self, pool: Pool) -> Iterator[Request]:
-        """Yield the waiting requests that a new worker of this pool would take. Those that wait
-        for the worker of the same session key need only one."""
+        """Yield the waiting requests that a new worker of this pool would take. Of the requests
+        that have the same session key, and so wait for the same worker, yield only the first."""
         yield from self._own_process.without_process.get(pool, [])
         keys: set[bytes] = set()
         for request in self._queue.all_in(pool):
@@ -111,7 +114,8 @@ class Scaling:
                         yield request
 
     def _overflowing(self, full: Pool, pool: Pool) -> Iterator[Request]:
-        """Yield the requests that wait for ``full``, and that a worker of ``pool`` would take."""
+        """Yield the requests that wait for the busy pool ``full``, and that may go to ``pool``
+        because it is the fallback pool of ``full``."""
         if full.overflow is pool:
             for request in self._queue.all_in(full):
                 if may_overflow(request, pool) and not _has_idle_for(request, full):
@@ -130,13 +134,15 @@ class Scaling:
         pool.idle_timer = self._core.timers.set(due_at, IdleDue(pool.name))
 
     def reconfigure(self) -> None:
-        """Have the timers set again, because ``scale_down_after`` may have changed."""
+        """Cancel the idle timers after a reload, which may have changed ``scale_down_after``. They
+        are set again, with the new value, once the event has been handled."""
         for pool in self._core.pools.order:
             self._core.timers.cancel(pool.idle_timer)
             pool.idle_timer = None
 
     def on_idle_due(self, event: IdleDue, now: float) -> None:
-        """Ask the workers that have been idle long enough, the highest number first."""
+        """Ask the workers that have been idle for ``scale_down_after`` whether they can stop,
+        beginning with the highest slot number."""
         pool = self._core.pools.named(event.pool)
         pool.idle_timer = None
         for worker in sorted(_idle_workers(pool), key=_number_of, reverse=True):
@@ -167,8 +173,9 @@ class Scaling:
             self._workers.on_slot_spare(worker.slot, pool, Spare.STOPPING, now)
 
     def on_idle_unanswered(self, event: IdleUnanswered, now: float) -> None:
-        """Kill a worker that does not answer, but only if a request waits for it, and no other
-        worker starts. Background work may block its event loop for long."""
+        """Handle a worker that has not said whether it can stop. Background work may block its
+        event loop for a long time, so the worker normally gets more time. It is killed only if a
+        request waits for it, and no other worker of the pool is starting."""
         worker = self._core.pools.find(event.worker)
         if worker is None or worker.state is not State.ASKED:
             return
@@ -182,6 +189,7 @@ class Scaling:
         worker.timer = self._core.timers.set(due_at, IdleUnanswered(worker.id))
 
     def _keep(self, worker: Worker, now: float) -> None:
+        """Keep an idle worker for now, by starting its idle time again."""
         worker.idle_since = now + max(0.0, ASK_AGAIN_MIN_S - self._core.limits.scale_down_after_s)
 
     def _is_awaited(self, worker: Worker) -> bool:
@@ -210,13 +218,15 @@ def _has_idle_for(request: Request, pool: Pool) -> bool:
 
 
 def _has_surplus(pool: Pool) -> bool:
+    """Return True if more of the pool's own workers are idle or busy than its lower bound
+    requires."""
     bounds = pool.settings.range
     return bounds is not None and pool.own_serving > bounds.least
 
 
 def _idle_workers(pool: Pool) -> list[Worker]:
-    """Return the pool's own workers that have no request. One with lanes is in ``idle`` while it
-    has room."""
+    """Return the pool's own workers that run no request. ``pool.idle`` alone does not tell that,
+    because it includes each worker with lanes that has room for a further request."""
     return [worker for worker in pool.idle.values() if worker.is_ours and not worker.load]
 
 

@@ -1,14 +1,19 @@
-"""The three instants of an attempt. No other code computes them.
+"""Compute the three instants at which the balancer acts on an attempt that takes too long.
 
-- **Move on:** the request may go to another worker. That is after the *limit* of the attempt, which
-  is ``try_timeout`` unless the pool has lately answered a longer job.
-- **Replace:** a new process starts beside this one, if this one can take no other request. That is
-  ``hang_kill_after`` after the limit.
-- **End:** the task is cancelled, or the process is killed. That is at the same time, but with
-  ``overtime`` not before the client has stopped waiting.
+- **Move on:** the request may go to another worker. This happens at the *limit* of the attempt,
+  which is ``try_timeout``, or at the request's deadline if that comes first. With overtime, the
+  limit is longer if the pool has lately answered a job that took longer than ``try_timeout``.
+- **Replace:** a new process is started for the slow worker's place in the pool, if the slow worker
+  can take no other request. This happens ``hang_kill_after`` after the limit.
+- **End:** the process is killed. If the process runs several requests at once, each in a *lane*,
+  only the slow request is cancelled. Without overtime, this happens at the time of *replace*.
 
-The ``try_timeout`` of a task brings all three forward. ``outcomes/timeouts.py`` acts on them, and
-``docs/reference/time-limits.md`` has the table for all kinds of attempts.
+With *overtime*, a worker may finish its request after the limit, and its late answer counts. The
+*end* is then put off until the client has stopped waiting.
+
+A function's own ``@task(try_timeout=…)`` is an upper bound for all three instants. No other code
+computes the instants. ``outcomes/timeouts.py`` acts on them, and ``docs/reference/time-limits.md``
+has a table for all kinds of attempts.
 """
 
 from dataclasses import dataclass
@@ -17,28 +22,38 @@ from math import inf
 from balancer.core.default_limits import Limits
 
 LONG_FACTOR = 2
-"""An attempt may take this many times as long as the longest job that was answered."""
+"""With overtime, the limit of an attempt can grow to this many times the duration of the longest
+job that the pool has lately answered."""
 LONG_MEMORY_S = 3600.0
-"""How long it is remembered that a job took longer than ``try_timeout``."""
+"""How long a pool remembers that it has answered a job that took longer than ``try_timeout``."""
 
 
 @dataclass(slots=True)
 class AttemptLimits:
-    """What the settings and the request say about one attempt. A reload does not change them."""
+    """The settings and request options from which the instants of one attempt are computed. They
+    are fixed when the attempt starts, so a reload of the configuration does not affect the
+    attempt."""
 
     configured: Limits
+    """The limits of the worker's pool when the attempt started."""
     started_at: float
     deadline: float
+    """The instant at which the request's total time is over. For a batch, the latest deadline of
+    its requests."""
     timeout_s: float
-    """The whole time of the request."""
+    """The total time of the request, for all its waits and attempts together."""
     own_try_timeout_s: float | None = None
-    """Set if the call has asked for another ``try_timeout`` than the pool's."""
+    """The ``try_timeout`` that the client has given for this request, if it differs from the
+    pool's. Otherwise None."""
     task_timeout_s: float = inf
+    """The ``@task(try_timeout=…)`` of the function that runs the request, or infinity."""
     is_exclusive: bool = False
-    """True if no second worker may run the request beside this one."""
+    """True if two workers must never run the request at the same time."""
     is_next_chunk: bool = False
+    """True if the attempt continues or closes a streamed result, which only its worker can do."""
     may_be_silent: bool = False
-    """True for the next chunk of a stream that may wait for events, in a lane."""
+    """True if the attempt asks a lane for the next chunk of a stream that waits for events. Such a
+    stream may send nothing for a long time, although it does not hang."""
 
     @property
     def has_overtime(self) -> bool:
@@ -47,12 +62,14 @@ class AttemptLimits:
 
     @property
     def keeps_slow_worker(self) -> bool:
-        """Return True if the worker has as long as a whole request, even if its client leaves."""
+        """Return True if the worker is neither replaced nor killed for as long as a whole request
+        may take, even if its client leaves earlier."""
         return self.configured.keeps_slow_workers and self.own_try_timeout_s is None
 
     @property
     def stays_with_worker(self) -> bool:
-        """Return True if the request does not move on before its deadline."""
+        """Return True if the attempt does not time out before the request's deadline, so that no
+        other worker gets the request meanwhile."""
         return (
             self.is_exclusive
             or (self.is_next_chunk and self.keeps_slow_worker)
@@ -65,6 +82,8 @@ class AttemptLimits:
 
 @dataclass(slots=True)
 class Instants:
+    """When to move on, replace and end, as the top of this file describes."""
+
     move_on_at: float
     replace_at: float
     end_at: float
@@ -77,10 +96,16 @@ def instants(
     is_awaited: bool = True,
     paused_s: float = 0.0,
 ) -> Instants:
-    """Return the instants of an attempt, in a pool whose longest job took ``longest_s``.
+    """Return the three instants of an attempt.
 
-    A run that no client awaits any more has the limit of a new call. So a second run can finish
-    after the first has answered. No worker loses the time for which the balancer was paused.
+    ``longest_s`` is the duration of the longest job that the pool has lately answered, or 0.
+
+    ``is_awaited`` is False if no client waits for this run any more, for example because another
+    worker has answered. The run then gets the limit of a new call with the same timeout. So the
+    second run of a long job can finish after the first has answered, and its worker is not killed.
+
+    ``paused_s`` is how late the balancer has noticed the timeout, for example because it was
+    paused. *Replace* and *end* are put off by that time, so that the worker does not lose it.
     """
     limits = attempt.configured
     started_at = attempt.started_at
@@ -92,7 +117,9 @@ def instants(
         limit_s = min(attempt.own_try_timeout_s, max(limit_s, deadline - started_at))
         has_overtime = False
     elif longest_s and has_overtime and longest_s < time_left_s:
-        # The other half of the spare time is for the next worker, in case this one hangs.
+        # The pool has answered a long job, so this attempt may need as long. But it gets at most
+        # half of the time that would be left after such a job. The other half is for the next
+        # worker, in case this worker hangs.
         halfway_s = (longest_s + time_left_s) / 2
         limit_s = max(limit_s, min(LONG_FACTOR * longest_s, halfway_s))
 
@@ -129,18 +156,22 @@ def given_up_at(
 
 
 def limits_of_closing(limits: Limits, now: float) -> AttemptLimits:
-    """Return the terms for a worker that is to end its stream. No request waits for that."""
+    """Return the time limits for a worker that is told to close its stream. No request waits for
+    the worker's reply, so the limits come from the configuration alone."""
     timeout_s = limits.deadline_s if limits.keeps_slow_workers else limits.try_timeout_s
     return AttemptLimits(limits, now, now + timeout_s, timeout_s, is_next_chunk=True)
 
 
 def _app_time_s(attempt: AttemptLimits) -> float:
+    """Return how long a worker may take with ``keeps_slow_workers``: the cluster's ``deadline``, or
+    the request's own timeout if that is longer."""
     return max(attempt.configured.deadline_s, attempt.timeout_s)
 
 
 class LongestJob:
-    """A pool's memory: the longest job that it has answered after ``try_timeout``. It is forgotten
-    an hour after the last job that took at least half as long."""
+    """Remembers the duration of a pool's longest job, among the jobs that took longer than
+    ``try_timeout`` and still got a reply. The duration is forgotten an hour after the last such job
+    that took at least half as long."""
 
     __slots__ = ("_forgotten_at", "_took_s")
 
@@ -149,11 +180,15 @@ class LongestJob:
         self._forgotten_at = 0.0
 
     def took_s(self, now: float) -> float:
-        """Return how long that job took, or 0 if there is none."""
+        """Return the duration of the longest job, or 0 if no job is remembered."""
         return self._took_s if now <= self._forgotten_at else 0.0
 
     def record(self, attempt: AttemptLimits, now: float) -> None:
-        """Record that a worker has replied. A slow POST does not delay the failover of a GET."""
+        """Note how long an attempt took whose worker has just replied.
+
+        An attempt that stays with its worker until the deadline, such as a POST to a web
+        application, is left out. Otherwise a slow POST would delay the failover of every GET.
+        """
         elapsed_s = now - attempt.started_at
         if elapsed_s > attempt.configured.try_timeout_s and not attempt.stays_with_worker:
             longest_s = self.took_s(now)

@@ -1,8 +1,9 @@
-"""Timers: a heap of instants, each with the event that is due then.
+"""The timers of the core: a heap of instants, each with the event that is due at that instant.
 
-The deadlines of requests are apart, in their order. Each request has one and almost none is
-reached, so they must cost as little as possible. Almost every new one is the latest, and is just
-appended. No timer is created and cancelled for them: an entry is skipped if its request is over.
+The deadlines of requests are not in the heap, but in a sorted queue of their own. Every request has
+a deadline and almost none reaches it, so deadlines must cost as little as possible. A new deadline
+is almost always the latest, and is then just appended. It needs no ``Timer`` and is never
+cancelled: its entry is skipped if the request has ended.
 """
 
 from bisect import insort
@@ -13,7 +14,8 @@ from heapq import heapify, heappop, heappush
 from balancer.core.events import DeadlinePassed, RequestId, TimerEvent
 
 _TIDY_FROM = 512
-"""Up to this size, the deadlines may keep entries of requests that are over."""
+"""The queue of deadlines is searched for the entries of ended requests only if it is longer than
+this."""
 
 
 class Timer:
@@ -24,6 +26,7 @@ class Timer:
     def __init__(self, when: float, event: TimerEvent) -> None:
         self.when = when
         self.event: TimerEvent | None = event
+        """The event to fire, or None once the timer has fired or was cancelled."""
 
     @property
     def is_set(self) -> bool:
@@ -36,23 +39,26 @@ class Timers:
     first, then the other timers in the order in which they were set."""
 
     def __init__(self, open_requests: Container[RequestId]) -> None:
-        """Create an empty heap. A deadline fires only if its request is still in
+        """Begin without timers. A deadline fires only if its request is still in
         ``open_requests``."""
-        # Tuples are compared in C, and no two have the same number, so timers are never compared.
+        # Each entry is (instant, serial number, timer). Tuples are compared in C, and the serial
+        # numbers are unique, so a comparison never reaches the ``Timer`` objects.
         self._heap: list[tuple[float, int, Timer]] = []
         self._order = 0
         self._cancelled = 0
+        """How many entries of the heap belong to cancelled timers."""
         self._open_requests = open_requests
         self._requests: deque[tuple[float, RequestId]] = deque()
+        """The deadlines of requests, earliest first."""
         self._tidy_at = _TIDY_FROM
 
     def __len__(self) -> int:
-        """Return the number of timers that are set."""
+        """Return the number of timers that are set, without the deadlines of requests."""
         return len(self._heap) - self._cancelled
 
     def set_deadline(self, request: RequestId, when: float) -> None:
-        """Set the deadline of a request. DeadlinePassed fires if the request is still open then,
-        even if it has got another deadline since."""
+        """Have ``DeadlinePassed`` fire at ``when``, if the request is still open then. A deadline
+        that was set earlier for the same request is not removed, and fires, too."""
         requests = self._requests
         if requests and when < requests[-1][0]:
             insort(requests, (when, request))
@@ -72,7 +78,8 @@ class Timers:
             return
         timer.event = None
         self._cancelled += 1
-        # Most timers are cancelled long before they are due, and would pile up until then.
+        # A cancelled timer stays in the heap until it reaches the top. Most timers are cancelled
+        # long before they are due, so rebuild the heap when they make up more than half of it.
         if self._cancelled > 256 and self._cancelled * 2 > len(self._heap):
             self._heap = [entry for entry in self._heap if entry[2].event is not None]
             heapify(self._heap)
@@ -94,21 +101,23 @@ class Timers:
         return timers[0][0] if timers else None
 
     def _tidy(self) -> None:
-        """Remove the timers of ended requests, which pile up while an older one is still open."""
+        """Remove the deadlines of ended requests. ``next`` drops them only from the front of the
+        queue, so they pile up behind a request that stays open for long."""
         is_open = self._open_requests.__contains__
         self._requests = deque([entry for entry in self._requests if is_open(entry[1])])
         self._tidy_at = max(_TIDY_FROM, 2 * len(self._requests))
 
     def is_due_next(self, kind: type[TimerEvent], now: float) -> bool:
-        """Return True if a timer of this kind is the next, and is due."""
+        """Return True if the next timer is due already, and its event is of this kind."""
         when = self.next()
         if when is None or when > now or not self._heap or self._heap[0][0] != when:
             return False
         return type(self._heap[0][2].event) is kind
 
     def pop_due(self, now: float) -> TimerEvent | None:
-        """Remove the earliest timer that is due and return its event, or None. Handle the event
-        before the next call, because it may cancel the next timer."""
+        """Remove the earliest timer that is due and return its event, or return None. The caller
+        must handle the event before it calls again, because the handler may cancel the next
+        timer."""
         when = self.next()
         if when is None or when > now:
             return None

@@ -1,1 +1,1 @@
-"""Which workers are paused or replaced, because their replies are invalid or errors."""
+"""Decide which workers are paused or replaced, because their replies are invalid or are errors."""

@@ -2,25 +2,33 @@
 
 Errors in a row may also come from bad requests, so the worker is tested first:
 
-1. After three errors in a row it is on *probation*. Only a status of 500 or more is an error
-   here, and a batch counts once. Its first success ends the probation.
-2. It then lets one request pass to the others and gets the next as a test, then lets two pass, and
-   so on. The rounds grow, so that bad requests in a steady rhythm do not fall on every test.
-3. After six failed tests it is *failing*, and ``WorkerFailing`` has it replaced. A test counts a
-   third if other requests of its round failed, too, and not at all if most did.
+1. After three errors in a row it is on *probation*. Only a status of 500 or more is an error here,
+   and a batch counts once. The worker's first success ends the probation.
+2. The probation has *rounds*. In the first round, one request *passes* the worker and goes to the
+   other workers, and the worker gets the next request as a *test*. In the second round two requests
+   pass, and so on. The rounds grow so that bad requests which come in a steady rhythm do not fall
+   on every test.
+3. After six failed tests the worker is *failing*, and the action ``WorkerFailing`` has it replaced.
+   A failed test counts only a third if some requests of its round failed in other workers, too, and
+   not at all if most of them did.
 
 A worker that fails quickly would take all requests that wait for the busy others. So while another
 worker is healthy, it is paused after each error, until its next test is due. The first pause lasts
-at most 125 ms, so a few bad requests delay no good one for long. Each further one may last twice
-as long, up to ``ejection``. If the others are still busy then, no request can pass, and the next
-one is a test all the same. So the worker is replaced after nine errors, however long the jobs of
-the others are. A long run of bad requests beside such jobs looks the same, and costs one worker.
+at most 125 ms, so a few bad requests delay no good one for long. Each further pause may last twice
+as long, up to ``ejection``.
+
+If the other workers are still busy when a pause ends, no request could pass, and the worker's next
+request counts as a test all the same. So the worker is replaced after nine errors, however long the
+jobs of the other workers take. A long series of bad requests during such jobs looks the same, and
+has one healthy worker replaced.
 
 A worker is paused only after more errors in a row than any worker of its pool has recovered from,
-or after two failed tests. Otherwise mostly bad requests would keep healthy workers paused.
+or after two failed tests. Otherwise a load that consists mostly of bad requests would keep healthy
+workers paused.
 
-A failing worker that the cluster has not started stays, and is ejected with a backoff. So does a
-replacement that fails in the same way before its first success. Without ``ejection``, none of this
+A failing worker that the cluster has not started cannot be replaced. It is *ejected* instead: it
+gets no requests for a time that doubles with each ejection. The same happens to a replacement that
+fails in the same way before its first success. If the option ``ejection`` is off, none of this
 happens.
 """
 
@@ -39,16 +47,18 @@ FIRST_PAUSE_S = 0.125
 
 
 class FailingWorkers:
-    """Keeps the probation of workers whose handlers raise, and pauses or replaces them."""
+    """Puts workers on probation when their handlers keep raising errors, and pauses or replaces
+    them."""
 
     def __init__(self, core: CoreState) -> None:
         self._core = core
 
     def judge(self, worker: Worker, replies: Sequence[WorkerReply], now: float) -> None:
-        """Count a worker's replies as one success, as one error, or not at all."""
+        """Count a worker's replies to one request or batch: as one success if any of them is a
+        success, else as one error if any has a status of 500 or more, and otherwise not at all."""
         pool = worker.pool
         if not (pool.streaks or pool.replaced_slots) and _is_success(replies[0]):
-            return  # there is no error for a success to make up for
+            return  # no worker of the pool has errors, so a success changes nothing
         if self._core.limits.ejection_s is None or worker.state in LEAVING:
             return
         if any(map(_is_success, replies)):
@@ -57,10 +67,12 @@ class FailingWorkers:
             self._record_error(worker, now)
 
     def record_attempt(self, request: Request, chosen: Worker) -> None:
-        """Count a request that passes free workers on probation. Another one's test does not.
+        """Note that the request goes to ``chosen``, and so passes the free workers on probation.
 
-        After an error in one of a worker's own sessions, the sessions of other workers do not
-        either. Otherwise one session of bad requests would cost a worker.
+        The request does not count as passing them if it is the test of ``chosen``. If a worker's
+        latest request was of a session that prefers this worker, requests of other workers'
+        sessions do not count as passing it either. Otherwise one session of bad requests would have
+        a healthy worker replaced.
         """
         streaks = chosen.pool.streaks
         affinity = request.placement.affinity
@@ -79,12 +91,13 @@ class FailingWorkers:
         pool = worker.pool
         streak = pool.streaks.setdefault(worker, ErrorStreak())
         for other, its_streak in pool.streaks.items():
-            # Tests do not count, or two failing workers would excuse each other.
+            # An error in another worker's round suggests that the requests are bad. A failed test
+            # is not counted as such an error, or two failing workers would excuse each other.
             if other is not worker and not streak.is_test_due:
                 its_streak.round_errors += 1
         was_failing = streak.is_failing
         if streak.was_paused and _is_only_free_worker(worker):
-            streak.passes_left = 0  # no request could pass it during the pause
+            streak.passes_left = 0  # no request could pass during the pause, so this was a test
         streak.record_error()
         if streak.is_failing and not was_failing:
             is_repeat = worker.slot in pool.replaced_slots
@@ -99,10 +112,11 @@ class FailingWorkers:
         streak.was_paused = worker.state is State.EJECTED
 
     def _pause(self, worker: Worker, streak: ErrorStreak, now: float) -> None:
+        """Give a worker no requests for a while after an error, if its errors call for that."""
         limits = self._core.limits
         is_unusual = streak.length > worker.pool.harmless_errors or streak.points >= 2 * CLEAN_ROUND
         if streak.is_replaced:
-            duration_s = limits.ejection_max_s  # its successor ends that
+            duration_s = limits.ejection_max_s  # in effect, until its replacement is ready
         elif streak.is_failing:
             duration_s = doubled_s(self._ejection_s, streak.ejections, limits)
             streak.ejections += 1
@@ -140,7 +154,7 @@ def _is_success(reply: WorkerReply) -> bool:
 
 
 def _has_healthy_worker(pool: Pool) -> bool:
-    """Return True if a worker in rotation has not failed its latest request."""
+    """Return True if the pool has an idle or busy worker whose latest answer was not an error."""
     return pool.serving > len([one for one in pool.streaks if one.state in IN_ROTATION])
 
 
@@ -156,6 +170,7 @@ def _is_tested(worker: Worker) -> bool:
 
 
 def _is_paused(worker: Worker) -> bool:
-    """Return True if a worker with errors is ejected only to let requests pass."""
+    """Return True if the worker is ejected only so that requests pass it during its probation, and
+    not because it is failing or has had invalid replies or timeouts."""
     is_ejected = worker.state is State.EJECTED and not worker.bad_attempts
     return is_ejected and not worker.pool.streaks[worker].is_failing

@@ -1,10 +1,13 @@
-"""Decide which workers are ejected: they get no requests for a while, after bad replies.
+"""Decide which workers are *ejected*: they get no requests for a while, after bad attempts in a
+row.
 
-A worker is judged by its latest attempts. Each good reply clears its record, and a new process
-starts with a clean one.
+A bad attempt is an invalid reply or a timeout. Each valid reply resets the worker's count, and a
+new process starts with a count of zero.
 
-In a lane only the task is cancelled, so a process in which every request hangs would stay. It is
-replaced when three attempts have reached their *end*, with no answer since the first of them began.
+A process with *lanes* runs several requests at once. If one of them hangs, only that request is
+cancelled, so a process in which every request hangs would never be killed. Such a process is
+replaced when three attempts have been ended for taking too long, and the process has given no valid
+reply since the first of them began.
 """
 
 from balancer.core.core_state import CoreState
@@ -20,8 +23,11 @@ _EJECTIONS_COUNTED_MAX = 16
 
 
 def update_record(worker: Worker, outcomes: set[Outcome], now: float, *, is_late: bool) -> None:
-    """Count an invalid reply against the worker. A valid reply resets the count. A late reply of
-    a plain worker does neither, because its attempt was judged at the timeout."""
+    """Count an invalid reply against the worker, or reset the count after a valid reply.
+
+    A reply that comes after its attempt has timed out (``is_late``) does neither, because the
+    attempt was judged at the timeout. This exception does not apply to a process with lanes.
+    """
     is_late = is_late and worker.lanes is None
     if Outcome.GARBLED in outcomes and not is_late:
         worker.bad_attempts += 1
@@ -33,9 +39,10 @@ def update_record(worker: Worker, outcomes: set[Outcome], now: float, *, is_late
 
 
 def count_timeout(worker: Worker, assignment: Assignment) -> None:
-    """Count a timeout against the worker, unless a client had asked for a shorter time.
+    """Count a timeout against the worker, unless the attempt had less than ``try_timeout``.
 
-    With overtime a slow job is no failure. In a lane, ``record_end`` counts the timeout later.
+    With ``overtime``, a worker may finish a slow job, so its timeout is not counted. A timeout in a
+    lane is counted later, by ``record_end``.
     """
     limits = assignment.limits
     full_timeout_at = limits.started_at + limits.configured.try_timeout_s
@@ -45,7 +52,13 @@ def count_timeout(worker: Worker, assignment: Assignment) -> None:
 
 
 def record_end(core: CoreState, holder: Worker, limits: AttemptLimits) -> None:
-    """Count the end of an attempt in a lane against the process, unless the call shortened it."""
+    """Count against a process with lanes that one of its attempts is ended for taking too long.
+    After several such attempts in a row, have the process replaced. Do nothing for a worker without
+    lanes.
+
+    The attempt is not counted if the client has shortened its time, if the event loop is blocked,
+    or if the process has given a valid reply since the attempt began.
+    """
     worker = holder.process
     usual_s = min(limits.configured.try_timeout_s, limits.task_timeout_s)
     is_shortened = (limits.own_try_timeout_s or usual_s) < usual_s
@@ -55,7 +68,9 @@ def record_end(core: CoreState, holder: Worker, limits: AttemptLimits) -> None:
         return
     worker.bad_attempts += 1
     if worker.bad_attempts == core.limits.ejection_tries and worker.state is not State.DRAINING:
-        # The supervisor of a worker on another machine starts a new process only after a kill.
+        # The supervisor of a worker on another machine starts a new process only after a kill. So
+        # the lane is kept occupied as if it ignored its cancellation, which gets the process killed
+        # once its other requests have ended.
         if must_kill := worker.can_be_killed and not worker.is_ours:
             worker.lanes.kept = worker.lanes.kept or holder
         worker_id, hangs, is_ours = worker.id, worker.bad_attempts, worker.is_ours
@@ -75,7 +90,8 @@ def eject_if_bad(core: CoreState, worker: Worker, now: float) -> None:
 
 
 def doubled_s(first_s: float, ejections: int, limits: Limits) -> float:
-    """Return for how long a failing worker gets no requests. Each earlier pause doubles that."""
+    """Return how long an ejection lasts: ``first_s``, doubled for each of the earlier
+    ``ejections``, and at most ``ejection_max_s``."""
     factor: int = 2 ** min(ejections, _EJECTIONS_COUNTED_MAX)
     return min(limits.ejection_max_s, first_s * factor)
 
@@ -90,8 +106,8 @@ def eject(
 
 
 def may_eject(worker: Worker) -> bool:
-    """Return True if the pool can spare this failing worker for a while. At most half of a pool is
-    paused, and never its last usable worker."""
+    """Return True if the worker is idle, and its pool can do without it for a while. At most half
+    of a pool's workers are ejected, and never its last usable worker."""
     pool = worker.pool
     return (
         worker.state is State.IDLE

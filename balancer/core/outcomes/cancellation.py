@@ -1,7 +1,8 @@
 """Cancel requests: forget them, and kill the workers that are busy with nothing else.
 
 A worker that is busy with a batch continues, because the other requests of the batch need it. So
-does a worker that cannot be killed. In a worker with lanes, only the request is cancelled.
+does a worker that cannot be killed. A worker with *lanes*, which runs several requests at once, is
+not killed either: it is told to cancel that one request.
 """
 
 from balancer.core.core_state import CoreState
@@ -14,7 +15,7 @@ from balancer.core.requests.requests import Requests
 
 
 class Cancellation:
-    """Handle the requests that their clients cancel."""
+    """Handles the requests that their clients cancel or ask to have back."""
 
     def __init__(self, core: CoreState, requests: Requests, workers: Workers) -> None:
         self._core = core
@@ -33,18 +34,21 @@ class Cancellation:
             self._workers.kill(worker, AttemptFailure.DIED, now, is_unneeded=True)
 
     def on_recalled(self, event: RequestsRecalled, now: float) -> None:
-        """Refuse the requests of a client that no worker has worked on."""
+        """Refuse the client's requests on which no worker has worked. The client has asked to have
+        them back, in order to send them elsewhere."""
         for request in self._requests.of(event.client):
             if not request.has_begun and not request.history.may_have_run:
                 self._requests.refuse(request, Reason.NO_WORKERS, now)
 
     def _holders(self, request: Request) -> list[Worker]:
-        """Return the killable workers that run the cancelled request and no other. There are
-        several if a slow attempt still runs beside a later one."""
+        """Return the workers and lanes that run this request and no other, and that can be killed
+        or cancelled. There are several if a slow attempt is still running after a later attempt has
+        begun."""
         beside = (
             (request.runs.other_attempt.worker,) if request.runs.other_attempt is not None else ()
         )
-        # Some of these have left their slots, and finish what they hold.
+        # The pools list neither lanes nor the replaced processes that still finish a request. So
+        # the workers that the request knows of are looked up by their ids, too.
         trying = [
             self._core.pools.find(one)
             for one in (*request.runs.overdue, *beside, request.runs.worker)

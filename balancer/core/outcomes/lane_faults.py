@@ -1,14 +1,17 @@
 """Handle the faults that concern all lanes of a worker, although its process lives.
 
-- Its event loop is **blocked**. It gets no new requests until the loop runs again. If the worker
-  names the request that blocks, the others move on at once where a worker has room for them. All
-  runs keep their *replace* and *end*.
-- A request **ignores its cancellation**, as a thread or a blocked loop must. The process is
-  replaced, and killed when its other requests have ended. One that cannot be killed goes on with
-  the lanes that are left.
-- It is **closing**: it ends by itself after the requests that it has.
+A worker with ``--concurrency`` runs several requests in one process, each in a *lane*.
 
-A loop counts as blocked after 2 s, or after half of a ``try_timeout`` below 4 s.
+- The worker's event loop is **blocked**. The worker gets no new requests until the loop runs again.
+  If the worker names the request that blocks the loop, its other requests fail over at once,
+  provided that another worker has room for them. The times at which the process is replaced and its
+  runs are ended stay the same (``time_limits.py``).
+- A request **ignores its cancellation**, as it must if it runs in a thread or blocks the loop. The
+  process is replaced, and is killed when its other requests have ended. A process that cannot be
+  killed goes on with its remaining lanes.
+- The worker is **closing**: it takes no new request, and exits when its running requests are done.
+
+A loop counts as blocked after 2 s, or after half of ``try_timeout`` if that is shorter.
 """
 
 from balancer.core.core_state import CoreState
@@ -30,7 +33,7 @@ from balancer.core.scheduling.worker_choice import choose
 
 
 class LaneFaults:
-    """Takes workers with lanes out of the rotation, and has them replaced or killed."""
+    """Stops sending requests to workers with these faults, and has them replaced or killed."""
 
     def __init__(self, core: CoreState, workers: Workers, timeouts: Timeouts) -> None:
         self._core = core
@@ -38,7 +41,8 @@ class LaneFaults:
         self._timeouts = timeouts
 
     def on_blocked(self, event: WorkerBlocked, now: float) -> None:
-        """Send the worker no new requests, and let the neighbours of a known blocker move on."""
+        """Send no new requests to a worker whose event loop is blocked. If it is known which
+        request blocks the loop, let the worker's other requests fail over."""
         worker = self._core.pools.find(event.worker)
         if worker is None or worker.lanes is None or worker.lanes.is_blocked:
             return
@@ -47,7 +51,7 @@ class LaneFaults:
         lanes.was_blocked_at = now
         lanes.blocker = next((one for one in lanes.running if one.id.lane == event.lane), None)
         self._withdraw(worker)
-        if worker.can_be_killed:  # background work may block a process that has no request
+        if worker.can_be_killed:  # background work may block it while no attempt's timer runs
             ends_at = now + worker.pool.limits.first_ping_timeout_s
             worker.timer = self._core.timers.set(ends_at, HangConfirmed(event.worker))
         for lane in worker.at_work() if lanes.blocker is not None else ():
@@ -57,9 +61,13 @@ class LaneFaults:
                 self._timeouts.move_on(lane, lane.assignment, now)
 
     def _may_leave(self, request: Request, lane: Worker, now: float) -> bool:
-        """Return True if the lane's request may run twice, and a worker would take it now whose
-        loop has not been blocked within the last ``try_timeout``. If a handler blocks for every
-        request, each would otherwise run twice, which overloads a pool that is two thirds busy."""
+        """Return True if a request in a blocked process should fail over before its timeout.
+
+        The request must be allowed to run twice, and another worker must be able to take it now.
+        That worker's loop must not have been blocked within the last ``try_timeout``. Without this
+        condition, a handler that blocks for every request would make each request run twice, which
+        overloads a pool that is two thirds busy.
+        """
         may_run_twice = not (request.arrival.once or request.arrival.exclusive)
         other = choose(request)
         if not (may_run_twice and request.runs.worker == lane.id and isinstance(other, Worker)):
@@ -68,7 +76,7 @@ class LaneFaults:
         return other.lanes is None or other.lanes.was_blocked_at < lately
 
     def on_unblocked(self, event: WorkerUnblocked, now: float) -> None:
-        """Let the worker take requests again."""
+        """Let a worker take requests again, because its event loop runs again."""
         worker = self._core.pools.find(event.worker)
         if worker is None or worker.lanes is None or not worker.lanes.is_blocked:
             return
@@ -78,8 +86,13 @@ class LaneFaults:
         self._core.pools.update_room(worker)
 
     def on_cancel_ignored(self, event: CancelIgnored, now: float) -> None:
-        """Kill the process if that costs no other request its work. Until then, have it replaced.
-        One that gets no replacement beside it runs empty."""
+        """Handle a lane that goes on running its request, although it was told to cancel it.
+
+        Only a kill can stop that run. The process is killed as soon as that costs no other request
+        its work. Until then, a replacement is requested. If no replacement may start while the
+        process lives, the process gets no new requests, so that it becomes empty. A process that
+        cannot be killed takes requests until all its lanes are stuck.
+        """
         lane = self._core.pools.find(event.worker)
         assert lane is not None
         worker = lane.process
@@ -110,7 +123,8 @@ class LaneFaults:
             self._withdraw(worker)
 
     def _withdraw(self, worker: Worker) -> None:
+        """Stop sending new requests to a process with lanes."""
         if worker.state is not State.OVERDUE:
-            self._core.timers.cancel(worker.timer)  # it may be ejected
+            self._core.timers.cancel(worker.timer)  # it may be set for the end of an ejection
             worker.timer = None
         self._core.pools.move(worker, Signal.WITHDRAWN)

@@ -2,10 +2,17 @@
 
 1. The worker is free again, and the pool records how long it took.
 2. The worker is judged. After too many invalid replies or errors it gets no requests for a while.
-3. Each request gets its reply. An answer goes to the client, and anything else fails the attempt.
+3. Each request gets its reply. An answer goes to the client, even if it is an error of the handler.
+   Any other reply, such as an empty or invalid one, fails the attempt, and ``failover.py`` asks the
+   next worker.
 4. The worker gets its next requests.
 
 A reply is *late* if its attempt has timed out. A late answer still counts if its request is open.
+
+A worker's *assignment* is the request or batch that it runs. In a process that runs several
+requests at once, a reply comes from a *lane*, which has a ``Worker`` record of its own. So
+``worker`` below may be a lane. ``worker.process`` is the process of a lane, and otherwise the
+worker itself.
 """
 
 from balancer.core.core_state import CoreState
@@ -67,7 +74,8 @@ class Replies:
         self._failing = failing
 
     def on_reply(self, event: ReplyArrived, now: float) -> None:
-        """Handle the reply to one request. As the reply to a batch it is invalid."""
+        """Handle a worker's single reply. If the worker was sent a batch, a single reply is a
+        mistake, and counts as an invalid reply to every request of the batch."""
         worker = self._core.pools.find(event.worker)
         if worker is None or worker.assignment is None:
             return
@@ -82,7 +90,8 @@ class Replies:
             )
 
     def on_batch_reply(self, event: BatchReplied, now: float) -> None:
-        """Handle the replies to a batch. If their number is wrong, all are invalid."""
+        """Handle a worker's replies to a batch. If their number differs from the number of
+        requests, all of them count as invalid."""
         worker = self._core.pools.find(event.worker)
         if worker is None or worker.assignment is None:
             return
@@ -109,7 +118,7 @@ class Replies:
         for place, reply in enumerate(replies):
             id = assignment.requests[place]
             request = self._core.open_requests.get(id)
-            if request is None:  # it has ended meanwhile, for example at its deadline
+            if request is None:  # the request has ended meanwhile, for example at its deadline
                 self._core.actions.append(ReplyDropped(worker.id, id, started_at))
             elif reply.outcome is Outcome.ANSWER:
                 self._requests.answer(request, worker.id, reply, started_at)
@@ -144,7 +153,8 @@ class Replies:
     def _answer_if_done(self, request: Request, pool: Pool, now: float) -> bool:
         """Answer None to a request that a handler without a return value has run, and return True.
 
-        Return False instead if a pool with another handler may still give a result.
+        Return False instead if a pool with another handler may still give a result, because one of
+        its workers runs the request or can still be asked.
         """
         same = pools_with_same_work(pool, request.placement.pools)
         self._requests.recall_overdue(request, same)
@@ -161,7 +171,9 @@ class Replies:
         """Handle the reply of a worker that has closed a stream for which no client waits."""
         assignment = worker.assignment
         assert assignment is not None
-        # Django gives up a view at the deadline, so a hanging one never reaches its end.
+        # Django gives up a hanging ``async`` view by itself when the deadline passes, and the
+        # worker then replies. The balancer therefore never has to end that attempt, which is where
+        # a hang is normally counted against the process. So count the hang here.
         usual_at = assignment.limits.started_at + assignment.limits.configured.try_timeout_s
         is_over = now >= max(assignment.limits.deadline, usual_at)
         if is_over and not worker.is_streaming and worker.process.is_ours:
@@ -171,7 +183,9 @@ class Replies:
         self._serve_next(worker.process, now)
 
     def on_cancelled(self, lane: Worker, now: float) -> None:
-        """Free a lane whose request was cancelled. Its reply may be that of unfinished work."""
+        """Free a lane that has replied after it was told to cancel its request. The reply is
+        dropped, because it may be the result of unfinished work."""
+        # A lane that is kept occupied on purpose stays cancelled, so that its process is killed.
         if lane.process.lanes is not None and lane is lane.process.lanes.kept:
             return
         self._core.timers.cancel(lane.attempt_timer)
@@ -192,7 +206,8 @@ class Replies:
         pool = worker.pool
         elapsed_s = now - assignment.limits.started_at
         if assignment.counts_as_sample:
-            # A worker that is not our own program may report a wrong time.
+            # A worker that is not our own program may report a wrong time. So its time is used only
+            # if it is no longer than the time that the balancer has measured.
             needed_s = elapsed_s if took_s is None or took_s > elapsed_s else took_s
             pool.service.record(needed_s, len(assignment.requests))
         pool.longest_job.record(assignment.limits, now)
@@ -207,7 +222,8 @@ class Replies:
         is_late: bool,
         now: float,
     ) -> None:
-        """Count the worker's speed, its invalid replies and the errors of its handler."""
+        """Update the records by which the worker is rated: its speed, its invalid replies and the
+        errors of its handler. Too many failures in a row pause the worker or have it replaced."""
         if worker.pool.settings.policy is Policy.FASTEST:
             record_speed(worker, assignment, replies, now)
         if (
@@ -221,10 +237,11 @@ class Replies:
         self._failing.judge(worker, replies, now)
 
     def _serve_next(self, worker: Worker, now: float) -> None:
-        """Send waiting requests to the worker, or release it if it was retired."""
+        """Send waiting requests to the worker. If the worker was retired and has just finished its
+        last request, disconnect from it instead."""
         if worker.state is State.DOWN:
             self._workers.release(worker)
-        elif not self._core.pools.must_reschedule:  # else the dispatcher does that
+        elif not self._core.pools.must_reschedule:  # else the dispatcher schedules all requests
             self._scheduler.serve(worker, now)
 
 

@@ -1,8 +1,11 @@
 """Streams: results that a worker yields in chunks, each when its client asks for it.
 
 The first request of a stream is like any other, until a worker answers it with a chunk. That worker
-then keeps its assignment and is busy until the stream has ended. Each further chunk is a request of
-its own. It has a deadline and a timeout like others, but only this worker can answer it.
+then keeps its *assignment*, the record of what it runs, and is busy until the stream has ended. The
+client asks for each further chunk with a request of its own. This request has a deadline and a
+timeout like any other, but only the stream's worker can answer it.
+
+A process with ``--concurrency`` runs each stream in a *lane*. ``worker`` below is then the lane.
 """
 
 from math import inf
@@ -37,7 +40,9 @@ from balancer.core.time_limits import instants, limits_of_closing
 from balancer.core.timers import Timer
 
 ENDED_KEPT_MAX = 64
-"""How many streams may be kept that have ended without a word of their client."""
+"""A stream can end without its client, as when its worker dies, and its record then stays behind.
+Such records are removed when the number of all records exceeds twice the number of workers and
+lanes by this many."""
 
 
 class HeldStream:
@@ -48,9 +53,11 @@ class HeldStream:
     def __init__(self, worker: Worker, assignment: Assignment) -> None:
         self.worker = worker
         self.assignment = assignment
-        """What the worker holds, as long as the stream is open."""
+        """The worker's assignment for this stream. The stream is open for as long as the worker has
+        this very object as its assignment."""
         self.timer: Timer | None = None
-        """When the stream ends if the client asks for nothing; None while it waits for a chunk."""
+        """The timer that ends the stream if the client does not ask for the next chunk. It is None
+        while the client has asked, and waits for the worker."""
 
     @property
     def is_open(self) -> bool:
@@ -72,9 +79,10 @@ class Streams:
         self._attempts = attempts
         self._replies = replies
         self._streams: dict[tuple[ClientId, StreamId], HeldStream] = {}
-        """May have some that are not open any more."""
+        """The streams that have sent a chunk, by client and stream id. Some of them may not be open
+        any more, for example because their worker has died."""
         self._waiting_for_clients = 0
-        """How many streams wait for their clients."""
+        """How many streams wait for their client to ask for the next chunk."""
 
     @property
     def are_open(self) -> bool:
@@ -108,7 +116,7 @@ class Streams:
         self._end((event.client, event.stream), now)
 
     def on_kept(self, event: StreamKept, now: float) -> None:
-        """Start the idle time of a stream again."""
+        """Restart the idle timer of a stream, because its client says that it will ask for more."""
         key = event.client, event.stream
         stream = self._find(key, now)
         if stream is not None and stream.timer is not None:
@@ -116,8 +124,12 @@ class Streams:
             self._wait_for_client(key, stream, now)
 
     def _find(self, key: tuple[ClientId, StreamId], now: float) -> HeldStream | None:
-        """Return a stream whose client wants more. End it instead if its process has lanes, and
-        has waited long enough to stop, unless the stream is on its way to a known end."""
+        """Return the stream of which a client wants more, or None if it is over.
+
+        A process with lanes that is to stop waits for its streams only for a limited time. After
+        that time, the stream is ended here, unless it has a known length and is still making
+        progress.
+        """
         stream = self._streams.get(key)
         if stream is None or stream.worker.stalls_at is not None:
             return stream
@@ -133,10 +145,13 @@ class Streams:
             self._end(key, now)
 
     def on_idle(self, event: StreamIdle, now: float) -> None:
-        """End a stream whose client holds the worker for too long without asking for a chunk."""
+        """End a stream whose client has not asked for the next chunk within ``stream_idle``, so
+        that its worker becomes free."""
         self._end((event.client, event.stream), now)
 
     def _end(self, key: tuple[ClientId, StreamId], now: float) -> None:
+        """Forget a stream. If its worker is waiting for the client, have the worker close the
+        stream. A worker that is busy with a chunk is told so when that chunk arrives."""
         stream = self._streams.pop(key, None)
         if stream is not None and stream.timer is not None:
             self._stop_waiting(stream)
@@ -170,14 +185,16 @@ class Streams:
         worker = self._core.pools.find(event.worker)
         if worker is None or worker.assignment is None:
             return
-        if worker.state is State.CANCELLED:  # a chunk may have crossed the order
+        # The lane was told to cancel. A chunk that was already on its way is ignored, and only the
+        # end of the stream frees the lane.
+        if worker.state is State.CANCELLED:
             if event.reply.status == END_STATUS:
                 self._replies.on_cancelled(worker, now)
             return
         assignment = worker.assignment
         request = self._requests.find(assignment.requests[0])
         stream = request.stream if request is not None else None
-        if request is not None and stream is None:  # no stream was asked for
+        if request is not None and stream is None:  # the client has not asked for a stream
             self._replies.on_reply(ReplyArrived(event.worker, WorkerReply(Outcome.GARBLED)), now)
         elif event.reply.status == END_STATUS:
             self._on_ended(worker, request, event, now)
@@ -205,11 +222,13 @@ class Streams:
         self._replies.on_reply(ReplyArrived(event.worker, event.reply), now)
 
     def _keep_worker(self, worker: Worker, assignment: Assignment, now: float) -> None:
-        """Reserve the worker for its stream and stop its timers, until the client asks for more."""
+        """Keep the worker busy with its stream after a chunk. Its attempt timer is stopped until
+        the client asks for the next chunk."""
         self._core.timers.cancel(worker.attempt_timer)
         worker.attempt_timer = None
-        # An old stream in one lane may go on while every new request of its process hangs. So
-        # there only the first chunk counts as a good reply.
+        # A good reply resets the worker's count of bad attempts. But an old stream in one lane may
+        # go on while every new request of its process hangs. So in a lane, only the first chunk of
+        # a stream counts as a good reply.
         if not worker.is_streaming:
             is_late = worker.state is State.OVERDUE
             update_record(worker.process, {Outcome.ANSWER}, now, is_late=is_late)
@@ -218,7 +237,12 @@ class Streams:
         self._core.pools.move(worker, Signal.YIELDED)
 
     def _note_progress(self, worker: Worker, event: ChunkArrived, now: float) -> None:
-        """Only a chunk can show a stall: between two, it may be the client that takes its time."""
+        """Track whether a response of known length still makes progress (``Worker.stalls_at``).
+
+        The response counts as stalled once its chunks have brought nothing new for the cluster's
+        ``deadline``. This is judged only when a chunk arrives, because a long pause between two
+        chunks may be the fault of a slow client.
+        """
         if event.is_progress:
             worker.stalls_at = inf
         elif worker.stalls_at == inf:
@@ -229,6 +253,8 @@ class Streams:
     def _wait_for_client(
         self, key: tuple[ClientId, StreamId], stream: HeldStream, now: float
     ) -> None:
+        """Store a stream that waits for its client to ask for the next chunk, and set its idle
+        timer."""
         self._end_other(key, stream, now)
         idle = StreamIdle(*key)
         stream.timer = self._core.timers.set(now + self._core.limits.stream_idle_s, idle)

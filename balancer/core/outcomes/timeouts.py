@@ -1,17 +1,21 @@
-"""Act on the three instants of an attempt: move on, replace and end.
+"""Act on the three instants of an attempt that takes too long: move on, replace and end.
 
-``time_limits.py`` computes them. They are the same for a plain worker and for a lane. Each has one
-timer, which is due at its next instant.
+``time_limits.py`` computes the instants. Each worker has one timer, which is due at the next
+instant of its attempt. A process that runs several requests at once has a *lane* for each, and each
+lane has such a timer. So ``worker`` below may be a lane.
 
-1. At *move on* the attempt fails, and its request goes to the next worker. With ``overtime`` the
-   client also waits for this worker's late answer.
-2. At *replace* a new process is requested, if this one can take no other request. At most one old
-   process for each slot goes on beside the pool. The others keep their slots until there is room.
-3. At *end* the worker is killed, or the task of the lane is cancelled. With ``overtime`` that
-   waits until no client awaits the run any more.
+1. At *move on* the attempt fails, and its request goes to the next worker. The slow worker is now
+   *overdue*: it still runs the request, and gets no other. With ``overtime``, the client also waits
+   for this worker's late answer.
+2. At *replace* a new process is requested, if the slow process can take no other request. The slow
+   process may still finish. A pool has at most as many such replaced processes as it has workers,
+   and further slow workers are not replaced until there is room.
+3. At *end* the worker is killed, or the request in the lane is cancelled. Without ``overtime`` this
+   happens instead of *replace*. With it, the end waits until no client waits for the run any more.
 
-At the limit of a task the attempt ends as ``timeout``, and the error names that limit. While the
-balancer is down, the worker ends itself with SIGALRM 1 s after that limit.
+If a function exceeds its own ``@task(try_timeout=…)``, its run is ended at once. The attempt fails
+as ``timeout``, and the error names that limit. While the balancer is down, the worker ends itself
+with SIGALRM 1 s after that limit.
 """
 
 from dataclasses import replace
@@ -29,7 +33,8 @@ from balancer.core.requests.requests import Requests
 from balancer.core.time_limits import instants
 
 LOOK_AGAIN_S = 1.0
-"""How often to check a worker that takes long, because it may need a replacement by now."""
+"""How often a worker that takes too long is checked again, to see whether it can be replaced or
+must be killed by now."""
 
 
 class Timeouts:
@@ -71,7 +76,9 @@ class Timeouts:
     def move_on(self, worker: Worker, assignment: Assignment, now: float) -> None:
         """Mark the worker as overdue, and fail the attempts of its requests as timed out.
 
-        ``lane_faults.py`` may call this before *move on*. *Replace* and *end* then keep their time.
+        ``lane_faults.py`` calls this before the attempt's time is over, if another request blocks
+        the worker's event loop. The instants *replace* and *end* do not come earlier because of
+        that.
         """
         limits = assignment.limits
         assignment.late_s = max(0.0, now - assignment.instants.move_on_at)
@@ -100,8 +107,13 @@ class Timeouts:
         return True
 
     def _replace_or_end(self, worker: Worker, assignment: Assignment, now: float) -> None:
-        """Judge a late run by what is known now: whether a client still waits for it, and how long
-        the pool's jobs may take. That can only give it more time than it had at its start."""
+        """Kill an overdue worker if its *end* has come. Otherwise have it replaced if that is due,
+        and set the timer for the next check.
+
+        The instants are computed again from what is known now: whether a client still waits for the
+        run, and how long the pool's longest job took. This can only put off the *replace* that was
+        computed when the attempt began.
+        """
         is_awaited = any(
             worker.id in one.runs.overdue for one in self._requests.open_of(assignment)
         )
@@ -110,7 +122,8 @@ class Timeouts:
             assignment.limits, longest_s, is_awaited=is_awaited, paused_s=assignment.late_s or 0.0
         )
         if now >= due.end_at and not is_awaited:
-            # Other jobs have taken as long, so the log does not call this one a hang.
+            # If the pool has answered other jobs that took as long, this run is probably not
+            # hanging. It is killed all the same, but the log calls it unneeded, and not hung.
             is_usual = (
                 now - assignment.limits.started_at <= longest_s
                 and not assignment.limits.keeps_slow_worker
@@ -128,9 +141,14 @@ class Timeouts:
         worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker.id))
 
     def on_hang_confirmed(self, event: HangConfirmed, now: float) -> None:
-        """Kill a process that does not answer: it is new, or its event loop is blocked. While it
-        runs an attempt, the instants of that decide instead. A silent stream does not count,
-        because its limit is no sign of work."""
+        """Kill a process that has not answered its first ping, or whose event loop is still
+        blocked.
+
+        While the process runs an attempt, the time limits of that attempt decide when it is killed,
+        so only check again later. An attempt does not count if it is for a stream that may be
+        silent while it waits for events. Its long time limit does not mean that the process is
+        working on it.
+        """
         worker = self._core.pools.find(event.worker)
         assert worker is not None
         timed = [lane.assignment for lane in worker.at_work() if lane.attempt_timer is not None]

@@ -1,8 +1,10 @@
-"""Decide whether a run that is ended may unwind, which runs its ``finally`` and ``with`` blocks.
+"""Decide whether a run may *unwind* before its worker is killed: run its ``finally`` and ``with``
+blocks.
 
-It may if each of its requests is over or cannot run again. Otherwise a ``finally`` could delete the
-input of the next run. A process with lanes never unwinds, and neither does one whose request the
-core does not know, because an earlier balancer has sent it.
+A run may unwind only if each of its requests has ended or cannot run again. Otherwise a ``finally``
+block could delete the input that the next run needs. A process that runs several requests at once,
+in lanes, never unwinds. Neither does a process whose request the core does not know, because an
+earlier balancer has sent it.
 """
 
 from balancer.core.pools.pool import Worker
@@ -20,8 +22,9 @@ def is_last_run(request: Request, worker: Worker) -> bool:
 
 
 def _has_used_retries(request: Request, worker: Worker) -> bool:
-    """Return True if every further worker declines the request because of ``@task(retries=…)``.
-    The handler of another pool may not."""
+    """Return True if the request has used up its ``@task(retries=…)``, so that every further worker
+    would refuse to run it. This is certain only if no other pool serves the request, because
+    another pool's handler may have another limit."""
     limits = worker.task_retries or {}
     retries = limits.get((request.arrival.route or "").rpartition("/")[2], limits.get(""))
     if retries is None or request.placement.pools != (worker.pool,):

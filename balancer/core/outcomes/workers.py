@@ -4,16 +4,19 @@ A *slot* is a worker's place in its pool, and one process after another fills it
 two steps: it connects, and its link reports it ready, usually after a first ping. It goes in one of
 two ways:
 
-- It is *retired*, because it is not needed any more. It finishes its requests, and is released.
+- It is *retired*, because it is not needed any more. It finishes its requests, and is then
+  *released*: the balancer disconnects from it.
 - It is *lost*, because it has died or we kill it. Its attempts fail, and ``failover.py``
   decides what becomes of their requests.
 
-A *successor* is a process that connects while the older one of its slot still works. It takes over
-the slot when it is ready, which retires the older one, or as soon as the older one is lost. A pool
-with ``stop_first`` has no successors: its slot is *vacated*, and stays empty for a while.
+A *successor* is a process that connects while the older process of its slot still works. The
+successor takes over the slot when it is ready, which retires the older process, or as soon as the
+older process is lost. A pool with ``stop_first`` has no successors. There the slot is *vacated*,
+and stays empty until the older process has ended and the next has started.
 
-A process with lanes is lost with all of them. Where another worker is killed for one request, only
-that lane is cancelled.
+A process with ``--concurrency`` runs several requests at once, each in a *lane*. If the process is
+lost, so are all its lanes. Where a worker without lanes would be killed because of its request,
+only the request in the lane is cancelled.
 
 ``pools/worker_states.py`` has the states, and ``replies.py`` handles the replies.
 """
@@ -49,9 +52,12 @@ from balancer.core.requests.requests import Requests
 
 
 class Workers:
-    """Adds worker processes to their pools, and removes them. A ``Worker`` is the record of a
-    slot's process, and is reused for the next one. A successor has its own. Its ``assignment`` says
-    which requests the process runs."""
+    """Adds worker processes to their pools, and removes them.
+
+    A ``Worker`` is the record of a slot's process, and is reused for the slot's next process. A
+    successor has a record of its own. The record's ``assignment`` says which requests the process
+    runs.
+    """
 
     def __init__(self, core: CoreState, requests: Requests, failover: Failover) -> None:
         self._core = core
@@ -61,8 +67,8 @@ class Workers:
     # --- a worker comes ---------------------------------------------------------------------------
 
     def on_connected(self, event: WorkerConnected, now: float) -> None:
-        """Record a new process, in its slot or as a successor. If it is ours, limit its time to get
-        ready."""
+        """Record a new process, in its slot or as a successor. If our launcher has started the
+        process, set the timer that kills it unless it gets ready in time."""
         pools = self._core.pools
         worker = pools.find_slot_for(event.worker)
         if worker is None:
@@ -70,7 +76,8 @@ class Workers:
         if event.beside_older and worker.state is not State.DOWN:
             worker = pools.add_successor(event.worker, worker)
         else:
-            # A slot holds one process. The new one lives, so the older is dead, reported or not.
+            # The new process is no successor, so the slot's older processes must be dead, even if
+            # their deaths have not been reported yet.
             for older in (*pools.successors(event.worker.slot), worker):
                 self._lose(older, AttemptFailure.DIED, now)
             pools.fill(worker, event.worker)
@@ -83,7 +90,8 @@ class Workers:
             worker.timer = self._core.timers.set(ends_at, HangConfirmed(event.worker))
 
     def on_ready(self, event: WorkerReady, now: float) -> None:
-        """Let a process take requests. If it is a successor, retire the older one."""
+        """Let a process take requests. If it is a successor, retire the older process of its
+        slot."""
         worker = self._core.pools.find(event.worker)
         if worker is None or worker.state is not State.CONNECTING:
             return
@@ -105,7 +113,8 @@ class Workers:
         self._core.pools.move(worker, Signal.READY)
 
     def on_ejection_ended(self, event: EjectionEnded, now: float) -> None:
-        """Let a worker take requests again that got none for a while because of its failures."""
+        """Let a worker take requests again, after it was paused for a while because of its
+        failures."""
         worker = self._core.pools.find(event.worker)
         assert worker is not None
         self._core.actions.append(Readmitted(event.worker, event.after_errors))
@@ -119,13 +128,15 @@ class Workers:
             self._retire(worker, now)
 
     def on_slot_vacated(self, event: SlotVacated, now: float) -> None:
-        """Let a process finish its requests. New ones wait for the next process of its slot."""
+        """Let a process finish its requests, and leave its slot empty. New requests for the slot
+        wait for its next process."""
         worker = self._core.pools.vacate(event.worker)
         if worker is not None:
             self._retire(worker, now)
 
     def on_slot_spare(self, slot: str, pool: Pool, state: Spare, now: float) -> None:
-        """Do the same as for a retired slot, but let this one get a worker on demand."""
+        """Retire the slot's process, if it has one, and keep the slot as a *spare*, which gets a
+        new worker when requests need it (``scaling.py``)."""
         for worker in self._core.pools.make_spare(slot, pool, state):
             self._retire(worker, now)
 
@@ -136,7 +147,10 @@ class Workers:
         self._core.timers.cancel(worker.timer)
         if worker.lanes is not None:
             worker.lanes.limit_streams(now + self._core.limits.deadline_s)
-            self._core.pools.move(worker, Signal.WITHDRAWN)  # its state does not say if it is empty
+            # A process with lanes can be IDLE while some lanes still run requests, and RETIRED
+            # would take an IDLE process down at once. After WITHDRAWN it becomes DRAINING instead,
+            # and ``update_room`` below takes it down if it is empty.
+            self._core.pools.move(worker, Signal.WITHDRAWN)
             self._offer_slot_to_neighbours(worker)
         self._core.pools.move(worker, Signal.RETIRED)
         if worker.lanes is not None:
@@ -147,8 +161,8 @@ class Workers:
             self.release(worker)
 
     def _offer_slot_to_neighbours(self, worker: Worker) -> None:
-        """Let the slot's next process take the requests that are late only because this one was
-        blocked."""
+        """Let the slot's next process take the requests that have timed out in this retiring
+        process through no fault of their own, because another request blocked the event loop."""
         for lane in worker.at_work():
             assert lane.assignment is not None
             for request in self._requests.open_of(lane.assignment):
@@ -156,8 +170,13 @@ class Workers:
                     request.placement.excluded -= {worker.slot}
 
     def replace(self, holder: Worker) -> None:
-        """Request a new process beside that of a slow worker or lane. Do nothing if the pool has an
-        old process beside each slot, or if the slot has one process at a time."""
+        """Ask the launcher for a successor to a slow process, which may meanwhile finish its
+        request. The argument is the slow worker, or the slow lane of a process.
+
+        No successor is requested if the process is being replaced already, if its slot may have
+        only one process at a time, or if the pool already has as many replaced processes as it has
+        slots.
+        """
         worker = holder.process
         assignment = holder.assignment
         assert assignment is not None
@@ -203,8 +222,9 @@ class Workers:
     def kill(
         self, worker: Worker, failure: AttemptFailure, now: float, *, is_unneeded: bool = False
     ) -> None:
-        """Have the worker killed, and treat it as dead from now on. If it is a lane, cancel only
-        its request."""
+        """Have the worker killed, and treat it as dead from now on. If ``worker`` is a lane, cancel
+        only its request. ``is_unneeded`` means that the run is not known to hang, but no client
+        waits for it any more."""
         assignment = worker.assignment
         requests = assignment.requests if assignment is not None else ()
         is_of_task = assignment is not None and assignment.limits.exceeds_task_limit(now)
@@ -226,14 +246,17 @@ class Workers:
         may_run_again = [one.id for one in its_requests if not is_last_run(one, worker)]
         worker_id, position = worker.id, len(self._core.actions)
         self._lose(worker, failure, now)
-        # The loss may have ended a request, as at its last strike. The kill still comes first.
+        # The run may unwind, which runs its ``finally`` blocks, only if none of its requests will
+        # run again. That is known only now, because ``_lose`` may have ended a request, for example
+        # as poison. The kill must still come before the actions that ``_lose`` has added.
         may_unwind = assignment is not None and not any(map(self._requests.find, may_run_again))
         kill = Kill(worker_id, requests, is_unneeded, exceeded_s, is_blocked, may_unwind)
         self._core.actions.insert(position, kill)
         self._promote_successor(worker.slot)
 
     def _cancel(self, lane: Worker, order: Cancel, now: float) -> None:
-        """Fail the attempt of a lane, which stays taken until the worker replies in it."""
+        """Mark a lane as cancelled, and fail its attempt. The lane stays occupied until the worker
+        replies in it, and a timer notices if that reply does not come."""
         assignment = lane.assignment
         assert assignment is not None
         limits = lane.pool.limits
@@ -256,9 +279,13 @@ class Workers:
         is_silent: bool = False,
         undelivered: tuple[int, ...] = (),
     ) -> None:
-        """Mark a worker as dead, and cancel its timers. ``is_silent`` means that its host has
-        stopped answering, so that its requests are not to blame. The requests of the lanes in
-        ``undelivered`` have not reached it."""
+        """Mark a worker or lane as dead, cancel its timers, and fail the attempts that it was
+        running.
+
+        ``is_silent`` means that the worker's host has stopped answering, so that its requests are
+        not to blame. ``undelivered`` has the numbers of the lanes whose requests have not reached
+        the worker.
+        """
         if worker.state is State.DOWN:
             return
         self._core.pools.move(worker, Signal.LOST)
@@ -289,15 +316,17 @@ class Workers:
         now: float,
         is_silent: bool,
     ) -> None:
-        """Fail the attempts that a lost worker was running. If one had timed out already, only end
-        the wait for its late answer."""
+        """Fail the attempts of a lost worker or a cancelled lane. An attempt that had timed out has
+        failed already, so only the wait for its late answer is ended."""
         is_alone = len(assignment.requests) == 1 and not is_silent
         if worker.state is State.DOWN and worker.process.load > 1:
             is_alone = False
         for request in self._requests.open_of(assignment):
             if worker.id in request.runs.overdue:
                 if worker.is_lane:
-                    request.placement.excluded -= {worker.slot}  # this run is over
+                    # The request avoided this slot only so that it would not run twice in one
+                    # process. Its run there is over now.
+                    request.placement.excluded -= {worker.slot}
                 self._failover.end_overdue(request, worker.id, failure, now, is_alone=is_alone)
             elif request.runs.is_tried_by(worker.id):
                 self._failover.fail_attempt(request, worker, failure, now, is_silent=is_silent)
@@ -317,7 +346,7 @@ def _assignments_of(workers: list[Worker]) -> list[Assignment]:
 
 
 def _causes_of_kill(lanes: Lanes[Worker]) -> list[Worker]:
-    """Return the lanes that the log is to name when their process is killed."""
+    """Return the lanes whose requests the log names as the cause when their process is killed."""
     if not lanes.is_blocked:
         return [lane for lane in lanes.running if lane.state is State.CANCELLED]
     return list(lanes.running) if lanes.blocker is None else [lanes.blocker]

@@ -11,17 +11,23 @@ class Assignment:
     """The request or batch that a worker is running, with its time limits."""
 
     requests: tuple[RequestId, ...]
-    """One request, or those of a batch in their order."""
+    """The ids of what the worker runs: one request, or the requests of a batch in their order."""
     limits: AttemptLimits
+    """The start time of the attempt, and the settings from which its ``instants`` are computed."""
     instants: Instants
+    """When the attempt times out, when its worker is replaced, and when its run is ended."""
     counts_as_sample: bool = True
-    """True if the time that this takes counts for the estimated time per request."""
+    """True if the duration of this attempt goes into the pool's estimate of the time per
+    request."""
     longest_s: float = 0.0
-    """The pool's longest job when the attempt began."""
+    """The duration of the pool's longest recent job when the attempt began, or 0. It is kept in
+    order to compute the ``instants`` again when the attempt times out."""
     late_s: float | None = None
-    """Set when the attempt has timed out: how late the balancer has noticed that."""
+    """None until the attempt has timed out. Then the time from the timeout until the balancer
+    noticed it, by which the worker's replacement and kill are put off."""
     is_replaced: bool = False
-    """True if another process was requested for the worker's slot. The worker may finish."""
+    """True if the attempt takes so long that a new process was requested to replace the worker. The
+    worker may still finish the attempt."""
 
     @property
     def has_timed_out(self) -> bool:

@@ -1,23 +1,33 @@
-"""What is known about a pool while it is behind: the missed timeout, and how long to wait."""
+"""The state of a pool that is *behind*: it starts requests so late that they miss their deadlines.
+
+Such a pool refuses the requests that have waited too long. ``scheduling/overload.py`` has the rule.
+"""
 
 SIMILAR = 2
-"""A backlog concerns timeouts up to this many times the missed one. So an impatient client does not
-cause the refusal of patient ones."""
+"""A pool that is behind refuses only requests whose timeout is at most this many times the missed
+timeout. So a client with a short timeout does not get the requests of patient clients refused."""
 
 
 class Backlog:
-    """The state of a pool that is behind. ``scheduling/overload.py`` has the rule."""
+    """Records which timeout a pool has missed, and how long its requests may wait from now on."""
 
     __slots__ = ("missed_timeout_s", "share")
 
     def __init__(self) -> None:
         self.missed_timeout_s = 0.0
+        """The longest timeout among the requests that have missed their deadline after a long
+        wait."""
         self.share = 1.0
-        """How much of its timeout a request may wait."""
+        """The fraction of its timeout that a request may spend waiting for a worker."""
 
     def record_miss(self, waited_s: float, timeout_s: float) -> bool:
-        """Count a missed deadline, and return True, if the request waited for more than half of
-        what it may. If it kept to its share, that was too large."""
+        """Record that a request has missed its deadline in a worker, after waiting ``waited_s``.
+
+        Return False and change nothing if the request waited for at most half of the allowed time,
+        because the wait is then not taken for the cause. Otherwise return True. If the request has
+        missed its deadline although it waited no longer than allowed, ``share`` was too large, and
+        is halved.
+        """
         if waited_s <= self.share / 2 * timeout_s:
             return False
         if waited_s <= self.share * timeout_s:

@@ -1,14 +1,18 @@
-"""A worker's handler errors in a row, and the tests of its probation.
+"""Count a worker's handler errors in a row, and the tests of its probation.
 
-``health/failing_workers.py`` has the rule.
+Errors in a row may come from a broken worker or from bad requests. To tell which, the worker is put
+on *probation*, which has *rounds*. In each round some requests go to the other workers, and then
+this worker gets one request as a *test*. A worker that fails enough tests is *failing*, and is
+replaced. ``health/failing_workers.py`` has the whole rule.
 """
 
 PROBATION_FROM = 3
 """After this many errors in a row, a worker is on probation."""
 CLEAN_ROUND, MIXED_ROUND, FAILING_FROM = 3, 1, 18
-"""What a failed test counts if no other request of its round failed, and if at most half did. The
-sum makes a worker failing. If both counted the same, bad requests would cost workers. If the second
-counted nothing, bad requests would hide a failing worker."""
+"""A failed test gives the worker CLEAN_ROUND points if no other request of its round has failed,
+and MIXED_ROUND points if at most half of them have. With FAILING_FROM points the worker is failing.
+If both kinds of round gave the same points, bad requests would get healthy workers replaced. If a
+mixed round gave none, bad requests would hide a failing worker."""
 
 
 class ErrorStreak:
@@ -16,20 +20,27 @@ class ErrorStreak:
 
     def __init__(self) -> None:
         self.length = self.rounds = self.points = 0
+        """The errors in a row, the rounds of the probation that have begun, and the points from
+        failed tests."""
         self.passes_left = 0
-        """How many requests go to other workers before this one gets the next as a test."""
+        """How many more requests must go to other workers before this worker gets its next test."""
         self.round_successes = self.round_errors = 0
-        """Of the other workers. Their tests are no errors here."""
+        """How many requests the other workers have answered in this round, with success and with an
+        error. A failed test of another worker on probation is not counted as an error."""
         self.key_hash: bytes | None = None
-        """The session key of its latest request."""
+        """The hash of the session key of the worker's latest request, or None if that request had
+        no key."""
         self._tested_hash: bytes | None = None
+        """The value that ``key_hash`` had when the current round began."""
         self.has_own_session = False
-        """True if that key prefers this worker."""
+        """True if the worker's latest request had a session key whose usual worker is this
+        worker."""
         self.was_paused = False
         """True if the worker got no requests for a while after its latest error."""
         self.is_replaced = False
+        """True once a replacement was requested for the failing worker."""
         self.ejections = 0
-        """Since the worker is failing."""
+        """How often the worker was paused since it became failing. Each pause doubles the next."""
 
     @property
     def is_on_probation(self) -> bool:
@@ -45,7 +56,8 @@ class ErrorStreak:
 
     def record_error(self) -> None:
         """Count an error of this worker. After a test, begin a longer round."""
-        # A worker may get the requests of only one session, and these may all be bad.
+        # A worker may get only the requests of one session, and these may all be bad. So a repeated
+        # test with the same session gives points only if no other request of the round has failed.
         is_same_session = self.key_hash is not None and self.key_hash == self._tested_hash
         errors_max = 0 if is_same_session else self.round_successes
         if self.is_test_due and self.round_errors <= errors_max:

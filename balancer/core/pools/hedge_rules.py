@@ -7,14 +7,15 @@ from balancer.core.events import HedgeDue
 from balancer.core.timers import Timer, Timers
 
 SAMPLES = 200
-"""The 95th percentile is that of so many recent attempts."""
+"""How many recent attempts are kept for computing the 95th percentile of their durations."""
 UPDATE_EVERY = 20
-"""It is calculated after this many attempts, because that costs some 10 us."""
+"""The percentile is computed again only after this many attempts, because that costs some 10 us."""
 BURST = 10
-"""So many hedges may follow each other at once, if there were few before."""
+"""How many hedges a pool can save up while it needs none, and then make in quick succession."""
 
 _SHORTEST_S = 0.001
-"""What takes less is not slow, even if most requests take less."""
+"""The lower bound for the delay that is taken from the percentile. A request that has run for less
+than this time is not slow, even if most requests are quicker still."""
 _NEVER = float("inf")
 
 
@@ -25,15 +26,17 @@ class HedgeRules:
 
     def __init__(self, after: float | str, tries_per_hedge: int) -> None:
         self.after_s = _NEVER if after == HEDGE_P95 else float(after)
-        """How long a worker may have a request before another one gets it, too. Infinite until
-        enough is known."""
+        """How long a worker may have a request before a second worker gets it, too. If the delay is
+        the 95th percentile, it is infinite until enough durations have been recorded."""
         self._took_s = deque[float](maxlen=SAMPLES) if after == HEDGE_P95 else None
         self._until_update = UPDATE_EVERY
         self.tries_per_hedge = tries_per_hedge
         self._unspent = 0
-        """Attempts that have not paid for a hedge yet."""
+        """The budget for hedges. Each ordinary attempt adds 1, and each hedge costs
+        ``tries_per_hedge``."""
         self.timer: Timer | None = None
-        """Due when the next attempt may have to be hedged, or earlier."""
+        """The pool's timer for finding slow attempts. It is due no later than the next running
+        attempt becomes slow."""
 
     def begin_attempt(self, pool: str, now: float, timers: Timers) -> None:
         """Note a new attempt: it adds to the budget for sending slow requests to a second worker,
@@ -49,7 +52,8 @@ class HedgeRules:
             self.timer = timers.set(due_at, HedgeDue(pool))
 
     def spend(self) -> bool:
-        """Use up budget to send one slow request to a second worker; False if none is left."""
+        """Take the cost of one hedge from the budget and return True, or return False if the budget
+        is too small."""
         if self._unspent < self.tries_per_hedge:
             return False
         self._unspent -= self.tries_per_hedge

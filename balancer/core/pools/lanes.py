@@ -1,15 +1,17 @@
 """The lanes of a worker with ``--concurrency``: each runs one request at a time.
 
-The process stays the worker of its pool. It is chosen, excluded, ejected and counted like any other
-worker, and is idle for as long as it has a free lane. It holds no request itself. Each attempt runs
-in a lane, which is a ``Worker`` too, with its own id, state and timers.
+The pool sees only the process, as one worker. The process is chosen, avoided, paused and counted
+like any other worker, and counts as idle for as long as it has a free lane. But no request is
+assigned to the process itself. Each attempt runs in a lane, which has a ``Worker`` record of its
+own, with its own id, state and timers.
 """
 
 from math import inf
 from typing import Generic, TypeVar
 
 Lane = TypeVar("Lane")
-"""Always ``Worker``, whose module imports this one."""
+"""The type of a lane's record, which is always ``Worker``. That class cannot be imported here,
+because its module imports this module."""
 
 
 class Lanes(Generic[Lane]):
@@ -17,28 +19,38 @@ class Lanes(Generic[Lane]):
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
+        """How many requests the process takes at once."""
         self.running: dict[Lane, None] = {}
-        """The lanes that hold a request, oldest first. Used as an ordered set."""
+        """The lanes that are occupied by a request, oldest first. The dict is used as an ordered
+        set."""
         self.free: list[Lane] = []
-        """The lanes that were used before. A new one is made only if none of these is left."""
+        """The lanes that were created earlier and are free now. A new lane is created only if this
+        list is empty."""
         self.is_reserved = False
-        """True while the process takes only suspects."""
+        """True while the process gets no ordinary requests, so that a request that may kill
+        processes can run in it alone (``scheduling/own_process.py``)."""
         self.is_closing = False
-        """True if the process takes no further request, and ends after those that it has."""
+        """True if the process takes no further request, and will exit when its running requests are
+        done."""
         self.is_stuck = False
-        """True if it takes no further request until a cancelled lane replies."""
+        """True if a lane has ignored the cancellation of its request, and the process therefore
+        gets no further request until a cancelled lane replies."""
         self.streams_end_at = inf
-        """When its streams are ended, because the process is to stop. They may be endless, and old
+        """The instant from which the streams of this process are ended, because the process is to
+        stop. Infinity while the process stays. A stream may be endless, so without this limit old
         processes would pile up."""
         self.is_blocked = False
-        """True while its event loop does not answer."""
+        """True while the event loop of the process is blocked."""
         self.answered_at = self.was_blocked_at = -inf
-        """When it last gave a valid reply, and when a block of its event loop was last noticed."""
+        """When the process last gave a valid reply, and when its event loop was last reported as
+        blocked."""
         self.blocker: Lane | None = None
         """The lane whose request blocks the loop, if the worker could tell."""
         self.kept: Lane | None = None
-        """A cancelled lane that stays taken although the worker has replied in it. The process is
-        then killed like one that ignores a cancellation (``health/worker_ejection.py``)."""
+        """A cancelled lane that stays occupied on purpose, even after the worker has replied in it.
+        The process then looks as if it ignored the cancellation, and is killed. This is how a
+        remote process in which every request hangs gets replaced
+        (``health/worker_ejection.py``)."""
 
     def limit_streams(self, ends_at: float) -> None:
         self.streams_end_at = min(self.streams_end_at, ends_at)
@@ -49,4 +61,5 @@ class Lanes(Generic[Lane]):
 
     @property
     def is_withdrawn(self) -> bool:
+        """Return True if the process gets no new requests even if it has a free lane."""
         return self.is_blocked or self.is_closing or self.is_stuck

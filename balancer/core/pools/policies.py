@@ -11,9 +11,12 @@ from balancer.core.pools.worker_states import State
 
 
 def by_preference(pool: Pool) -> Iterable[Worker]:
-    """Return the idle workers of the pool in the order in which its policy asks them. With lanes,
-    those with the fewest requests come first. A worker on probation comes first when its test is
-    due, and otherwise last."""
+    """Return the idle workers of the pool in the order in which they are asked.
+
+    The pool's policy gives the basic order. Of workers that run several requests at once, the
+    workers with the fewest requests come first. A worker that is on probation after errors in a row
+    (``error_streak.py``) comes first when its next test is due, and otherwise last.
+    """
     policy = pool.settings.policy
     idle: Iterable[Worker]
     if policy is Policy.RECENT:
@@ -35,8 +38,10 @@ def _load(worker: Worker) -> int:
 
 
 def _fill_in_order(idle: list[Worker], pool: Pool, least: int) -> list[Worker]:
-    """Put the workers above the lower bound last, by their numbers. If they shared the requests
-    evenly, none would ever be idle and stop."""
+    """Order the workers of a pool that starts and stops workers on demand. The workers above the
+    lower bound ``least`` come last, by their slot numbers, so that each gets a request only if all
+    workers before it are full. If all workers shared the requests evenly, none would ever become
+    idle and stop."""
     own = [worker.slot for worker in pool.workers.values() if worker.is_ours]
     further = sorted(own, key=by_number)[least:]
     places = {slot: place for place, slot in enumerate(further)}
@@ -51,8 +56,9 @@ def _probation_rank(worker: Worker) -> int:
 
 
 def assume_slowest(worker: Worker) -> None:
-    """Rate a new worker as slow as the slowest of its pool, so that it is asked last. The processes
-    that it replaces may have died one after another."""
+    """Give a new worker the average time of the slowest worker of its pool, so that the policy
+    ``fastest`` does not prefer it. The earlier processes in its place may have died one after
+    another, and the new process may do the same."""
     others = worker.pool.workers.values()
     worker.mean_s = max([other.mean_s for other in others if other.state is not State.DOWN])
 
@@ -60,11 +66,12 @@ def assume_slowest(worker: Worker) -> None:
 def record_speed(
     worker: Worker, assignment: Assignment, replies: Iterable[WorkerReply], now: float
 ) -> None:
-    """Update the worker's moving average of the time for a request. After an error it counts as
-    twice as slow as all others, because a worker that always fails may be very fast.
+    """Update the worker's moving average of the time for a request. After an error, the worker is
+    rated twice as slow as the slowest other worker. Otherwise a worker that always fails at once
+    would look the fastest.
 
-    The averages of idle workers shrink by 1 % each time. So a worker that was slow is asked again
-    now and then, and can show that it has become faster.
+    With each successful reply, the averages of the other idle workers shrink by 1 %. So a worker
+    that was slow is asked again now and then, and can show that it has become faster.
     """
     took_s = (now - assignment.limits.started_at) / len(assignment.requests)
     if any(reply.status != 200 or reply.outcome is not Outcome.ANSWER for reply in replies):

@@ -1,4 +1,12 @@
-"""The balancer's record of its pools: which workers exist, and which of them are idle."""
+"""The balancer's record of its pools: which workers exist, and which of them are idle.
+
+A *slot* is a worker's place in its pool. One process after another fills the slot, each with a
+higher *incarnation* number. A *successor* is a slot's new process that starts while the older
+process still works. A process with ``--concurrency`` runs several requests at once, each in a
+*lane*. A pool with a *range* starts and stops workers on demand, and its slots without a worker are
+*spare*. A worker is *in rotation* while it is idle or busy. An *ejected* worker is paused because
+of its failures. ``worker_states.py`` explains all states.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
@@ -28,8 +36,14 @@ from balancer.core.timers import Timer
 
 
 class Worker:
-    """The balancer's record of one worker in a pool: its process, state and running requests.
-    A lane of a worker has such a record, too (``lanes.py``)."""
+    """The balancer's record of a worker: its process, its state and the requests that it runs.
+
+    The record stands for one of three things (``lanes.py``):
+
+    - A plain worker: a process that runs one request or batch at a time.
+    - A process with lanes. It has ``lanes``, and never an ``assignment`` of its own.
+    - One lane of such a process. It has ``is_lane`` set, and is not listed in its pool.
+    """
 
     __slots__ = (
         "assignment",
@@ -62,45 +76,69 @@ class Worker:
         self.slot = slot
         self.pool = pool
         self.is_ours = is_ours
+        """True if our launcher starts the process, and so can kill and replace it. Always True for
+        a lane, because the request in any lane can be cancelled."""
         self.state = State.DOWN
         self.is_lane = False
         self.process: Worker = self
-        """The record of its process, if this is a lane."""
+        """For a lane, the record of the process to which it belongs. Otherwise this record
+        itself."""
         self.fill(WorkerId(slot, 0))
 
     def fill(self, worker_id: WorkerId) -> None:
         """Reset this record for a newly started worker process, with no failures counted."""
         self.id = worker_id
         self.host = ""
+        """The worker's machine, if the worker is reached over the network. Otherwise empty."""
         self.has_supervisor = False
+        """True for a remote worker whose own supervisor kills it when an attempt's time is over."""
         self.takes_kill_orders = False
+        """True if the worker's remote supervisor also kills it when the balancer says so."""
         self.batching = Batching.NONE
         self.task_timeouts_s: Mapping[str, float] | None = None
+        """The ``@task(try_timeout=…)`` of the worker's functions, by method name."""
         self.task_retries: Mapping[str, int] | None = None
+        """The ``@task(retries=…)`` of the worker's functions, by method name."""
         self.route: str | None = None
-        """That of its latest request."""
+        """The route of this worker's latest request. It is kept so that the later chunks of a
+        stream get the ``@task(try_timeout=…)`` of the function that began the stream."""
         self.assignment: Assignment | None = None
+        """The request or batch that the worker runs now, or None."""
         self.lanes: Lanes[Worker] | None = None
-        """Set for a process that takes several requests at once. It then holds none itself."""
+        """The lanes of a process that takes several requests at once. None for a plain worker, and
+        for a lane."""
         self.idle_since = 0.0
-        """When the process got ready, or last ended a request."""
+        """When the process became ready, or last finished a request. A pool with a range uses this
+        to stop the workers that have been idle for long."""
         self.is_streaming = False
-        """True for a lane that has sent a chunk, until its stream ends."""
+        """True for a lane from the first chunk of its streamed result until the stream ends."""
         self.stalls_at: float | None = None
-        """Set while a lane's response has a known length and makes progress, which spares it when
-        streams are ended. An empty chunk at or after this time ends that."""
+        """Not None while a lane streams a response of known length that makes progress. Such a
+        stream may finish even if its process is to stop.
+
+        The value is infinity after a chunk with new bytes. The first chunk without new bytes sets
+        it to the instant from which the stream counts as stalled. If a further such chunk comes at
+        or after that instant, the value becomes None.
+        """
         self.timer: Timer | None = None
-        """While connecting or blocked: when to stop waiting for the worker. While ejected: when
-        that ends. While asked: when to check for its answer."""
+        """The timer that belongs to the worker's state. While the worker is connecting, or its
+        event loop is blocked, the timer ends the wait for it. While the worker is ejected, the
+        timer ends the ejection. While the worker is asked whether it can stop, the timer checks for
+        its answer."""
         self.attempt_timer: Timer | None = None
-        """Due at the next instant of the attempt, or earlier. Most attempts end long before, so the
-        timer is kept for the next ones: that costs less than a new one for each."""
+        """The timer for the time limits of the worker's attempt. It is due at the next limit, or
+        earlier. Most attempts end long before their timeout, and the timer is then left running for
+        the following attempts. That costs less than a new timer for each attempt."""
         self.bad_attempts = 0
-        """Invalid replies and timeouts in a row. With lanes, a timeout counts at its *end*."""
+        """How many attempts in a row have ended with an invalid reply or a timeout. Too many get
+        the worker ejected. In a process with lanes, a timeout counts only when the run is
+        cancelled."""
         self.ejections = 0
-        """Ejections since the last good reply."""
+        """How often the worker was ejected since its last good reply. Each ejection doubles the
+        next."""
         self.mean_s = 0.0
-        """Average time for a request, if the pool prefers the fastest worker. 0: not known yet."""
+        """The worker's average time for a request, or 0 if that is not known yet. It is updated
+        only in a pool with the policy ``fastest``."""
 
     @property
     def can_be_killed(self) -> bool:
@@ -109,36 +147,41 @@ class Worker:
 
     @property
     def may_have_successor(self) -> bool:
-        """Return True if the launcher would start a new process beside this one."""
+        """Return True if the launcher would start a new process for this slot while this process
+        still runs."""
         return self.is_ours and not self.pool.settings.stops_first
 
     @property
     def load(self) -> int:
-        """Return how many lanes of the process are taken; 0 if it has none."""
+        """Return how many lanes of the process are occupied. Return 0 for a worker without
+        lanes."""
         return 0 if self.lanes is None else len(self.lanes.running)
 
     @property
     def may_never_end(self) -> bool:
-        """Return True for a lane with a stream, unless that is known to approach its end."""
+        """Return True for a lane with a stream, unless the stream has a known length and makes
+        progress."""
         return self.is_streaming and self.stalls_at is None
 
     @property
     def is_held_up(self) -> bool:
-        """Return True if the process can take no other request: it has as many as it takes, its
-        event loop is blocked, or it has left its slot."""
+        """Return True if the process can take no other request: it runs as many requests as it can,
+        its event loop is blocked, or it has left its slot."""
         if self.lanes is None:
             return self.assignment is not None
         return self.load == self.lanes.limit or self.lanes.is_blocked or self.state in LEAVING
 
     @property
     def is_replaced(self) -> bool:
-        """Return True if the process finishes a slow request beside its replacement."""
+        """Return True if a replacement was requested for this process because of a slow request,
+        which the process is still running."""
         return any(
             one.assignment is not None and one.assignment.is_replaced for one in self.at_work()
         )
 
     def at_work(self) -> "list[Worker]":
-        """Return the records that hold the requests of this process: its own, or its lanes'."""
+        """Return the records to which this process's requests are assigned: its occupied lanes, or
+        for a plain worker with a request the worker itself."""
         if self.lanes is not None:
             return list(self.lanes.running)
         return [] if self.assignment is None else [self]
@@ -162,10 +205,11 @@ class OutOfRotation(NamedTuple):
 
     down: tuple[Worker, ...]
     unresponsive: tuple[Worker, ...]
-    """Overdue, asked or still connecting. They will reply or be killed."""
+    """The workers that are alive, but whose reply is awaited: they have timed out, are asked
+    whether they can stop, or are still connecting."""
     ejected: tuple[Worker, ...]
     last_resorts: tuple[Worker, ...]
-    """Ejected, but busy with a request that had no other worker left."""
+    """The workers that were ejected, but now run a request that had no other worker left."""
 
 
 class Pool:
@@ -175,46 +219,68 @@ class Pool:
         self.name = name
         self.settings = PoolSettings()
         self.limits = Limits()
-        """The cluster's limits, with the pool's own values in their place. Whatever concerns a
-        worker, an attempt or a batch reads these."""
+        """The cluster's limits, in which the pool's own values replace the cluster's. Decisions
+        about a worker, an attempt or a batch of this pool use these limits."""
         self.overflow: Pool | None = None
-        """The pool whose idle workers take requests that would wait for this one."""
+        """The fallback pool, whose idle workers take the requests that would have to wait for this
+        pool."""
         self.workers: dict[str, Worker] = {}
+        """The current worker of each slot, by the slot's name, even if that worker is down."""
         self.spares: dict[str, Spare] = {}
-        """With a range: the slots that get a worker on demand, or are getting one."""
+        """In a pool with a range: the state of each slot that has no worker, or whose worker was
+        started on demand and is not ready yet."""
         self.idle_timer: Timer | None = None
-        """Due when a worker may have been idle for long enough to stop."""
+        """In a pool with a range: the timer that looks for workers that have been idle long enough
+        to stop."""
         self.idle: dict[str, Worker] = {}
-        """The last one is asked first. It has just replied, so it is warm, and the others may sleep
-        on. New and readmitted workers are put first, because the others are known to be good."""
+        """The idle workers by slot. With the default policy, the last entry is asked first.
+
+        A worker that replies is added at the end, because its memory is still in the CPU's caches,
+        and the other workers can go on sleeping. A worker that is new, or whose ejection has ended,
+        is added at the front and so is asked last, because the other workers are known to be good.
+        """
         self.serving = 0
         """How many workers are in rotation, idle or busy."""
         self.own = 0
-        """How many workers the cluster starts itself. A range does not count the endpoints."""
+        """How many of the pool's workers the cluster starts itself. The bounds of a range apply to
+        these workers only, and not to workers that somebody else runs at an endpoint."""
         self.own_serving = 0
+        """How many of the workers that the cluster starts itself are in rotation."""
         self.ejected = 0
+        """How many workers are ejected now."""
         self.concurrency = 1
-        """How many requests a worker takes at once; the highest number if they differ."""
+        """How many requests a worker of the pool takes at once. If the workers differ, this is the
+        highest number."""
         self.streaks: dict[Worker, ErrorStreak] = {}
-        """The workers whose latest answers were errors of the handler."""
+        """The workers whose latest answers were errors of the handler, each with the record of its
+        errors in a row (``health/failing_workers.py``)."""
         self.harmless_errors = 0
-        """The most errors in a row after which a worker on probation has succeeded again."""
+        """The longest series of errors after which a worker of this pool has succeeded again,
+        counting only series that put the worker on probation. A series up to this length is by
+        itself no reason to pause a worker."""
         self.replaced_slots: set[str] = set()
-        """The slots that have had no success since their worker was replaced as failing."""
+        """The slots whose worker was replaced because its handler kept failing, and that have had
+        no success since. If the new worker fails in the same way, it is not replaced again."""
         self.service = ServiceTime()
+        """The estimate of how long the pool's handler takes for one request."""
         self.backlog: Backlog | None = None
-        """Set while the pool is behind."""
+        """The state of the load shedding while the pool is overloaded (``scheduling/overload.py``).
+        Otherwise None."""
         self.longest_job = LongestJob()
+        """The longest job that the pool has lately answered, which can extend the timeout of its
+        attempts."""
         self.hedge_rules: HedgeRules | None = None
-        """None while hedging is off."""
+        """When and how often a slow request is sent to a second worker. None while hedging is
+        off."""
         self.batch_wait_timer: Timer | None = None
-        """Due when the first request that waits to share a batch has waited long enough."""
+        """The timer that is due when the first of the requests that wait for a batch to fill has
+        waited long enough."""
         self.out_of_rotation: OutOfRotation | None = None
-        """The cache of ``unavailable``."""
+        """The cached result of ``unavailable()``, or None if it must be computed again."""
 
     def unavailable(self) -> OutOfRotation:
-        """Return the workers that get no requests now. The result is cached until one comes or
-        goes."""
+        """Return the workers that get no requests now. The result is cached until a worker of the
+        pool changes its state, other than between idle and busy."""
         if self.out_of_rotation is None:
             self.out_of_rotation = OutOfRotation(
                 self._in_state(State.DOWN),
@@ -235,7 +301,7 @@ class Pool:
         return len(self.spares) * (1 if bounds is None else bounds.concurrency)
 
     def at_work(self) -> list[Worker]:
-        """Return the workers and lanes whose attempts have not timed out."""
+        """Return the workers and lanes that run an attempt which has not timed out."""
         workers = self.workers.values()
         return [one for worker in workers for one in worker.at_work() if one.state in AT_WORK]
 
@@ -254,22 +320,27 @@ class Pools:
         self.order: tuple[Pool, ...] = ()
         """The pools in the order in which they are asked."""
         self.have_overflow = False
-        """True if some pool overflows into another."""
+        """True if some pool has a fallback pool."""
         self.have_range = False
-        """True if some pool has a range, or has had one."""
+        """True if some pool has a range, or had one before a reload."""
         self.must_reschedule = False
-        """True if waiting requests may belong elsewhere now. Each change of the pools sets this,
-        except that of a worker between idle and busy. The dispatcher acts on it after the event."""
+        """True if the waiting requests must be scheduled again, because the workers available to
+        them may have changed. Every change of the pools sets this flag, except when a worker only
+        changes between idle and busy. The dispatcher acts on the flag after each event."""
         self.arrange(names, settings)
         self._workers: dict[str, Worker] = {}
+        """The current worker of each slot, for all pools."""
         self._newest: dict[str, int] = {}
-        """The highest incarnation that each slot has had since it was added, dead ones included."""
+        """The highest incarnation that each slot has had since it was added, even if that process
+        is dead. It is kept in order to ignore an older process that connects late."""
         self._up: dict[WorkerId, Worker] = {}
-        """All workers that are not down."""
+        """All workers and lanes that are not down, by their ids."""
         self.find: Callable[[WorkerId], Worker | None] = self._up.get
-        """Returns the worker that has this very incarnation, or None if that is gone."""
+        """A function that returns the worker or lane with exactly this id, or None if it is down.
+        So an event about a dead process never finds the process that has replaced it."""
         self._aside: dict[WorkerId, Worker] = {}
-        """Successors that are not ready yet, and retired workers that finish what they hold."""
+        """The living processes that are not in a slot: successors that are not ready yet, and
+        retired workers that still finish their requests."""
 
     def __iter__(self) -> Iterator[Pool]:
         return iter(self.order)
@@ -292,11 +363,12 @@ class Pools:
         return sum([len(pool.workers) * pool.concurrency for pool in self.order])
 
     def count_batch_places(self) -> int:
-        """Return how many requests all workers hold if each gets the largest batch."""
+        """Return how many requests all workers would run at once if each had the largest batch."""
         return sum([len(one.workers) * one.concurrency * one.limits.batch_max for one in self])
 
     def derive_limits(self, limits: Limits) -> None:
-        """Give each pool its limits, from those of the cluster and its settings."""
+        """Give each pool its limits: the cluster's ``limits``, overridden by the pool's own
+        settings."""
         for pool in self._pools.values():
             pool.limits = replace(limits, **dict(pool.settings.own_limits))
 
@@ -324,8 +396,9 @@ class Pools:
         return self._pools[name]
 
     def update_order(self, leaving: str = "") -> bool:
-        """Drop the pools that are no longer configured and have no worker but ``leaving``. Return
-        True if the list of pools has changed."""
+        """Compute ``order`` again, and return True if it has changed. A pool that is no longer
+        configured is left out once it has no worker, not counting the slot ``leaving``, which is
+        about to be removed."""
         before = self.order
         self.order = tuple(
             pool
@@ -337,6 +410,8 @@ class Pools:
     # --- slots and their processes ----------------------------------------------------------------
 
     def add(self, slot: str, pool_name: str, *, is_ours: bool = True) -> None:
+        """Add a slot to a pool, with a worker that is down until its process connects. Do nothing
+        if the slot has a worker already."""
         if slot not in self._workers:
             pool = self._pools[pool_name]
             worker = Worker(slot, pool, is_ours)
@@ -345,11 +420,12 @@ class Pools:
             pool.own += is_ours
             if slot in pool.spares:
                 pool.spares[slot] = Spare.STARTING
-                pool.backlog = None  # with one more worker it may keep up
+                pool.backlog = None  # with one more worker, an overloaded pool may keep up
             self._note_change(pool)
 
     def remove(self, slot: str) -> list[Worker]:
-        """Remove a worker from its pool. Return it and its replacements for the caller to end."""
+        """Remove a slot from its pool. Return its worker and that worker's successors, which the
+        caller must retire or treat as dead."""
         if self.have_range:
             for pool in self._pools.values():
                 if pool.spares.pop(slot, None) is not None:
@@ -368,7 +444,8 @@ class Pools:
         return [worker, *successors]
 
     def make_spare(self, slot: str, pool: Pool, state: Spare) -> list[Worker]:
-        """Do the same as ``remove``, but let the slot get a worker on demand."""
+        """Remove a slot's worker as ``remove`` does, but keep the slot as a spare, which gets a
+        worker on demand."""
         workers = self.remove(slot)
         pool.spares[slot] = state
         self._note_change(pool)
@@ -379,8 +456,8 @@ class Pools:
         return self._workers.get(slot)
 
     def find_slot_for(self, worker_id: WorkerId) -> Worker | None:
-        """Return the record of the worker that a newly connected process belongs to. Return None if
-        the worker is unknown or already has a newer process."""
+        """Return the current record of the slot to which a newly connected process belongs. Return
+        None if the slot is unknown, or has already had this process or a newer one."""
         worker = self._workers.get(worker_id.slot)
         if worker is None or worker_id.incarnation <= self._newest.get(worker_id.slot, 0):
             return None
@@ -388,7 +465,8 @@ class Pools:
         return worker if worker_id.incarnation > max(known, default=0) else None
 
     def successors(self, slot: str) -> Iterator[Worker]:
-        """Return the processes that are starting in order to replace the named worker."""
+        """Return the processes that have connected in order to replace this slot's worker, and are
+        not ready yet."""
         if not self._aside:
             return iter(())
         return (
@@ -410,16 +488,16 @@ class Pools:
         self._newest[worker_id.slot] = worker_id.incarnation
 
     def take_over_slot(self, successor: Worker) -> Worker | None:
-        """Put a replacement in the place of the old worker, and return the old one for the caller
-        to end. Return None if that was done already, or the place was removed."""
+        """Put a successor into its slot, and return the older worker, which the caller must retire.
+        Return None if ``successor`` is in its slot already, or if the slot was removed."""
         if self._aside.get(successor.id) is not successor:
             return None
         del self._aside[successor.id]
         return self._put_in_slot(successor)
 
     def vacate(self, worker_id: WorkerId) -> Worker | None:
-        """Leave a process's slot empty, and return the process for the caller to end. If it has not
-        connected yet, it cannot take the slot any more."""
+        """Make the slot of this process empty, and return the slot's worker, which the caller must
+        retire. If the process has not connected yet, it will be ignored when it connects."""
         older = self._workers.get(worker_id.slot)
         if older is None:
             return None
@@ -438,8 +516,8 @@ class Pools:
         self._aside[worker.id] = worker
 
     def has_room_for_replaced_worker(self, pool: Pool) -> bool:
-        """Return True if the pool has room for one more worker that finishes its requests beside
-        its replacement. It has one for each slot."""
+        """Return True if one more slow worker of the pool may be replaced while it finishes its
+        request. A pool may have as many such extra processes as it has slots."""
         workers = [*pool.workers.values(), *self._aside.values()]
         beside = [one for one in workers if one.pool is pool and one.is_replaced]
         return len(beside) < len(pool.workers)
@@ -462,7 +540,10 @@ class Pools:
         return lanes.free[-1]
 
     def update_room(self, worker: Worker) -> None:
-        """Move a process to the state that its lanes call for."""
+        """Update the state of a process with lanes after its lanes have changed. The process is
+        IDLE while it has room for a request, and BUSY while it has none. A process that was
+        withdrawn returns when its fault is over, and a retired process goes DOWN when its last lane
+        is free."""
         lanes = worker.lanes
         assert lanes is not None
         if worker.state is State.IDLE:
@@ -478,6 +559,7 @@ class Pools:
             self.move(worker, Signal.REPLIED)
 
     def _move_lane(self, lane: Worker, signal: Signal) -> None:
+        """Change the state of a lane, and update its process's lists of free and occupied lanes."""
         worker = lane.process
         lanes = worker.lanes
         assert lanes is not None
@@ -504,8 +586,8 @@ class Pools:
     # --- states -----------------------------------------------------------------------------------
 
     def move(self, worker: Worker, signal: Signal) -> None:
-        """Change the worker's state as WORKER_TRANSITIONS says, and update the pool's idle list and
-        counts."""
+        """Change the state of a worker or lane as WORKER_TRANSITIONS says, and update the pool's
+        idle workers and counts."""
         if worker.is_lane:
             self._move_lane(worker, signal)
             return
@@ -529,8 +611,8 @@ class Pools:
         self._update_counts(worker, before, state)
 
     def _update_counts(self, worker: Worker, before: State, state: State) -> None:
-        """Update the pool's counts of usable and paused workers after a worker changed state. A
-        change between idle and busy does not need this."""
+        """Update the pool's counts and the tables of workers after a worker has changed its state.
+        A change between idle and busy does not need this."""
         pool = worker.pool
         self._note_change(pool)
         if before in IN_ROTATION:

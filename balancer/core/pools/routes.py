@@ -8,19 +8,23 @@ from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity, pool_of_key
 
 ROUTES_KEPT_MAX = 1024
-"""Clients choose the routes, so the memory for them needs a limit."""
+"""How many routes the cache of matching pools may have. Clients can send any route, so the cache
+needs a limit."""
 NAMED_MAX = 200
-"""At most so much of a route, and of the list of all, is put into an error text."""
+"""How many characters of a request's route, and of the list of the pools' routes, an error text
+quotes at most."""
 
 
 class Match(NamedTuple):
     """The pools that serve a route."""
 
     sharing: tuple[Pool, ...]
-    """These share the requests by their weights, because no pool matches more closely. The highest
-    weight is first: that pool gets the requests of one that is down, and a weight of 0 is last."""
+    """The pools that match the route most closely and have weights, by which they share its
+    requests. They are sorted by weight, highest first. So the pool with the highest weight gets the
+    requests of a pool that is down, and a pool with the weight 0 is asked last."""
     others: tuple[Pool, ...]
-    """These are asked in this order if the others cannot answer."""
+    """The other pools that serve the route, closest match first. They are asked in this order if no
+    pool in ``sharing`` can answer."""
 
 
 class Routes:
@@ -45,15 +49,17 @@ class Routes:
         self._handler_names = {pool.settings.handler_name for pool in pools} - {None}
         has_weights = any(pool.settings.weight is not None for pool in pools)
         self.are_all_equal = not self.patterns and not has_weights and len(self._handler_names) < 2
-        """True if every request goes to all pools in their order, so that none need be assigned."""
+        """True if every request goes to all pools in their configured order, so that the caller can
+        use ``pools`` and need not call ``assign``."""
         self._found.clear()
 
     def assign(self, route: str | None, affinity: Affinity | None = None) -> tuple[Pool, ...]:
         """Return the pools that serve a new request, in the order in which to ask them.
 
-        The pools with the longest text before a ``*`` are first. If they have weights, they take
-        turns, but requests with the same key go to the same pool. Otherwise the pools keep their
-        order.
+        The pools that match the route most closely come first: an exact match, and then the pattern
+        with the longest text before its ``*``. If the closest pools have weights, they take turns,
+        but requests with the same session key go to the same pool. Otherwise pools that match
+        equally well keep their configured order.
         """
         match = self._match(route)
         if not match.sharing:

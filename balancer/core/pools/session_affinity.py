@@ -1,15 +1,17 @@
 """Send requests with the same session key to the same worker, by rendezvous hashing.
 
-Each slot of a pool has a weight for each key, computed from their names alone. The slots in the
-order of their weights are the key's own order, and the first one is the key's home. If the worker
-there is down, the key goes to the next slot of its order. So the keys of a dead worker spread over
-all others, no other key moves, and a new slot takes its share of the keys from all.
+A *slot* is a worker's place in its pool. For each key, each slot has a hash that is computed from
+the key and the slot's name alone. Sorted by these hashes, the slots form the key's *own order*, and
+the first slot is the key's *home*. If the worker there is down, the key goes to the next slot of
+its order. So the keys of a dead worker spread over all other workers, and no other key moves. A new
+slot takes its share of the keys from all slots.
 
-The keys of a drained worker belong to others until it is ready, so their replies say ``hit``. An
-answer from another pool says ``moved``.
+A reply tells the client ``hit`` if it comes from the key's home, and otherwise ``moved``, as it
+does if it comes from another pool. A worker that was drained has left its pool. Other slots are the
+homes of its keys until it is back, so their replies say ``hit``.
 
-A key has a home in each pool. Pools with weights share the keys. If the weights change, only as
-many keys move as the new shares need.
+A key has a home in each pool. Pools with weights divide the keys among them. If the weights change,
+only as many keys move as the new shares need.
 """
 
 from collections.abc import Iterable, Sequence, Set
@@ -31,7 +33,8 @@ class Affinity:
     __slots__ = ("awaited_slot", "key_hash", "may_wait", "timer")
 
     def __init__(self, key: str, *, may_wait: bool) -> None:
-        # A client may send a long key, and the cache of orders would keep it.
+        # Only the hash is kept. A client may send a long key, which would otherwise stay in the
+        # cache of ``own_order``.
         self.key_hash = _hash(key.encode())
         self.reset(may_wait=may_wait)
 
@@ -39,11 +42,13 @@ class Affinity:
         """End a request's wait for the usual worker of its session key. ``may_wait`` says whether a
         new wait may begin."""
         self.may_wait = may_wait
-        """True until the request has waited long enough for the preferred worker."""
+        """True while the request insists on the worker that its key prefers. It becomes False when
+        the request has waited long enough, or has had an attempt."""
         self.awaited_slot: str | None = None
-        """While the request waits for the preferred worker: its slot. No other may take it."""
+        """The slot of the preferred worker while the request waits for that worker, and otherwise
+        None. No other worker may take the request from the queue meanwhile."""
         self.timer: Timer | None = None
-        """Due when the request has waited long enough."""
+        """The timer that ends the wait for the preferred worker."""
 
     def allows(self, slot: str) -> bool:
         """Return True unless the request is reserved for another worker by its session key."""
@@ -71,7 +76,8 @@ def idle_by_key(affinity: Affinity, pool: Pool) -> list[Worker]:
 
 
 def prefers(affinity: Affinity, worker: Worker) -> bool:
-    """Return True if the session key prefers this worker to all others that are in rotation."""
+    """Return True if the session key prefers this worker to all other workers of its pool that are
+    idle or busy."""
     order = own_order(affinity.key_hash, tuple(worker.pool.workers))
     before = order[: order.index(worker.slot)]
     return not any(worker.pool.workers[slot].state in IN_ROTATION for slot in before)
@@ -93,8 +99,11 @@ def _in_rotation(affinity: Affinity, pool: Pool) -> list[Worker]:
 def rate_answer(
     affinity: Affinity, slot: str, pools: Iterable[Pool], declined_by: Set[str]
 ) -> Sticky:
-    """Return HIT if a request was answered by the usual worker of its session key, else MOVED. That
-    worker is in the first pool that has not declined the request, even if the pool was down."""
+    """Return HIT if a request was answered by the home of its session key, and otherwise MOVED.
+
+    The home that counts is in the request's first pool that has not declined it. If that pool was
+    down and a later pool has answered, the result is MOVED.
+    """
     for pool in pools:
         if slot in pool.workers:
             is_home = own_order(affinity.key_hash, tuple(pool.workers))[0] == slot

@@ -1,11 +1,14 @@
-"""The states of a spare slot: one of a pool with a range that gets a worker when a request waits.
+"""The states of a *spare* slot: a place in a pool that gets a worker only when requests need one.
+
+Only a pool with a range, whose number of workers follows the load, has spare slots.
 
 ::
 
     FREE --StartWorker--> STARTING --ready--> (in use) --StopWorker--> STOPPING --exited--> FREE
 
-A slot that is FREE or STOPPING is no worker of its pool, so no rule counts it as a worker that is
-down. The launcher knows whether a slot has a process. Its ``SlotSpare`` holds in any state.
+A slot that is FREE or STOPPING has no entry among its pool's workers, so no rule counts it as a
+worker that is down. Only the launcher knows for certain whether a slot has a process. So when the
+launcher reports ``SlotSpare``, the core accepts that in any state.
 """
 
 from enum import StrEnum
@@ -13,12 +16,15 @@ from enum import StrEnum
 
 class Spare(StrEnum):
     FREE = "free"
+    """The slot has no process, and a worker can be started in it."""
     STARTING = "starting"
-    """It is a worker again, but its worker has not been ready yet."""
+    """A worker was requested for the slot. It counts as a worker of the pool, but is not ready
+    yet."""
     STOPPING = "stopping"
-    """Its last process still exits, and may hold a GPU."""
+    """The slot's last process is still exiting. No new worker starts yet, because the old process
+    may still hold a resource such as a GPU."""
 
 
 def by_number(slot: str) -> tuple[int, str]:
-    """Sort the slots of one pool by their numbers, with which their names end."""
+    """Return a key that sorts the slots of one pool by the numbers with which their names end."""
     return len(slot), slot

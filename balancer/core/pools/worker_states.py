@@ -21,23 +21,26 @@ to those. A worker in these two states is *in rotation*: requests wait for it. :
     BUSY, OVERDUE, LAST_RESORT  --RETIRED-->  DRAINING --REPLIED--> DOWN
     DRAINING                    --TIMED_OUT-> DRAINING
 
-- DOWN: the balancer uses no process. CONNECTING: a new one has not answered its first ping yet.
+- DOWN: the worker has no process that the balancer uses.
+- CONNECTING: a new process has not answered its first ping yet.
 - OVERDUE: the attempt has timed out, but the worker still runs it. It gets nothing new until it
   replies. If that takes too long, it is killed, which is the signal LOST.
-- EJECTED: the worker gets no requests for a while, after failures in a row. Its last reply has made
-  it IDLE first. Only a request with no other worker left goes to it, as a LAST_RESORT.
-- DRAINING: the worker finishes what it has, because the launcher has replaced its process, or has
-  drained or retired its slot.
-- ASKED: in a pool with a range, an IDLE worker is asked whether it can stop
-  (``scaling.py``). It is RETIRED if so, and else READY again.
+- EJECTED: the worker gets no requests for a while, after failures in a row. A worker is ejected
+  only after its reply has made it IDLE. If a request has no other worker left, it goes to the
+  ejected worker all the same, which is then in the state LAST_RESORT.
+- DRAINING: the worker finishes its requests and gets no new ones, because the launcher has replaced
+  its process, or has drained or removed its place in the pool.
+- ASKED: a pool that stops unneeded workers has asked this idle worker whether it can stop
+  (``scaling.py``). If it can, the signal RETIRED follows, and otherwise READY.
 
-YIELDED is a chunk of a stream. It makes the worker BUSY until the stream ends, unless it is
-DRAINING.
+The signal YIELDED means that the worker has sent a chunk of a streamed result. The worker is then
+BUSY until the stream ends, unless it is DRAINING.
 
-With ``--concurrency`` each lane of a process (``lanes.py``) moves between IDLE, BUSY and OVERDUE
-like a worker. Where a worker is killed, a lane is CANCELLED until it replies. For the process
-itself, FORWARDED means that it has no room left, and REPLIED that it has room again. WITHDRAWN
-makes it OVERDUE while its event loop is blocked, or because it is closing.
+With ``--concurrency``, a process runs several requests at once, each in a *lane* (``lanes.py``).
+Each lane moves between IDLE, BUSY and OVERDUE like a worker. Where a worker would be killed, a lane
+is CANCELLED until it replies. For the process itself, FORWARDED means that it has no room left, and
+REPLIED that it has room again. WITHDRAWN makes the process OVERDUE, so that it gets no requests,
+for example while its event loop is blocked or it is about to exit.
 
 ``outcomes/workers.py`` gives the signals for processes that come and go, ``scheduling/attempts.py``
 gives FORWARDED, ``outcomes/replies.py`` REPLIED and ``outcomes/timeouts.py`` TIMED_OUT. EJECTED
@@ -46,8 +49,9 @@ comes from ``health/``, READMITTED when the pause ends, and YIELDED from
 
 Each request has a state machine of its own (``requests/request_lifecycle.py``). FORWARDED makes the
 worker's request RUNNING. REPLIED, TIMED_OUT and LOST end that attempt: the request is answered, or
-it is QUEUED for the next worker. The reverse does not hold. A request that ends does not free its
-worker, which holds it until it replies or is lost. So a reply always belongs to that request.
+it is QUEUED for the next worker. But the end of a request, as at its deadline, does not free its
+worker. The worker gets no other request until it replies or is lost, so its reply can never be
+taken for the reply to another request.
 
 Only ``Pools.move`` changes the state, by a row of WORKER_TRANSITIONS. A missing row is a bug in
 this project, and raises KeyError.
@@ -56,7 +60,8 @@ this project, and raises KeyError.
 from enum import StrEnum
 
 
-# States and signals are strings, because Python computes the hash of a plain Enum at each look-up.
+# States and signals are StrEnums because they are keys of the table below. The hash of a plain Enum
+# is computed by Python code at each look-up, which is slower.
 class State(StrEnum):
     """The state of a worker."""
 
@@ -67,7 +72,8 @@ class State(StrEnum):
     OVERDUE = "overdue"
     EJECTED = "ejected"
     LAST_RESORT = "last resort"
-    """Busy, although it was ejected. No other request waits for it."""
+    """The worker was ejected, but runs a request that had no other worker left. Unlike a BUSY
+    worker, it is not in rotation."""
     DRAINING = "draining"
     CANCELLED = "cancelled"
     ASKED = "asked"
@@ -75,8 +81,9 @@ class State(StrEnum):
 
 IN_ROTATION = {State.IDLE, State.BUSY}
 AT_WORK = {State.BUSY, State.LAST_RESORT}
-"""The states of a pool's worker whose attempt has not timed out."""
+"""The states of a worker that is in its pool and runs an attempt that has not timed out."""
 LEAVING = {State.DRAINING, State.DOWN}
+"""The states of a process that will never get another request."""
 
 
 class Signal(StrEnum):

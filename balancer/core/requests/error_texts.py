@@ -28,12 +28,14 @@ UNREAD_ERROR = (
     "Error 507: Answer Not Kept. The client left too many bytes of earlier replies unread. "
     "Read replies as they arrive, or have fewer requests open at once."
 )
+"""The error that a client gets in place of an answer which the balancer had no room to keep."""
 
 
 OVERLOADED = (
     "the workers are overloaded, and the request would wait too long for its timeout: "
     "send fewer requests, or add workers"
 )
+"""The hint for a request that an overloaded pool refuses because it has waited too long."""
 
 
 def explain_empty_result(worker: str) -> str:
@@ -64,7 +66,8 @@ def explain_memory(slot: str) -> str:
 
 
 def explain_missed_deadline(request: Request, core: CoreState) -> str:
-    """Return what would have helped the request to meet its deadline, or an empty string."""
+    """Return the hint for a request that has missed its deadline, which says why or what would
+    help. Return an empty string if there is no such hint."""
     if request.history.tried and request.history.tried[-1].why is AttemptFailure.TIMEOUT:
         limits = core.limits
         if any(pool.limits.keeps_slow_workers for pool in core.pools):

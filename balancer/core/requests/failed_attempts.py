@@ -2,6 +2,10 @@
 
 Each failure settles three questions: whether the request may have run, whether it is to blame for
 the failure, and which workers may still get it. Nothing here changes the request's phase.
+
+A *slot* is a worker's place in its pool, which a new process fills after a death. A request gets a
+*strike* for each worker that it has certainly killed or hung. An attempt is *overdue* if it has
+timed out, but its worker may still answer. A process with *lanes* runs several requests at once.
 """
 
 from dataclasses import replace
@@ -11,12 +15,14 @@ from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.request_parts import Done, History, RunningAttempt
 
 MAY_HAVE_RUN = {AttemptFailure.GARBLED, AttemptFailure.TIMEOUT, AttemptFailure.DIED}
+"""The failures after which the handler may have done some or all of the request's work."""
 STRIKES = {AttemptFailure.TIMEOUT, AttemptFailure.DIED}
-"""Failures that the request itself may have caused."""
+"""The failures that the request itself may have caused, and for which it can get a strike."""
 EXCLUDES_SLOT = {AttemptFailure.EMPTY, AttemptFailure.GARBLED, AttemptFailure.TIMEOUT}
-"""After these failures the slot would only fail again. After a death, its new process may not."""
+"""The failures after which the request is not sent to the same slot again, because it would only
+fail there again. A death is not among them: the slot's new process may succeed."""
 SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY}
-"""A request marked ``once`` is retried only after these failures."""
+"""The only failures after which a request marked ``once`` gets another attempt."""
 
 
 def record_failure(
@@ -28,7 +34,7 @@ def record_failure(
     is_overdue: bool = False,
     is_silent: bool = False,
 ) -> None:
-    """Record that the current attempt has failed.
+    """Record that the request's current attempt has failed.
 
     The request is not blamed if the worker's host has stopped answering (``is_silent``). It gets no
     strike yet if the worker has timed out, but may still answer (``is_overdue``).
@@ -92,15 +98,17 @@ def _narrow_placement(
 
 
 def record_slow(request: Request, worker_id: WorkerId, slow_s: float) -> None:
-    """Record that this worker is slow with the request, so a second one gets it, too."""
+    """Record that the request is hedged: this worker is slow with it, so a second worker gets it,
+    too."""
     request.runs.other_attempt = RunningAttempt(worker_id, request.runs.started_at)
     tried = (*request.history.tried, FailedAttempt(worker_id.slot, AttemptFailure.HEDGED, slow_s))
     request.history = replace(request.history, tried=tried)
 
 
 def record_not_begun(request: Request, worker_id: WorkerId) -> None:
-    """Record that a process with lanes has turned the request away, because it closes or has read
-    the request too late. So the request has not blocked it, and may go to its slot again."""
+    """Record that a process with lanes has turned the request away without running it, because the
+    process is closing or has read the request too late. The request therefore cannot have blocked
+    the process's event loop, and may go to the same slot again."""
     request.placement.excluded -= {worker_id.slot}
     request.suspicion = replace(request.suspicion, may_have_blocked=False)
 
@@ -113,8 +121,12 @@ def record_returned_none(
     *,
     is_done: bool,
 ) -> None:
-    """Record that the handler has run and returned None. If it never returns a value, its work
-    ``is_done``, and other workers of these pools must not repeat it."""
+    """Record that the handler has run the request and returned None.
+
+    ``is_done`` means that the handler never returns a value, so the request's work is done.
+    ``pools`` are the pools that would do the same work. The request avoids them from now on if its
+    work is done, or if it is marked ``once``.
+    """
     history = replace(request.history, may_have_run=True)
     if is_done:
         request.history = replace(history, done=Done(worker_id, started_at))
@@ -144,17 +156,19 @@ def record_overdue_ended(
 
 
 def is_late_strike(history: History, failure: AttemptFailure) -> bool:
-    """Return True if the end of a timed-out worker may be the request's fault: the worker died, or
-    the request has exceeded the limit of its task."""
+    """Return True if the request may be to blame for how its overdue attempt has ended: the worker
+    has died, or the request has exceeded its function's ``@task(try_timeout=…)``."""
     return failure is AttemptFailure.DIED or history.overrun is not None
 
 
 def _without_hedge(tried: tuple[FailedAttempt, ...], slot: str) -> list[FailedAttempt]:
-    """Return a request's failed attempts without the entry that marks this worker as slow."""
+    """Return a request's failed attempts without the HEDGED entry of this slot. That entry only
+    said that the worker was slow, and the attempt's real failure takes its place."""
     return [one for one in tried if one.why is not AttemptFailure.HEDGED or one.worker != slot]
 
 
 def _died(tried: FailedAttempt, slot: str) -> FailedAttempt:
-    """Change a failed attempt's cause from timeout to death, if it was at the named worker."""
+    """Return the failed attempt with its cause changed from timeout to death, if it was in this
+    slot. Return any other attempt unchanged."""
     is_its_own = tried.worker == slot and tried.why is AttemptFailure.TIMEOUT
     return FailedAttempt(slot, AttemptFailure.DIED, tried.took_s) if is_its_own else tried

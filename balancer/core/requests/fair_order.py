@@ -1,9 +1,9 @@
 """The order in which a pool takes its waiting requests: by priority, then round robin by client.
 
-No client has to wait for all requests of another. Clients are told apart by their connections. A
-proxy has one connection for many clients, so these take turns in the same way, as senders. The
-first frame of the envelope tells them apart. The items of one ``map`` are one sender, so that the
-other calls of their client do not wait for all of them.
+No client has to wait for all requests of another. Clients are told apart by their connections.
+Within one connection, the *senders* take turns in the same way. Each client behind a proxy is a
+sender, which is recognized by the first frame of the message's envelope. All jobs of one ``map``
+are one sender, too, so that the client's other calls do not have to wait for the whole ``map``.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -14,7 +14,8 @@ from balancer.core.pools.pool import Worker
 from balancer.core.requests.request_lifecycle import Request
 
 SHARE = 16
-"""Each lower priority goes first once in so many times, so that none waits for ever."""
+"""Each of the two lower priorities is served first in one of this many turns, so that its requests
+do not wait for ever behind a higher priority."""
 
 _PRIORITIES = 3
 
@@ -27,15 +28,19 @@ class PoolQueue:
     def __init__(self) -> None:
         parts = tuple([RoundRobin() for _ in range(2 * _PRIORITIES)])
         self.by_urgency = parts
-        """The retries and the untried requests of each priority."""
+        """The parts of the queue, indexed by ``urgency``. Each priority has two parts: one for
+        retries, and one for requests that have had no attempt yet."""
         orders = [parts] * SHARE
+        """The endless sequence of the values of ``order``, which advances whenever a worker is
+        served."""
         orders[SHARE // 2 - 1] = parts[2:4] + parts[:2] + parts[4:]
         orders[SHARE - 1] = parts[4:6] + parts[:4]
         self.orders = cycle(orders)
         self.order = next(self.orders)
-        """The same parts, in the order in which the next idle worker looks for a request."""
+        """The parts of the queue in the order in which the next idle worker searches them."""
         self.length = 0
-        """How many requests wait. The owner counts them, because it adds several at once."""
+        """How many requests wait. The class ``Queue`` updates this number, because it adds requests
+        directly to the parts, and several at once."""
 
     def clear(self) -> None:
         self.length = 0
@@ -43,7 +48,8 @@ class PoolQueue:
             part.clear()
 
     def all_for(self, worker: Worker | None) -> Iterator[Request]:
-        """Yield in order the waiting requests that this worker may take; with None, all."""
+        """Yield in order the waiting requests that this worker may take, or all of them if
+        ``worker`` is None."""
         for part in self.order:
             if part.clients:
                 yield from part.all_for(worker)
@@ -74,21 +80,27 @@ class RoundRobin:
 
     def __init__(self) -> None:
         self.clients: dict[ClientId, dict[bytes, Request]] = {}
-        """The next request of each sender, by client, in the order of their turns."""
+        """For each client, the first waiting request of each of its senders. Both clients and
+        senders are in the order of their turns."""
         self._further: dict[tuple[ClientId, bytes], list[Request]] = {}
-        """What else waits for a sender. Most have only one request, which needs no list."""
+        """The requests that wait behind a sender's first request, by client and sender. Most
+        senders have only one waiting request, and so need no list."""
 
     def clear(self) -> None:
         self.clients.clear()
         self._further.clear()
 
     def all_for(self, worker: Worker | None) -> Iterator[Request]:
-        """Yield in order the waiting requests that this worker may take; with None, all."""
-        if len(self.clients) == 1 and not self._further:  # quick: batches ask for this all the time
+        """Yield in order the waiting requests that this worker may take, or all of them if
+        ``worker`` is None."""
+        # Batches call this method all the time, so two common cases have a shortcut. The first is
+        # one client whose senders have one request each.
+        if len(self.clients) == 1 and not self._further:
             [senders] = self.clients.values()
             requests = senders.values()
             return iter(requests) if worker is None else _allowed(requests, worker)
-        if (first := self._first_of_only_sender()) is not None:  # the same for a map
+        # The second is a single sender with many requests, such as a ``map``.
+        if (first := self._first_of_only_sender()) is not None:
             return self._line(first, worker)
         return _in_turns(
             _in_turns([self._line(first, worker) for first in senders.values()])
@@ -118,7 +130,8 @@ class RoundRobin:
             )
 
     def remove_served(self, requests: Sequence[Request]) -> None:
-        """Dequeue the requests that a worker got as a batch. Their clients' turns come last."""
+        """Dequeue the requests that a worker got as a batch. Their clients move to the end of the
+        order of turns."""
         if len(self.clients) > 1 or self._further:
             for request in requests:
                 self.remove(request, True)
@@ -130,7 +143,8 @@ class RoundRobin:
             self.clients.clear()
 
     def remove(self, request: Request, is_served: bool) -> None:
-        """Dequeue a request. If a worker got it, its client's next turn comes last."""
+        """Dequeue a request. If a worker got it (``is_served``), its client and its sender move to
+        the end of the order of turns."""
         clients = self.clients
         client = request.arrival.client
         sender = request.arrival.sender
@@ -153,7 +167,7 @@ class RoundRobin:
 
 
 def _allowed(requests: Iterable[Request], worker: Worker) -> Iterator[Request]:
-    """Yield those of the requests that this worker may take."""
+    """Yield the requests that this worker may take."""
     for request in requests:
         if request.placement.may_go_to(worker):
             yield request

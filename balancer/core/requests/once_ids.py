@@ -10,15 +10,17 @@ from balancer.core.requests.request_lifecycle import Request
 class OnceIds:
     """The ids of recent at-most-once requests that may have run, kept to refuse duplicates.
 
-    The launcher keeps a copy of these ids for the next balancer process. It is not told when an id
-    is forgotten here. The worst result is that the next process refuses a request that this one
-    would have accepted.
+    The launcher keeps a copy of these ids for the next balancer process. The launcher is not told
+    when an id is forgotten here. At worst, the next balancer process therefore refuses a request
+    that this process would have accepted.
     """
 
     def __init__(self, core: CoreState) -> None:
         self._core = core
         self._ids: dict[bytes | str, RequestId | None] = {}
-        """None stands for a request of an earlier balancer process. Its id cannot be removed."""
+        """Maps each id that a client has given to the balancer's own number for that request,
+        oldest first. The number is None for a request of an earlier balancer process, whose id
+        ``forget`` never removes."""
 
     def learn(self, names: Iterable[bytes | str]) -> None:
         """Add the ids of requests that may have run before the balancer restarted."""
@@ -26,7 +28,8 @@ class OnceIds:
             self._store(name, None)
 
     def has(self, event: RequestArrived) -> bool:
-        """Return True if this request was accepted before, for example over another connection."""
+        """Return True if the request is marked ``once``, and a request with the same id was
+        accepted before, for example over another connection."""
         return event.once and event.id is not None and event.id in self._ids
 
     def add(self, request: Request) -> None:
@@ -40,7 +43,9 @@ class OnceIds:
 
     def forget(self, request: Request) -> None:
         """Remove the id of a request that is over and did not run, so that it can be sent again."""
-        # The id may belong to another request: if this one is not marked, or its id was dropped.
+        # The stored id may belong to another request, and must then stay. That happens if this
+        # request is not marked ``once``, or if its entry was dropped for lack of room and the id
+        # was used again.
         id = request.arrival.id
         if id is not None and self._ids.get(id) == request.id:
             del self._ids[id]

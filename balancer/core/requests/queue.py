@@ -1,7 +1,7 @@
 """Queue the waiting requests by pool and priority, and check the queue's limits.
 
-A retry waits ahead of the untried requests of its priority. The limits are checked when a request
-joins.
+A retry waits ahead of the requests of its priority that have had no attempt yet. The limits are
+checked only when a request joins the queue. ``fair_order.py`` has the order within one pool.
 """
 
 from collections import defaultdict, deque
@@ -20,10 +20,15 @@ class Queue:
 
     def __init__(self) -> None:
         self._queues: dict[str | None, PoolQueue] = {}
+        """The queue of each pool, by the pool's name. The key None is for the requests that wait
+        for any worker to come back."""
         self.places: dict[RequestId, RoundRobin] = {}
-        """For reading: what holds each request, in the order in which they were queued."""
+        """For each queued request, the part of a pool's queue that contains it. The requests are in
+        the order in which they were queued. Other classes may read this, but not change it."""
         self._aside: dict[RequestId, int] = {}
-        """The sizes of the suspects that are held back. They count, but no worker takes them."""
+        """The size in bytes of each request that is held back because it may kill or hang workers
+        (``scheduling/suspects.py``). These requests count towards the queue's limits, but no worker
+        takes them from the queue."""
         self.size_bytes = 0
 
     def __len__(self) -> int:
@@ -52,11 +57,13 @@ class Queue:
             self.size_bytes += request.arrival.size_bytes
 
     def set_aside(self, request: Request) -> None:
+        """Count a request that is held back elsewhere towards the queue's limits, without queueing
+        it."""
         self._aside[request.id] = request.arrival.size_bytes
         self.size_bytes += request.arrival.size_bytes
 
     def end_aside(self, request: Request) -> None:
-        """Stop counting a request that was set aside, if it was."""
+        """Undo ``set_aside``. Do nothing for a request that was not set aside."""
         self.size_bytes -= self._aside.pop(request.id, 0)
 
     def remove(self, request: Request) -> None:
@@ -119,15 +126,20 @@ class Queue:
     def has_room_for(self, request: Request, core: CoreState) -> bool:
         """Return True if the queue's limits leave room for this request."""
         if request.runs.overdue:
-            return True  # a worker may still answer, and such requests are as few as the workers
+            # A worker that has timed out may still answer this request, so it must not be refused.
+            # There are never more such requests than the workers can run.
+            return True
         limits = core.limits
         pools = core.pools
         size_bytes = self.size_bytes + request.arrival.size_bytes
-        # Retries may exceed the limits by what the workers can hold, so that a few deaths cause no
-        # refusals. Without a bound, a worker that declines everything would fill the queue forever.
+        # Retries may exceed the limits by as many requests as all workers can run at once, so that
+        # a few deaths cause no refusals. The excess needs a bound, or a worker that declines every
+        # request would make the queue grow without end.
         extra = pools.count_batch_places() if request.runs.attempts else 0
         if pools.have_range:
-            # A fixed pool would run these requests at once, so a range must not refuse them.
+            # A pool that starts workers on demand gets extra room for what its missing workers
+            # would run. A fixed pool of the full size would run these requests at once, and refuse
+            # none.
             extra += sum([pool.count_spare_lanes() for pool in request.placement.pools])
         return _is_within(limits, len(self) + 1, size_bytes, extra)
 
@@ -154,7 +166,9 @@ class Queue:
         requests = [request for queue in queues for request in queue.all_for(None)]
         if len(queues) > 1:
             requests = self._merge(requests)
-        else:  # only the first has its turn now, which may be that of a lower priority
+        # The pool's current order may be the one in which a lower priority goes first. That holds
+        # for one request only, so the rest is sorted by priority.
+        else:
             requests[1:] = sorted(requests[1:], key=urgency)
         for queue in queues:
             queue.clear()
@@ -163,8 +177,9 @@ class Queue:
         return requests
 
     def _merge(self, requests: list[Request]) -> list[Request]:
-        """Sort the requests of several pools by urgency. Clients keep their turns in each pool, and
-        the requests of a client are in the order in which they were queued."""
+        """Sort the requests from the queues of several pools by urgency. The clients keep their
+        order of turns from each pool. Each sender's turns are filled with its requests in the order
+        in which they were queued, whichever pool they waited for."""
         own: defaultdict[tuple[object, ...], deque[Request]] = defaultdict(deque)
         waiting = {request.id: request for request in requests}
         for id in self.places:

@@ -4,9 +4,9 @@ A request is open from the moment that the core accepts it. An open request is i
 and it ends in exactly one of three::
 
                             FORWARDED
-    accepted --> QUEUED ----------------> RUNNING --+  FORWARDED, to a second
-                   |    <----------------   | ^    |  worker as well (a hedge)
-                   |        ATTEMPT_FAILED      | +----+
+    accepted --> QUEUED ----------------> RUNNING ---+  FORWARDED, to a second
+                   |    <----------------   | ^      |  worker as well (a hedge)
+                   |      ATTEMPT_FAILED    | +------+
                    +-----------+------------+
                                |
              +-----------------+-----------------+
@@ -14,13 +14,15 @@ and it ends in exactly one of three::
              v                 v                 v
           ANSWERED          REFUSED           DROPPED
 
-QUEUED means that no attempt is running within its time. The request waits for a busy worker, for
-the replacement of a dead one, or for the delay after a handler's ``Retry``. It takes an idle worker
-at once, unless it waits for a batch to fill or is held back as a suspect. RUNNING means that a
-worker has the request, and that its attempt has not timed out. A hedged request stays RUNNING until
-both of its attempts have failed.
+RUNNING means that a worker has the request, and that this attempt has not timed out. A slow request
+may be *hedged*, which sends it to a second worker. It then stays RUNNING until both attempts have
+failed.
 
-The steps, and who takes them:
+QUEUED means that the request has no such attempt. It waits for a busy worker, for the replacement
+of a dead worker, or for the delay after a handler's ``Retry``. It takes an idle worker at once,
+unless it waits for a batch to fill, or is held back because it may kill or hang workers.
+
+The steps, and the files that take them:
 
 - FORWARDED: ``scheduling/attempts.py`` sends the request to a worker.
 - ATTEMPT_FAILED: the worker declined, sent an invalid reply, asked for a retry, timed out or died.
@@ -31,11 +33,12 @@ The steps, and who takes them:
 
 Each worker has a state machine of its own (``pools/worker_states.py``). Usually the two move
 together: an attempt makes the request RUNNING and the worker BUSY, and the answer makes the request
-ANSWERED and the worker IDLE. They part in two cases, because a worker cannot be interrupted:
+ANSWERED and the worker IDLE. They differ in two cases, because a worker cannot be interrupted:
 
 - An attempt times out. The request returns to QUEUED and goes on, but the worker is OVERDUE and
-  still runs it. If it answers first, that answer counts. So even QUEUED can lead to ANSWERED. With
-  ``overtime``, a request that has no other worker left waits for that answer.
+  still runs it. If the overdue worker answers first, its answer counts. So even QUEUED can lead to
+  ANSWERED. If no other worker is left, the request gets a 503 at once, unless the setting
+  ``overtime`` lets it wait for the late answer.
 - A request ends while a worker runs it, as at its deadline. The worker gets no other request until
   it replies, and that reply is dropped.
 
@@ -79,7 +82,7 @@ TRANSITIONS: dict[tuple[Phase, Step], Phase] = {
     (Phase.QUEUED, Step.ANSWERED): Phase.ANSWERED,  # by the late reply of an earlier attempt
     (Phase.QUEUED, Step.REFUSED): Phase.REFUSED,
     (Phase.QUEUED, Step.CLIENT_GONE): Phase.DROPPED,
-    (Phase.RUNNING, Step.FORWARDED): Phase.RUNNING,  # to a second worker, too
+    (Phase.RUNNING, Step.FORWARDED): Phase.RUNNING,  # a hedge: a second worker gets the request
     (Phase.RUNNING, Step.ATTEMPT_FAILED): Phase.QUEUED,
     (Phase.RUNNING, Step.ANSWERED): Phase.ANSWERED,
     (Phase.RUNNING, Step.REFUSED): Phase.REFUSED,
@@ -117,30 +120,34 @@ class Request:
         self.id: RequestId = arrival.request
         self.phase = Phase.QUEUED
         self.arrival = arrival
-        """Who sent the request, and with which options."""
+        """The event that brought the request. It says who sent the request, and with which
+        options."""
         self.arrived_at = now
         self.timeout_s = deadline - now
+        """The total time that the request may take, for all its waits and attempts together."""
         self.deadline = inf if arrival.is_item else deadline
-        """An item has none while it waits for a busy worker (``scheduling/item_clock.py``)."""
+        """The instant at which the request's time is over. It is infinite for an *item*, such as a
+        job of ``map``, while the item waits for a busy worker (``scheduling/item_clock.py``)."""
         self.stream: StreamId | None = None
-        """The stream that it begins or continues, if any."""
+        """The client's id for the streamed result that this request begins or continues, if any."""
         self.placement = Placement(pools, affinity, arrival.once or arrival.exclusive)
-        """Which workers may get it."""
+        """Which pools and workers may get the request."""
         self.waits = NO_WAITS
-        """What it waits for while it is QUEUED."""
+        """The timers that limit the request's wait while it is QUEUED."""
         self.runs = Runs()
-        """Its attempts, and which workers have it now."""
+        """How many attempts the request has had, and which workers run it now."""
         self.history = NO_FAILURES
-        """What went wrong in earlier attempts."""
+        """What went wrong in the request's earlier attempts."""
         self.suspicion = NO_SUSPICION
-        """What harm it may have done to workers."""
+        """The evidence that the request kills or hangs workers."""
 
     def move(self, step: Step) -> None:
         """Change the phase as TRANSITIONS says."""
         self.phase = TRANSITIONS[self.phase, step]
 
     def begin_attempt(self, worker_id: WorkerId, now: float, was_shared: bool) -> int:
-        """Record that the request was sent to this worker. Return the number of the attempt."""
+        """Record that the request was sent to this worker, and return the number of the attempt.
+        ``was_shared`` means that the request is part of a batch."""
         self.move(Step.FORWARDED)
         runs = self.runs
         runs.worker = worker_id
@@ -153,7 +160,8 @@ class Request:
 
     @property
     def has_begun(self) -> bool:
-        """Return True if a worker has the request, or had it and did not decline it."""
+        """Return True if a worker has the request now, or may have worked on it in an earlier
+        attempt. An attempt that was declined or not delivered does not count."""
         if self.phase is not Phase.QUEUED:
             return True
         tried = self.history.tried
@@ -167,8 +175,9 @@ class Request:
 
     @property
     def awaits_overdue(self) -> bool:
-        """Return True if the request may not be retried until a timed-out worker that still runs it
-        has ended: it must not run twice, or as many workers run it as may."""
+        """Return True if the request must wait for a worker that has timed out but still runs it,
+        before it can have another attempt. Either the request must not run twice, or as many
+        workers run it already as are allowed at once."""
         overdue = self.runs.overdue
         return bool(overdue) and (self.placement.is_final or len(overdue) >= self.runs.limit)
 

@@ -1,4 +1,9 @@
-"""The four parts of a ``Request``: its placement, waits, runs and history."""
+"""Four parts of a ``Request``: its placement, waits, runs and history.
+
+A *slot* is a worker's place in its pool. A worker is *overdue* if its attempt has timed out, but it
+still runs the request. A request is *hedged* if it was sent to a second worker because the first is
+slow.
+"""
 
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -30,39 +35,47 @@ class Placement:
         self, pools: tuple[Pool, ...], affinity: Affinity | None, must_run_alone: bool
     ) -> None:
         self.pools = pools
-        """The pools that serve its route, in the order in which to ask them."""
+        """The pools that serve the request's route, in the order in which to ask them. It is empty
+        for a request for the next chunk of a stream, which only the stream's worker can answer."""
         self.affinity = affinity
-        """Set if the request has a session key, and so prefers a worker."""
+        """The request's session key and its wait for the usual worker of that key, or None if the
+        request has no key."""
         self.must_run_alone = must_run_alone
-        """True if the request must not share a batch: it is marked ``once`` or ``exclusive``, it
-        begins a stream, or its next failure must certainly be its own."""
+        """True if the request must not share a batch. That holds if it is marked ``once`` or
+        ``exclusive``, or begins a stream. It also holds once the request may have run in a failed
+        attempt, so that no other request can be the cause if it fails again."""
         self.excluded = _NONE
-        """Slots that would only fail or decline again."""
+        """The slots that the request avoids, because their workers would only fail or decline it
+        again."""
         self.excluded_pools = _NONE
+        """The names of the pools that the request skips altogether."""
         self.lost_hosts = _NONE
-        """Where workers were lost with the request. The others there may be gone, too."""
+        """The hosts on which a worker was lost while it had the request. The other workers on these
+        hosts may be gone, too, so they are asked last."""
         self.is_final = False
         """True if no other worker may get the request: it is marked ``once`` and may have run, or
         it is exclusive and may still run."""
 
     def may_go_to(self, worker: Worker) -> bool:
-        """Return True if this worker may take the request from the queue: it has not failed or
-        declined it, and the request does not wait for its session's worker."""
+        """Return True if this worker may take the request from the queue: the request does not
+        avoid the worker's slot, and is not waiting for another worker because of its session
+        key."""
         is_allowed = self.affinity is None or self.affinity.allows(worker.slot)
         return is_allowed and worker.slot not in self.excluded
 
 
 class Waits(NamedTuple):
-    """What a request waits for between attempts, and the timers that end these waits."""
+    """The timers that end a request's waits before and between its attempts."""
 
     queue_timer: Timer | None = None
-    """Ends the wait for a first worker, after ``queue_timeout_s``."""
+    """The timer that ends the wait for the first attempt, after ``queue_timeout_s``."""
     grace_timer: Timer | None = None
-    """Ends the wait for a dead worker to come back, or the delay after a ``Retry``."""
+    """The timer that ends the wait for a dead worker to come back, or the delay after a handler has
+    raised ``Retry``."""
 
 
 NO_WAITS = Waits()
-"""Most requests wait for nothing but their turn, so they share this."""
+"""The waits of a request without such timers. Most requests have none, and share this object."""
 
 
 class RunningAttempt(NamedTuple):
@@ -73,7 +86,8 @@ class RunningAttempt(NamedTuple):
 
 
 class Runs:
-    """A request's attempts, and which workers have it now: several after a hedge or a timeout."""
+    """Counts a request's attempts, and records which workers run the request now. There can be
+    several after a hedge or a timeout."""
 
     __slots__ = (
         "attempts",
@@ -87,20 +101,24 @@ class Runs:
 
     def __init__(self) -> None:
         self.attempts = 0
-        """How many have begun."""
+        """How many attempts have begun."""
         self.worker: WorkerId | None = None
-        """The worker of the current attempt."""
+        """The worker or lane of the current attempt. None if no attempt is running, or if all
+        running attempts have timed out."""
         self.started_at = 0.0
         """When the current or latest attempt began; 0.0 before the first."""
         self.was_shared = False
-        """True if another request of its batch or its process may be why that attempt failed."""
+        """True if the latest attempt shared a batch or a process with other requests, so that one
+        of them may have caused its failure. The request is then not blamed."""
         self.other_attempt: RunningAttempt | None = None
-        """The other one of two attempts at the same time, if the request was hedged."""
+        """While a hedged request has two running attempts: the attempt that ``worker`` and
+        ``started_at`` do not describe. Otherwise None."""
         self.overdue: tuple[WorkerId, ...] = ()
-        """Workers that may still answer, although their attempts have timed out."""
+        """The workers whose attempts have timed out, and for whose late answers the request still
+        waits."""
         self.limit = RUNS_MAX
-        """How many workers may be busy with the request at once. Another one is asked only when one
-        of them has ended."""
+        """How many workers may run the request at once. When that many are overdue with it, the
+        request gets a further attempt only after one of them has ended its run."""
 
     @property
     def has_running_attempt(self) -> bool:
@@ -125,7 +143,8 @@ class Runs:
             self.other_attempt = other
 
     def end_current(self) -> None:
-        """End the current attempt. One that runs beside it becomes the current one."""
+        """End the current attempt. If the request was hedged, its other attempt becomes the current
+        attempt."""
         self.worker = None
         if self.other_attempt is not None:
             self.worker = self.other_attempt.worker
@@ -158,18 +177,24 @@ class History:
     """The attempts of a request that brought no answer. ``failed_attempts.py`` has the rules."""
 
     tried: tuple[FailedAttempt, ...] = ()
-    """The client gets this list."""
+    """The failed attempts, in order. The client gets this list with its answer or error."""
     may_have_run: bool = False
+    """True if a handler may have done some or all of the request's work in one of these
+    attempts."""
     overrun: Overrun | None = None
-    """The latest attempt that the limit of a task has ended. Its process ends with it, so the
-    request then has the same retries as after a death."""
+    """The latest attempt that has exceeded its function's ``@task(try_timeout=…)``. The worker is
+    killed at that limit, so the request is then retried as after a death, and not as after a
+    timeout."""
     over_memory: str = ""
-    """The latest slot whose worker was killed for its memory while it had the request."""
+    """The slot whose worker was most recently killed for exceeding its memory limit while it had
+    the request, or an empty string. It is kept for the error text."""
     done: Done | None = None
-    """Set if the work is done by a handler that returns nothing. The answer is nil, unless a
-    handler that is asked later returns a value."""
+    """The run of a handler that never returns a value, if such a handler has done the request's
+    work. The client then gets None as its answer, unless a handler that is asked later returns a
+    value."""
     returned_nothing: tuple[str, ...] = ()
-    """The slots that returned None, though their handlers return values for others."""
+    """The slots whose handlers have run this request and returned None, although they return values
+    for other requests."""
 
 
 NO_FAILURES = History()

@@ -35,7 +35,8 @@ from balancer.core.requests.request_lifecycle import Phase, Request, Step
 from balancer.core.requests.retry_budget import RetryBudget
 
 _NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
-"""The answer if the work was done by a handler that returns nothing."""
+"""The answer None, encoded with msgpack. A client gets it if the request's work was done by a
+handler that never returns a value."""
 
 
 class Requests:
@@ -50,10 +51,13 @@ class Requests:
         self.budget = RetryBudget(core)
         self.once_ids = OnceIds(core)
         self.is_draining = False
-        """True if new requests are refused. Inner calls are not: accepted requests need them."""
+        """True while the balancer is stopping, and so refuses new requests. It still accepts the
+        calls that its own workers make, because accepted requests need those calls in order to
+        finish."""
         self.must_read_clients = False
-        """True if a message of a client may need no idle worker: it asks for the next chunk of a
-        stream, or is refused because the balancer drains."""
+        """True if the main loop must read from clients even while all workers are busy, because a
+        message may not need an idle worker. It may ask for the next chunk of a stream, or may have
+        to be refused because the balancer is stopping."""
 
     def reroute(self) -> None:
         """Find the pools of every open request again, because the pools or routes have changed."""
@@ -77,15 +81,17 @@ class Requests:
         return list(self._core.open_requests.values())
 
     def of(self, client: ClientId) -> list[Request]:
+        """Return the open requests of this client."""
         return list(self._clients.get(client, {}).values())
 
     def open_of(self, assignment: Assignment) -> list[Request]:
-        """Return those of a worker's current requests that have not ended yet."""
+        """Return the requests of a worker's assignment that have not ended yet."""
         requests = map(self._core.open_requests.get, assignment.requests)
         return [request for request in requests if request is not None]
 
     def tried_by(self, worker_id: WorkerId, assignment: Assignment) -> list[Request]:
-        """Return those of a worker's current requests that have neither ended nor timed out."""
+        """Return the requests of a worker's assignment that have not ended, and whose attempt in
+        this worker has not timed out."""
         return [
             request for request in self.open_of(assignment) if request.runs.is_tried_by(worker_id)
         ]
@@ -93,7 +99,8 @@ class Requests:
     # --- how a request begins -----------------------------------------------------------------
 
     def admit(self, event: RequestArrived, now: float) -> Request | None:
-        """Accept the request and return it, not queued yet. Return None if it is refused."""
+        """Accept a new request and return its record, which the caller must schedule. If the
+        request cannot be accepted, refuse it and return None."""
         reason = self._reason_not_to_admit(event)
         if reason is not None:
             self._refuse_new(event, reason, now)
@@ -201,6 +208,7 @@ class Requests:
         is_overload: bool = False,
     ) -> None:
         """End the request with an error for its client. A worker that is busy with it continues."""
+        # An attempt that is still running appears in the client's list of attempts as a timeout.
         while request.phase is Phase.RUNNING and request.runs.worker is not None:
             self.record_failed_attempt(request, request.runs.worker, AttemptFailure.TIMEOUT, now)
         if reason is Reason.DEADLINE:
@@ -212,7 +220,8 @@ class Requests:
         self._close(request, Step.REFUSED)
         retry_s = self._retry_after_s(reason)
         if is_overload:
-            # The queue holds at most half a timeout of work.
+            # An overloaded pool lets a request wait for at most half of its timeout. So the
+            # requests that wait now will be gone after that time.
             retry_s = request.timeout_s / 2 or retry_s
         self._core.actions.append(
             Refuse(
@@ -259,8 +268,12 @@ class Requests:
             del self._clients[arrival.client]
 
     def recall_overdue(self, request: Request, pools: Set[str] | None = None) -> None:
-        """Stop waiting for late answers to this request, from all workers or from those of
-        ``pools``. The end of their runs is then computed again."""
+        """Stop waiting for late answers to this request from the workers that have timed out on it.
+        With ``pools``, stop waiting only for the workers of these pools.
+
+        Such a worker was allowed to go on only while a client waited for it. So its timer is made
+        to fire at once, and ``outcomes/timeouts.py`` decides again when its run is ended.
+        """
         left: list[WorkerId] = []
         for worker_id in request.runs.overdue:
             worker = self._core.pools.find(worker_id)
@@ -273,7 +286,7 @@ class Requests:
                 and worker.attempt_timer is not None
             ):
                 self._core.timers.cancel(worker.attempt_timer)
-                due_at = worker.assignment.instants.move_on_at  # that has passed
+                due_at = worker.assignment.instants.move_on_at  # in the past, so it is due at once
                 worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker_id))
         request.runs.overdue = tuple(left)
 
@@ -307,7 +320,8 @@ class Requests:
         )
 
     def _retry_after_s(self, reason: Reason) -> float | None:
-        """Return how soon a new request could expect an idle worker, or None if unknown."""
+        """Return an estimate of how long a refused client should wait before it sends the request
+        again. Return None if there is no estimate for this reason."""
         if reason is Reason.NO_WORKERS:
             return self._core.limits.grace_s
         if reason in (Reason.QUEUE_FULL, Reason.QUEUE_TIMEOUT, Reason.CLIENT_LIMIT):

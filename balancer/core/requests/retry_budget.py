@@ -1,4 +1,5 @@
-"""Limit retries, so that failures do not cause more failures."""
+"""Limit the retries of the whole cluster, so that the extra load from retries does not cause
+further failures."""
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import AttemptFailure
@@ -9,15 +10,16 @@ from balancer.core.requests.request_lifecycle import Request
 class RetryBudget:
     """Limits the retries in a time window to a share of the new requests, plus some per worker.
 
-    The window is counted in whole seconds. The share is taken of first attempts and not of open
-    requests, because those vanish when all fail at once
+    The window is counted in whole seconds. The budget is a share of the first attempts in the
+    window, and not of the open requests. When all requests fail at once, hardly any are open, and
+    the budget would vanish just when it is needed
     (https://github.com/envoyproxy/envoy/issues/30205).
     """
 
     def __init__(self, core: CoreState) -> None:
         self._core = core
         self._seconds: dict[int, list[int]] = {}
-        """Second → [first attempts, retries]; holds at most the seconds of the window."""
+        """The counts [first attempts, retries] for each whole second of the window."""
 
     def record_first_attempts(self, now: float, count: int) -> None:
         (self._seconds.get(int(now)) or self._second(now))[0] += count
@@ -40,6 +42,7 @@ class RetryBudget:
         return spent, limits.retry_budget * first + limits.retry_budget_per_worker * workers
 
     def _second(self, now: float) -> list[int]:
+        """Return the counts of the current second, and create them if the second has just begun."""
         number = int(now)
         second = self._seconds.get(number)
         if second is None:
@@ -55,11 +58,12 @@ class RetryBudget:
 
 
 def costs_budget(request: Request, failure: AttemptFailure) -> bool:
-    """Return True if a retry after this failure counts against the cluster's limit on retries.
-    Timeouts count, and worker deaths except a request's first. A ``@task`` timeout is like a death.
+    """Return True if a retry after this failure counts against the retry budget.
 
-    The death of one worker must never cost an answer, however many workers other requests have
-    killed lately. A failure that several requests share, as in a batch, costs no budget.
+    A timeout counts. The death of a worker counts, too, unless it is the first worker that this
+    request has cost: a single death must never lose an answer, however many workers other requests
+    have killed lately. Exceeding a ``@task(try_timeout=…)`` is treated like a death. A failure that
+    several requests share, as in a batch, does not count.
     """
     if request.runs.was_shared:
         return False

@@ -1,27 +1,33 @@
 """The record of the harm that a request may have done to workers.
 
-``scheduling/suspects.py`` has the rule that follows from it.
+A request with enough evidence against it is a *suspect*, and ``scheduling/suspects.py`` holds it
+back for a while. A process with *lanes* runs several requests at once, so one request can take the
+others down with it.
 """
 
 from dataclasses import dataclass
 
 SUSPECT_FROM = 2
-"""After so many deaths a request is a suspect. After one it is not, or any kill would delay the
-requests of that worker."""
+"""A request is a suspect once this many workers have died while they ran it. One death is not
+enough, or every kill from outside would delay the innocent requests of the killed worker."""
 
 
 @dataclass(frozen=True, slots=True)
 class Suspicion:
-    """What happened to the workers of one request. A batch or a lost host counts for nothing."""
+    """The deaths and hangs of the workers that have run one request. The failure of a whole batch,
+    or the loss of a worker's host, is not recorded here."""
 
     deaths: int = 0
-    """How many of its workers have died, also together with requests in other lanes."""
+    """How many workers have died while they ran the request, even if they also ran other requests
+    in other lanes."""
     has_hung: bool = False
-    """True if it has timed out, and no other request can be the cause."""
+    """True if an attempt of the request has timed out, and no other request can be the cause."""
     may_have_blocked: bool = False
-    """True if it has timed out in a blocked event loop, and no other request is known to block."""
+    """True if an attempt of the request has timed out while its worker's event loop was blocked,
+    and no other request is known to have blocked the loop."""
     strikes: int = 0
-    """How many workers it has certainly killed or hung. At ``Limits.strikes`` it is refused."""
+    """How many workers the request has certainly killed or hung. When this reaches
+    ``Limits.strikes``, the request is refused."""
 
     @property
     def is_suspect(self) -> bool:
@@ -34,7 +40,7 @@ class Suspicion:
 
     @property
     def is_proven(self) -> bool:
-        """Return True if the request is known to have cost a process."""
+        """Return True if the request is known to have killed, hung or blocked a whole process."""
         return self.strikes > 0 or (self.has_hung and self.may_have_blocked)
 
 

@@ -1,1 +1,1 @@
-"""Which request goes to which worker, and when."""
+"""Decide which request goes to which worker, and when."""

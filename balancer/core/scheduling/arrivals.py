@@ -1,7 +1,8 @@
 """Accept new requests, and hand them to the scheduler.
 
-Requests that were read in the same loop turn are scheduled as a group, so that they can share a
-batch. Otherwise the first one would be sent alone and the others would wait.
+Requests that the main loop has read in the same turn are scheduled as a group, so that they can go
+to a worker in one message, as a *batch*. Otherwise the first request would be sent alone, and the
+others would have to wait.
 """
 
 from itertools import groupby
@@ -34,7 +35,8 @@ class Arrivals:
     def on_requests(self, event: RequestsArrived, now: float) -> None:
         """Accept and schedule requests that arrived together.
 
-        Unless some of them can share a batch, the result is the same as for one after the other.
+        Unless some of them can share a batch, the result is the same as if ``on_request`` had been
+        called for each of them.
         """
         requests: list[Request] = []
         may_differ = not self._requests.routes.are_all_equal
@@ -51,10 +53,12 @@ class Arrivals:
             self._schedule_group(list(group), now)
 
     def _schedule_group(self, left: list[Request], now: float) -> None:
-        """Schedule new requests that the same pools serve."""
+        """Schedule new requests that have the same pools and the same preferred worker. Where
+        possible, several of them are queued together, so that a worker can take them as a batch."""
         queue = self._requests.queue
         while left:
-            choice = choose(left[0])  # the same for all new requests
+            # None of these requests has failed anywhere yet, so the choice is the same for all.
+            choice = choose(left[0])
             pool = self._shared_queue_for(left, choice)
             joining = queue.first_with_room(left, self._core.limits) if pool is not None else []
             if pool is None or not joining:

@@ -1,4 +1,10 @@
-"""Start attempts: send one request or a batch to a worker, and set the timer of the attempt."""
+"""Start attempts: send one request or a batch to a worker, and set the timer of the attempt.
+
+An *attempt* is one forwarding of a request to a worker. The worker's *assignment* records what it
+runs, and with which time limits. A process with ``--concurrency`` runs each attempt in a *lane*,
+which has a ``Worker`` record of its own. Once the lane is chosen, it takes the place of the worker
+in the functions below.
+"""
 
 from collections.abc import Sequence
 from math import inf
@@ -49,6 +55,9 @@ class Attempts:
             return
         if worker.lanes is not None:
             worker = self._lane_of(worker)
+        # The size of batches depends on how long the pool's handler takes for one request. If this
+        # worker can take batches, only a time that it has measured itself counts for that estimate,
+        # and it is asked for such a time now and then.
         may_batch = limits.batch_max > 1 and worker.batching is Batching.EACH
         wants_time = may_batch and worker.pool.service.should_sample(limits.batch_budget_s)
         counts_as_sample = wants_time or not may_batch
@@ -69,7 +78,9 @@ class Attempts:
         record_slow(request, slow.id, slow_s)
         assignment = self._assignment((request,), worker, now, counts_as_sample=False)
         [forward] = self._begin((request,), worker, assignment)
-        request.runs.select_attempt(slow.id)  # if both fail, it is listed first
+        # The slow attempt stays the current one. If the request is refused while both attempts run,
+        # the client's list of attempts then has the earlier attempt first.
+        request.runs.select_attempt(slow.id)
         self._core.actions.append(Hedge(forward, slow.id, slow_s, request.arrived_at))
         self._occupy(worker, assignment)
 
@@ -97,8 +108,12 @@ class Attempts:
         self._occupy(worker, assignment)
 
     def _lane_of(self, worker: Worker) -> Worker:
-        """Return the lane for a new attempt. A process that is the last resort of a request returns
-        to the rotation, because that request may be a stream that never ends."""
+        """Return a free lane of the process, for a new attempt.
+
+        An ejected process, which is paused because of its failures, gets a request only if no other
+        worker is left. Its ejection is then ended at once. It cannot last until the reply, because
+        the request may be a stream that never ends.
+        """
         if worker.state is State.EJECTED:
             self._failing.readmit(worker)
         return self._core.pools.free_lane(worker)
@@ -111,15 +126,21 @@ class Attempts:
         counts_as_sample: bool,
         may_be_silent: bool = False,
     ) -> Assignment:
-        """Return what the worker is about to hold. A batch has the time of the request with the
-        last deadline. Each other one is refused by its own deadline."""
+        """Return the record of what the worker is about to run, with the attempt's time limits.
+
+        A batch gets the time limits of the request with the latest deadline. Each of its other
+        requests is still refused when its own deadline passes.
+        """
         request = requests[0]
         is_next_chunk = not request.placement.pools
-        if not is_next_chunk:  # the route of a stream stays that of its task
+        # A request for the next chunk keeps the route with which the stream began, and so the
+        # ``@task(try_timeout=…)`` of that function.
+        if not is_next_chunk:
             worker.route = request.arrival.route
         ids: tuple[RequestId, ...] = (request.id,)
         if len(requests) > 1:
-            # From a list: CPython keeps thousands of the tuples that a generator has filled.
+            # The tuple is built from a list. If it were built from a generator, CPython would keep
+            # thousands of these tuples in memory after their use.
             ids = tuple([one.id for one in requests])
             request = max(requests, key=_DEADLINE)
         limits = worker.pool.limits
@@ -162,7 +183,7 @@ class Attempts:
             attempt = request.begin_attempt(worker_id, now, is_batch)
             expires_at, told_at = move_on_at, last_told_at
             deadline = request.deadline
-            if deadline < assignment.limits.deadline:  # others of its batch have more time
+            if deadline < assignment.limits.deadline:  # another request of the batch has more time
                 expires_at = min(expires_at, deadline)
                 told_at = min(told_at, deadline)
             declined = count_declined(request, worker.pool) if request.history.tried else 0
@@ -193,7 +214,7 @@ class Attempts:
             affinity.reset(may_wait=False)
 
     def _occupy(self, worker: Worker, assignment: Assignment) -> None:
-        """Mark the worker as busy."""
+        """Mark the worker as busy with this assignment, and set the timer of the attempt."""
         if worker.timer is not None:
             self._core.timers.cancel(worker.timer)
             worker.timer = None
@@ -203,7 +224,9 @@ class Attempts:
             self._failing.record_attempt(self._requests[assignment.requests[0]], worker.process)
 
     def hold(self, worker: Worker, assignment: Assignment) -> None:
-        """Record what the worker runs now, and set the timer for its first instant."""
+        """Record what the worker runs now, and make sure that its timer fires no later than the
+        attempt times out. An earlier timer from a previous attempt is kept, and is set again when
+        it fires."""
         worker.assignment = assignment
         due_at = assignment.instants.move_on_at
         if worker.attempt_timer is None or worker.attempt_timer.when > due_at:
@@ -212,8 +235,12 @@ class Attempts:
 
 
 def count_declined(request: Request, pool: Pool) -> int:
-    """Return how many of a request's earlier attempts did no work, as when a worker declined. An
-    attempt that returned None counts as work if its worker belongs to this pool."""
+    """Return how many of a request's earlier attempts did no work: the request was not delivered,
+    was declined, or was put off with ``Retry``.
+
+    An attempt in which a worker of ``pool`` ran the handler and got None did work, and is not
+    counted.
+    """
     ran = [slot for slot in request.history.returned_nothing if slot in pool.workers]
     declined = [one for one in request.history.tried if one.why in _WITHOUT_WORK]
     return len(

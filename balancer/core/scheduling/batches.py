@@ -1,15 +1,18 @@
-"""Choose the waiting requests that an idle worker gets together, as a batch.
+"""Choose the waiting requests that an idle worker gets together in one message, as a *batch*.
 
-A request that may have run in a failed attempt is sent alone from then on, so that the next failure
-is certainly its own. A request marked ``once`` is always sent alone.
+A request that may have run in a failed attempt is sent alone from then on. If it fails again, no
+other request can be the cause. A request marked ``once`` is always sent alone.
 
-The requests of a failed batch go ahead of untried ones, and to another worker after an invalid
-reply. They get no strike, are no suspects and cost no retry budget.
+When a batch fails, its requests are queued ahead of the requests that have had no attempt yet.
+After an invalid reply they go to another worker. None of them is blamed for the failure, and their
+retries do not count against the retry budget.
 
-The time of a batch for a plain function is estimated from the slowest recent requests. Requests
-above half of the budget travel alone, and so do all requests of a pool where some take long. After
-thousands of quick requests, the first slow ones may share a worker. If three or more requests
-arrive together, 0.2 ms of work are not divided further, even if other workers are idle.
+If the handler takes one request at a time, a batch should take at most ``batch_budget_s``. Its
+duration is estimated from the pool's recent requests, with a margin for the slow ones. So requests
+are sent alone if they take more than half of that budget on average, or if some of them take long.
+The estimate lags: after thousands of quick requests, the first slow requests may share a batch. If
+three or more requests arrive together, and their work takes at most 0.2 ms in all, one worker gets
+them all even if other workers are idle.
 """
 
 from collections.abc import Sequence
@@ -24,8 +27,9 @@ from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 
 _GROUP_MIN = 3
-"""Only groups of this size share a worker while another is idle. Two requests are done sooner by
-two workers, with a processor each: measured, a fifth more requests."""
+"""The smallest number of requests that go to one worker as a batch although other workers are idle.
+Two requests are done sooner by two workers with a processor each: in a measurement, that answered a
+fifth more requests."""
 
 
 class Batches:
@@ -36,7 +40,8 @@ class Batches:
         self._queue = queue
 
     def may_wait(self, request: Request, worker: Worker) -> bool:
-        """Return True if the request is to be queued for a batch, although this worker is idle."""
+        """Return True if the request should wait in the queue for a batch to fill, although this
+        worker is idle."""
         limits = worker.pool.limits
         if not limits.batch_wait_s or limits.batch_max == 1:
             return False
@@ -44,7 +49,8 @@ class Batches:
         return is_whole and not request.placement.must_run_alone
 
     def next_for(self, worker: Worker, now: float) -> list[Request]:
-        """Return the requests whose turn it is at this worker, if any. They stay in the queue."""
+        """Return the waiting requests that this idle worker should get now: none, one or a batch.
+        They stay in the queue until the caller takes them."""
         limits = worker.pool.limits
         queue = self._queue
         first = (
@@ -57,8 +63,9 @@ class Batches:
         return [first, *_rest_of_batch(first, worker, queue, limits, now)]
 
     def _first_after_wait(self, worker: Worker, now: float) -> Request | None:
-        """Return the first request for this worker once a batch is full or a wait is over. Until
-        then, return None and set the timer for that."""
+        """Return the first request for this worker, if a batch is full or a request has waited
+        ``batch_wait_s``. Otherwise return None, and set the timer for the end of the wait. A
+        request that must run alone does not wait, and is returned at once."""
         limits = worker.pool.limits
         pool = worker.pool
         is_open = (
@@ -90,8 +97,9 @@ def _wait_ends_at(request: Request, limits: Limits) -> float:
 def may_share(requests: Sequence[Request], pool: Pool) -> bool:
     """Return True if some of these new requests should share a batch although a worker is idle.
 
-    That is not so without batches, with ``batch_wait_s`` or lanes, or if there is an idle worker
-    for each request that is worth a dispatch of its own.
+    They should if they outnumber the idle workers, or if they are so quick that sending each to a
+    worker of its own would take longer than running them. This does not apply to a pool with
+    ``batch_wait_s``, nor to workers that run several requests at once.
     """
     limits = pool.limits
     if limits.batch_max == 1 or limits.batch_wait_s or pool.concurrency > 1:
@@ -114,7 +122,8 @@ def _rest_of_batch(
         return []
     if worker.batching is Batching.EACH and not worker.pool.service.fits_two(limits.batch_budget_s):
         return []
-    # The limit of a task is for each call, and the balancer cannot see the calls of a batch.
+    # A function's ``@task(try_timeout=…)`` limits each single call, but the balancer cannot see
+    # when the calls of a batch begin and end. So a request with such a limit is sent alone.
     has_tasks = worker.batching is Batching.EACH and worker.task_timeouts_s is not None
     if has_tasks and worker.task_timeout_s(first.arrival.route) < inf:
         return []
@@ -149,10 +158,10 @@ def _rest_of_batch(
 def _requests_max(worker: Worker, waiting: int, limits: Limits) -> int:
     """Return the largest batch that this worker may get.
 
-    If the handler takes one request at a time, the waiting requests are divided among all workers
-    in rotation, busy ones included, since those will be free within ``batch_budget_s``. The share
-    is at least the number of requests that take less time than one dispatch, because spreading
-    those gains nothing. It is at most what fits into ``batch_budget_s``.
+    If the handler takes one request at a time, the waiting requests are divided among all idle and
+    busy workers, since the busy workers will be free within ``batch_budget_s``. A worker's share is
+    at least as many requests as it finishes in the time of one round trip, because spreading so
+    little work gains nothing. The share is at most what fits into ``batch_budget_s``.
 
     If the handler takes a whole batch, the requests are divided among the idle workers only,
     because a busy one may take long. With ``batch_wait_s`` they are not divided: they have waited
@@ -168,4 +177,5 @@ def _requests_max(worker: Worker, waiting: int, limits: Limits) -> int:
 
 
 def _share(waiting: int, workers: int) -> int:
+    """Return the number of waiting requests for each worker, rounded up."""
     return -(-waiting // workers)

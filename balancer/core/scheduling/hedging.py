@@ -1,8 +1,10 @@
-"""Hedge slow requests: send them to a second worker, too. The first answer counts.
+"""Hedge slow requests: send them to a second worker while the first goes on. The first answer
+counts.
 
-That costs work and no request may wait for it. So a request is hedged only if a worker of its pool
-is idle, no other request waits for one, and few were hedged lately. The time ``p95`` is at
-least 1 ms.
+A hedge costs extra work, and must not make any other request wait. So a request is hedged only if a
+worker of its pool is idle, no other request waits for that pool, and the pool has hedged few
+requests lately. ``pools/hedge_rules.py`` says when a request is slow, and how many hedges are
+allowed.
 """
 
 from balancer.core.core_state import CoreState
@@ -26,7 +28,8 @@ class Hedging:
         self.reconfigure(0.0)
 
     def reconfigure(self, now: float) -> None:
-        """Apply the limits for hedging to all pools, and to the requests that they run now."""
+        """Apply the configured limits for hedging to all pools. They also apply to the attempts
+        that are already running."""
         limits = self._core.limits
         for pool in self._core.pools:
             if pool.hedge_rules is not None:
@@ -52,9 +55,13 @@ class Hedging:
             due_at = _started_at(worker) + rules.after_s
             if due_at <= now:
                 if self._hedge(request, worker, rules, now):
-                    due_at = now + rules.after_s  # its second worker may be the only one by then
+                    # Check again later. If the first attempt has failed by then, the request may be
+                    # hedged once more.
+                    due_at = now + rules.after_s
                 else:
-                    due_at = now + (now - _started_at(worker))  # few timers for a long request
+                    # No hedge is possible now. Check again when the attempt has run twice as long,
+                    # so that a long request causes only a few checks.
+                    due_at = now + (now - _started_at(worker))
             rules.watch(due_at, pool.name, self._core.timers)
 
     def _hedgeable(self, worker: Worker) -> Request | None:
@@ -83,9 +90,12 @@ class Hedging:
 
 
 def _may_be_hedged(request: Request) -> bool:
-    """Return True if this request may go to a second worker while the first still runs it. That is
-    allowed one time, and not with ``once``, ``exclusive``, a session key, an open stream or a
-    failed worker."""
+    """Return True if this request may go to a second worker while the first still runs it.
+
+    It may not if it is hedged already, if a worker that has timed out still runs it, or if it may
+    have killed or hung workers. Nor may a request with ``once``, ``exclusive`` or a session key, or
+    a request for the next chunk of a stream.
+    """
     history = request.history
     arrival = request.arrival
     placement = request.placement

@@ -1,10 +1,11 @@
 """The deadline of an *item*: one of many jobs that a client sends together, as with ``map``.
 
 An item may wait behind the other jobs for much longer than its timeout, although nothing is wrong.
-So its timeout begins when its work begins. It has no deadline while it waits for a busy worker, and
-an attempt that was declined or not delivered is no work.
+So its timeout begins when its work begins. An item has no deadline while it waits for a busy
+worker. An attempt that was declined or not delivered does not count as the beginning of its work.
 
-An item that has no worker to wait for gets a deadline, too, and loses it when a worker is back.
+If none of its workers is up, an item would wait for ever. So it gets a deadline then, too, which is
+removed again when a worker is back.
 """
 
 from math import inf
@@ -22,7 +23,9 @@ def start_clock(item: Request, timers: Timers, now: float) -> None:
 
 
 def limit_wait(item: Request, timers: Timers, now: float) -> None:
-    """Let a queued item wait for a busy worker without a limit, and otherwise for one timeout."""
+    """Set the deadline of an item that has to wait. If its work has not begun and it waits for a
+    busy worker, it has no deadline. Otherwise it keeps its deadline, or gets one timeout from
+    now."""
     if not item.has_begun and _has_busy_worker(item):
         item.deadline = inf
     elif item.deadline == inf:
@@ -30,8 +33,8 @@ def limit_wait(item: Request, timers: Timers, now: float) -> None:
 
 
 def _has_busy_worker(item: Request) -> bool:
-    """Return True if a worker that may get the item is in rotation. A worker that hangs in another
-    request counts, too, if the cluster will replace it."""
+    """Return True if a worker that may get the item is idle or busy. A worker that has timed out on
+    another request counts, too, if it can be killed, because it will then reply or be replaced."""
     placement = item.placement
     for pool in placement.pools:
         if pool.name not in placement.excluded_pools:

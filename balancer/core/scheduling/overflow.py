@@ -1,8 +1,8 @@
-"""Send requests to another pool while all workers of their own pool are busy.
+"""Send requests to a *fallback pool* while all workers of their own pool are busy.
 
-Such a request waits for its own pool. If a worker of the other pool is still idle after an event,
-it takes the request, one at a time and never in a batch. So requests for the other pool itself are
-served first.
+A pool's setting ``overflow`` names its fallback pool. A request still waits in the queue of its own
+pool. Only if a worker of the fallback pool is idle after an event has been handled does that worker
+take the request, alone and never in a batch. So the fallback pool serves its own requests first.
 """
 
 from balancer.core.core_state import CoreState
@@ -39,7 +39,8 @@ class Overflow:
         """Return a busy pool's first request that its fallback pool can take, and the worker."""
         for request in self._queue.all_in(full):
             worker = idle_elsewhere(request, full)
-            # A request may also wait to share a batch, although a worker of its pool is idle.
+            # A request may be waiting for a batch to fill, although a worker of its own pool is
+            # idle. ``choose`` then returns that worker, and the request stays in its pool.
             if worker is not None and choose(request) is full:
                 return request, worker
         return None
@@ -61,8 +62,9 @@ def idle_elsewhere(request: Request, full: Pool) -> Worker | None:
 def may_overflow(request: Request, pool: Pool) -> bool:
     """Return True if a request that waits for a busy pool may go to this fallback pool.
 
-    A request with a key first waits for the worker of that key. A suspect stays where it is, so
-    that it does not take down the workers of two pools.
+    A request with a session key first waits for the usual worker of that key. A *suspect*, which is
+    a request that may have hung or killed workers, stays in its own pool. Otherwise it could take
+    down the workers of two pools.
     """
     placement = request.placement
     affinity = placement.affinity

@@ -1,19 +1,28 @@
-"""Shed load: while a pool is behind, refuse the requests that wait for too long.
+"""Shed load: while a pool is *behind*, refuse the requests that have waited too long.
 
-Otherwise an overloaded pool is busy only with requests whose time is almost over, and answers none.
+Otherwise an overloaded pool would only start requests whose time is almost over, and would answer
+none of them in time.
 
-A pool is behind from the moment that work is wasted: a request waited for more than half of its
-time, and its deadline passed while a worker ran it. That lasts until a free worker finds no request
-with a similar timeout: up to twice the missed one. Meanwhile no such request is to wait for more
-than half of its time. If one waits for most of that and still misses its deadline in a worker, the
-share is halved again, or jobs that need more than half of their time would never finish.
+A pool is behind from the moment that it has wasted work: a request has waited for more than half of
+its timeout, and its deadline has then passed while a worker ran it. The pool stays behind until a
+free worker finds no waiting request with a *similar* timeout, which is up to twice the timeout of
+the missed request.
 
-- A free worker refuses the requests that have waited longer, but never the last one of a priority.
-- A request that may have run is never refused like this. Nor is an item, whose wait costs it no
-  time.
-- With a ``sticky_wait`` above half of the timeout, a pool stays behind while any request waits.
+While the pool is behind, a request with a similar timeout may wait for only a share of its timeout,
+at first a half. If a request waits for most of that share and still misses its deadline in a
+worker, the share is halved. Otherwise jobs that need more than half of their timeout would never
+finish.
 
-Each time that a pool falls behind, it may refuse quick requests that would just have ended in time.
+- A free worker refuses the requests that have waited longer than the share allows, but never the
+  last waiting request of a priority.
+- A request that may already have run is never refused in this way. Nor is an *item*, such as a job
+  of ``map``, whose timeout begins only with its work.
+- If ``sticky_wait`` lets a request wait more than half of the timeout for the worker of its
+  session, an idle worker is no sign that the pool has caught up. The pool then stays behind while
+  any request waits.
+
+The rule has a price: each time that a pool falls behind, it may refuse quick requests that would
+just have finished in time.
 """
 
 from collections.abc import Iterable
@@ -36,7 +45,7 @@ def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now:
     if worker is None or request.history.may_have_run or request.arrival.is_item:
         return
     if Spare.STARTING in worker.pool.spares.values():
-        return  # the pool grows before it sheds
+        return  # a new worker is starting, with which the pool may keep up
     backlog = worker.pool.backlog or Backlog()
     if backlog.record_miss(request.runs.started_at - request.arrived_at, request.timeout_s):
         worker.pool.backlog = backlog
@@ -44,8 +53,12 @@ def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now:
 
 
 def end_backlog_if_idle(pool: Pool, queue: Queue, limits: Limits) -> None:
-    """Note that the pool has caught up if a worker is idle, unless requests may wait for most of
-    their time for the worker of their session."""
+    """Note that the pool has caught up, if one of its workers is idle.
+
+    With a long ``sticky_wait``, requests may spend most of their time waiting for the worker of
+    their session while other workers are idle. The pool has then caught up only if no request
+    waits.
+    """
     if pool.backlog is not None and pool.idle:
         wait_s = limits.sticky_wait_s
         is_brief = wait_s is not None and wait_s <= pool.backlog.missed_timeout_s / 2
@@ -56,8 +69,12 @@ def end_backlog_if_idle(pool: Pool, queue: Queue, limits: Limits) -> None:
 def sheds(
     request: Request, pool: Pool, waiting: Iterable[Request], requests: Requests, now: float
 ) -> bool:
-    """Refuse the request and return True if it has waited too long, so that a free worker takes
-    another of its priority. ``waiting`` are the requests that the worker could take."""
+    """Refuse the request and return True, if the pool is behind and the request has waited too
+    long. The free worker then takes another request of the same priority instead.
+
+    ``waiting`` are the requests that the free worker could take. If none of them has a timeout
+    similar to the missed one, the pool is not behind any more.
+    """
     backlog = pool.backlog
     if backlog is None:
         return False
@@ -76,4 +93,6 @@ def sheds(
 
 
 def _concerns(backlog: Backlog, request: Request) -> bool:
+    """Return True if the request is of the kind that this backlog may refuse: it is no item, and
+    its timeout is similar to the missed one."""
     return not request.arrival.is_item and backlog.concerns(request.timeout_s)

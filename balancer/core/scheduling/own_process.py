@@ -1,16 +1,22 @@
-"""Run suspects alone in workers with lanes, to find the request that kills or blocks them.
+"""Run suspects alone in a process, to find the request that kills or blocks workers with lanes.
 
-One process of the pool is *reserved*. It finishes what it has, and takes the suspects one at a
-time. The newest goes first, because most requests that crash a process do so at once.
+A worker with *lanes* runs several requests in one process. If the process dies or its event loop is
+blocked, any of these requests may be the cause. The requests that may be to blame are *suspects*
+(``suspects.py``). A suspect is *proven* once it is known to have cost a process.
 
-Other requests come first, so suspects may miss their deadlines:
+One process of the pool is *reserved* for the suspects. It finishes its running requests, and then
+takes the suspects one at a time. The newest suspect goes first, because most requests that crash a
+process do so at once.
 
-- No process is reserved while it is the last in rotation of several.
-- A process is given back once another request has waited a quarter of its time for it.
-- A request that may have blocked a pool's only process does not run there again.
+Other requests matter more than the suspects, which may therefore miss their deadlines:
 
-A stream or a late request may never end. So a process with a stream is not reserved, and a late
-request is not waited for. Only a proven suspect stays away from a late request's process.
+- If a pool has several processes, and only one of them can take requests, it is not reserved.
+- The reservation ends once another request has waited a quarter of its time for the process.
+- A request that may have blocked a pool's only process does not run in that pool again.
+
+A stream may never end, so a process with a stream is not reserved. A *late* request, whose attempt
+has timed out or was cancelled, may never end either. So a suspect does not wait for a late request,
+but runs in the same process. Only a proven suspect stays away from such a process.
 """
 
 from collections.abc import Mapping
@@ -33,19 +39,23 @@ class OwnProcess:
         self._attempts = attempts
         self._reserved: dict[Pool, Worker] = {}
         self.running: dict[Request, Worker] = {}
-        """The suspects that run alone within their time, and their processes."""
+        """The suspects that now run alone and have not timed out, each with its process."""
         self.without_process: dict[Pool, list[Request]] = {}
-        """The suspects for which no untried worker is in rotation. A range starts one."""
+        """By pool, the suspects that have no process to run in, because every process is
+        unavailable or has failed them already. A pool that starts workers on demand starts one for
+        them (``scaling.py``)."""
         self.needed_at = inf
-        """When other requests need a reserved process."""
+        """The earliest instant at which a reservation must end, because other requests will have
+        waited too long for the process. Infinity if there is no such instant."""
 
     @property
     def is_active(self) -> bool:
         return bool(self._reserved or self.without_process)
 
     def serve(self, waiting: Mapping[Pool, list[Request]], now: float) -> list[Request]:
-        """Send suspects to the processes that are empty for them, and return these suspects. Give
-        back the processes that no suspect needs, or that other requests need."""
+        """Send suspects to the processes that have become empty for them, and return the suspects
+        that were sent. End each reservation that no suspect needs any more, or whose process other
+        requests need."""
         self.running = {one: at for one, at in self.running.items() if _runs_in(one, at)}
         self.without_process = {}
         self.needed_at = inf
@@ -63,7 +73,8 @@ class OwnProcess:
     def _serve_next(
         self, pool: Pool, suspects: list[Request], sent: list[Request], now: float
     ) -> Worker | None:
-        """Return the process for the first suspect that has one. If it is empty, send it there."""
+        """Return the process to reserve, for the first suspect that has a process to run in. If
+        that process is empty already, also send the suspect there and add it to ``sent``."""
         for request in suspects:
             if (
                 request.suspicion.may_have_blocked
@@ -78,19 +89,22 @@ class OwnProcess:
                 return worker
             self._attempts.start(request, worker, now)
             sent.append(request)
-            if request.phase is Phase.RUNNING:  # else too little of its time was left
+            if request.phase is Phase.RUNNING:  # else it was refused, too near its deadline
                 self.running[request] = worker
                 return worker
         return None
 
     def _leave_pool(self, request: Request, pool: Pool) -> None:
-        """Let a request go to the next pool or end, once its first run cannot answer any more."""
+        """Exclude the pool for a request that may have blocked its only process, so that the
+        request goes to the next pool or ends. Do nothing while the request's timed-out run may
+        still answer."""
         if not request.runs.overdue:
             request.placement.excluded_pools |= {pool.name}
             self._core.pools.must_reschedule = True
 
     def _emptiest_for(self, request: Request, pool: Pool) -> Worker | None:
-        """Return the process with the fewest requests, if possible one without a late request."""
+        """Return the best process for a suspect to run alone in, or None. That is the process with
+        the fewest late requests, and then with the fewest requests in all."""
         reserved = self._reserved.get(pool)
         untried = [
             worker
@@ -106,7 +120,8 @@ class OwnProcess:
         )
 
     def _needed_at(self, worker: Worker) -> float:
-        """Return from when other requests need this process."""
+        """Return the instant from which other requests need this process, so that it cannot be
+        reserved. That is when the first of them has waited a quarter of its time."""
         pool = worker.pool
         if pool.serving == 1 < _count_processes(pool):
             return -inf
@@ -115,7 +130,8 @@ class OwnProcess:
         return min([(arrived_at + half_at) / 2 for arrived_at, half_at in halves], default=inf)
 
     def _reserve(self, pool: Pool, worker: Worker | None) -> None:
-        """Make this the pool's reserved process. The one before it takes any request again."""
+        """Make ``worker`` the pool's reserved process, or with None reserve no process. The process
+        that was reserved before takes ordinary requests again."""
         before = self._reserved.pop(pool, None)
         if worker is not None and worker.lanes is not None:
             self._reserved[pool] = worker
@@ -128,18 +144,25 @@ class OwnProcess:
 
 
 def _turn(request: Request) -> tuple[bool, bool, int]:
-    """Sort suspects. One that has hung comes later: otherwise it would be in the process again
-    whenever the next one crashes that, and the crash would never count as a strike."""
+    """Return the sort key of a suspect: unproven before proven, and otherwise the newest first.
+
+    A suspect that has hung comes after the suspects that have not. Otherwise it would again be
+    hanging in the process whenever the next suspect crashes that process. The crash would then
+    never be blamed on a single request.
+    """
     return request.suspicion.is_proven, request.suspicion.has_hung, -request.id
 
 
 def _runs_in(request: Request, worker: Worker) -> bool:
+    """Return True if the request still runs in this process as a suspect, and has not timed out."""
     lane = request.runs.worker
     is_there = lane is not None and lane._replace(lane=0) == worker.id
     return is_there and request.phase is Phase.RUNNING and request.suspicion.endangers_neighbours
 
 
 def _may_become_empty(worker: Worker, request: Request) -> bool:
+    """Return True if the process can be expected to become empty enough for this suspect: it has no
+    stream, and no more late requests than the suspect may share a process with."""
     if worker.lanes is None:
         return True
     late_max = 0 if request.suspicion.is_proven else worker.lanes.limit - 1
@@ -147,7 +170,8 @@ def _may_become_empty(worker: Worker, request: Request) -> bool:
 
 
 def _count_processes(pool: Pool) -> int:
-    """Return how many processes the pool has or gets back. A lost endpoint may never return."""
+    """Return how many processes the pool has, including the dead ones that the cluster will
+    restart. A lost worker that somebody else runs may never return, and is not counted."""
     return len([one for one in pool.workers.values() if one.is_ours or one.state is not State.DOWN])
 
 

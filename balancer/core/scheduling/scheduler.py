@@ -1,8 +1,8 @@
 """Match requests with workers. There are three occasions for that:
 
-1. ``schedule``: a request needs a worker, because it is new or its attempt has failed. ``choose``
-   names an idle worker, something to wait for, or nobody. The request is then sent, queued, or
-   ended with a 503.
+1. ``schedule``: a request needs a worker, because it is new or its attempt has failed. If
+   ``choose`` names an idle worker, the request is sent there. If the workers are busy, or one may
+   come back, the request is queued. If no worker is left, the request ends with a 503.
 2. ``serve``: a worker has become idle. It is sent the first request of its pool's queue that it may
    take.
 3. ``reschedule_all``: a worker has come or gone, so a waiting request may belong elsewhere. The
@@ -10,11 +10,12 @@
 
 So a request waits only if no idle worker may take it. Three additions make exceptions:
 
-- ``Batches.next_for``: which waiting requests an idle worker gets together, and whether they wait
-  for more. A request that may wait for that passes through the queue.
-- ``sheds``: whether an overloaded pool refuses a request that has waited too long.
-- ``Suspects.hold_back_if_suspect``: whether a request that may kill workers has to wait before it
-  comes here.
+- ``Batches.next_for`` decides which waiting requests an idle worker gets together in one message,
+  and whether they first wait for more requests. A request that may wait for a batch to fill is
+  queued even if a worker is idle.
+- ``sheds`` lets an overloaded pool refuse a request that has waited too long.
+- ``Suspects.hold_back_if_suspect`` makes a request that may kill or hang workers wait for a while
+  before it is scheduled.
 """
 
 from collections.abc import Iterable, Sequence
@@ -66,7 +67,7 @@ class Scheduler:
         """Queue a request, and set the timers that limit its wait."""
         if isinstance(choice, Pool):  # the pool's workers are busy
             self.enqueue(choice, (request,), now)
-        elif isinstance(choice, AwaitWorker):  # no worker is in rotation, but one may come back
+        elif isinstance(choice, AwaitWorker):  # no worker can take it, but one may come back
             self._queue.add(request, None)
             set_wait_timers(self._core, request, choice, now)
         else:  # a worker is idle, but the request waits for others to share a batch with
@@ -78,7 +79,10 @@ class Scheduler:
         """Queue the requests for a pool, and set their timers."""
         self._queue.add_all(requests, pool)
         if len(requests) > 1 and pool.serving and self._core.limits.queue_timeout_s is None:
-            return  # only new requests without keys come together, and they need no other timer
+            # Requests are queued as a group only if they are new and have no session key. In a pool
+            # with workers and without a ``queue_timeout``, such requests need no timer besides
+            # their deadline.
+            return
         for request in requests:
             if request.placement.affinity is not None:
                 await_preferred(request.placement.affinity, pool)
@@ -87,8 +91,9 @@ class Scheduler:
     def _divert_or_refuse(
         self, request: Request, choice: Worker | Pool | AwaitWorker, now: float
     ) -> None:
-        """Refuse a request because the queue is full, unless a worker can take it at once: without
-        a batch, in a fallback pool, or although its session key prefers another."""
+        """Handle a request that should wait, but finds the queue full. It is refused, unless a
+        worker can take it at once. For that it may give up waiting for a batch, go to the fallback
+        pool, or go to another worker than its session key prefers."""
         affinity = request.placement.affinity
         worker = idle_elsewhere(request, choice) if isinstance(choice, Pool) else choice
         if isinstance(worker, Worker):
@@ -102,7 +107,9 @@ class Scheduler:
     # --- 2. a worker needs a request --------------------------------------------------------------
 
     def serve(self, worker: Worker, now: float) -> None:
-        """Send waiting requests to this idle worker. If one is refused instead, take the next."""
+        """Send the next waiting request or batch to this worker, if the worker is idle. If a
+        request is refused instead, for example because its time is almost over, take the next
+        request."""
         queue = self._queue
         pool = worker.pool
         while queue.places and worker.state is State.IDLE:
@@ -121,12 +128,12 @@ class Scheduler:
             end_backlog_if_idle(pool, queue, self._core.limits)
 
     def serve_all(self, pool: Pool, now: float) -> None:
-        """Serve the idle workers of the pool, for as long as requests wait for them."""
+        """Send waiting requests to the idle workers of the pool, until either runs out."""
         while pool.idle and self._queue.count_in(pool):
             worker = next(iter(by_preference(pool)))
             self.serve(worker, now)
             if worker.state is State.IDLE:
-                break  # what waits is for none of the idle workers
+                break  # this worker has taken none of the waiting requests
 
     # --- 3. a worker has come or gone -------------------------------------------------------------
 
@@ -141,8 +148,11 @@ class Scheduler:
             elif not sheds(request, choice.pool, _going_to(choice, left), self._requests, now):
                 self.schedule(request, now, has_room=True)
                 if request.runs.worker is not None:
-                    self._queue.pass_turn(choice.pool)  # as if it had left the queue now
-            if self._core.pools.must_reschedule:  # the pause of a worker has ended, so begin again
+                    # The priorities take turns. Count the request as served from the queue.
+                    self._queue.pass_turn(choice.pool)
+            # Starting an attempt has ended the pause of a worker. Put the remaining requests back,
+            # and the dispatcher calls this method again.
+            if self._core.pools.must_reschedule:
                 for other in left:
                     self._queue.add(other, None)
                 return
@@ -151,5 +161,5 @@ class Scheduler:
 
 
 def _going_to(worker: Worker, requests: Iterable[Request]) -> Iterable[Request]:
-    """Yield those of the requests for which ``choose`` picks this worker."""
+    """Yield the requests for which ``choose`` picks this worker."""
     return (request for request in requests if choose(request) is worker)

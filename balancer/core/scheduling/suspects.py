@@ -2,13 +2,15 @@
 
 The rule:
 
-1. A request is a *suspect* once it has hung or blocked a worker, or has lost two.
-2. For one ``try_timeout`` of their next pool, suspects get only idle workers, at most a quarter of
-   a pool, and in the first tenth of that time not the last idle worker of a busy pool.
-3. A second run beside a late first one always keeps to the quarter.
-4. In workers with lanes, a suspect that may kill or block a process runs alone. One that has only
-   lost two shared processes does so for that one ``try_timeout``, because two kills from outside
-   make suspects of all requests.
+1. A request is a *suspect* once it has hung or blocked a worker, or two workers have died with it.
+2. For one ``try_timeout`` of its next pool, a suspect lets other requests go first. During this
+   wait it gets only an idle worker, and all suspects together get at most a quarter of the pool. In
+   the first tenth of the wait, a suspect does not get the last idle worker of a busy pool.
+3. While a worker that has timed out still runs the suspect, its second run keeps to the quarter
+   even after the wait.
+4. A worker with *lanes* runs several requests in one process. There, a suspect that may kill or
+   block the process runs alone. If the only evidence is the death of two shared processes, this
+   holds only during the wait, because two kills from outside make suspects of all their requests.
 
 Without the quarter, a few bad requests take one worker after another, and good ones fail. The last
 idle worker may be free only between two requests, so it is kept at first; but not for long, or the
@@ -16,9 +18,8 @@ good request of a frozen worker would wait beside it. Without an end of the wait
 that have hung together would run one after another, and miss their deadlines.
 
 A suspect waits here, but counts towards the limits of the queue. When its turn comes, it is
-scheduled like any retry.
-``requests/suspicion.py`` is the record behind the first sentence, and ``own_process.py`` carries
-out the fourth.
+scheduled like any retry. ``requests/suspicion.py`` records the evidence for rule 1, and
+``own_process.py`` carries out rule 4.
 """
 
 from collections import Counter
@@ -39,7 +40,8 @@ from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
 from balancer.core.timers import Timer
 
 SHARE = 4
-"""Suspects get a pool's workers or lanes divided by this number, but at least one."""
+"""Suspects may occupy the number of a pool's workers or lanes divided by this number, but at least
+one."""
 
 
 class _Wait(NamedTuple):
@@ -61,10 +63,13 @@ class Suspects:
         self._own_process = own_process
         self._waiting: dict[Request, _Wait] = {}
         self._admitted: dict[Request, Pool] = {}
-        """Those that have had their turn, and now wait in the queue or run within their time."""
+        """The suspects that were let go, each with its pool, while they wait in the queue or run
+        without having timed out. They are kept in order to count how much of a pool suspects
+        occupy."""
         self._timer: Timer | None = None
         self.is_active = False
-        """True if ``serve`` must be called after each event."""
+        """True while a suspect waits or a process is reserved for suspects. The dispatcher must
+        then call ``serve`` after each event."""
 
     def hold_back_if_suspect(self, request: Request, now: float) -> bool:
         """Take over a request that needs its next attempt, if it is a suspect, and return True.
@@ -86,8 +91,13 @@ class Suspects:
         return True
 
     def clear_all_but(self, culprit: Request) -> None:
-        """Clear the unproven suspects, because one that ran alone has taken its process down. That
-        explains the earlier losses. Their next one makes them suspects again."""
+        """Stop suspecting the other requests, because ``culprit`` has taken down a process on its
+        own.
+
+        The culprit explains why the earlier, shared processes were lost. A request that is known to
+        have cost a process stays a suspect. A cleared request becomes a suspect again if it loses
+        one more process.
+        """
         for request in [*self._waiting, *self._own_process.running]:
             suspicion = request.suspicion
             if (
@@ -98,13 +108,14 @@ class Suspects:
                 request.suspicion = replace(suspicion, deaths=1, may_have_blocked=False)
 
     def serve(self, now: float) -> None:
-        """Let the suspects go whose turn has come. Set the timer for the next end of a wait."""
+        """Schedule the suspects whose turn has come, and set the timer for the next end of a
+        wait."""
         is_open = self._core.open_requests.__contains__
         self._waiting = {one: wait for one, wait in self._waiting.items() if is_open(one.id)}
         alone: dict[Pool, list[Request]] = {}
         sharing: dict[Request, Pool] = {}
         for request in sorted(self._waiting, key=lambda one: one.arrival.priority):
-            if not request.suspicion.is_suspect:  # it was cleared
+            if not request.suspicion.is_suspect:  # ``clear_all_but`` has cleared it
                 self._let_go(request, now)
             elif (pool := self._pool_for(request, now)) is None:
                 continue
@@ -112,7 +123,8 @@ class Suspects:
                 alone.setdefault(pool, []).append(request)
             else:
                 sharing[request] = pool
-        # These come first, or a suspect that hangs would take each process that has become empty.
+        # The suspects that must run alone are served first. Otherwise a suspect that only hangs
+        # would take each process that has just become empty for them.
         for request in self._own_process.serve(alone, now):
             self._end_wait(request)
         self._admit(sharing, now)
@@ -120,7 +132,7 @@ class Suspects:
         self.is_active = bool(self._waiting) or self._own_process.is_active
 
     def _admit(self, suspects: dict[Request, Pool], now: float) -> None:
-        """Let those go that have their turn in their pools."""
+        """Schedule each of these suspects if its pool has room for it under rules 2 and 3."""
         self._admitted = {one: at for one, at in self._admitted.items() if self._is_under_way(one)}
         taken = Counter(at for one, at in self._admitted.items() if self._takes_share(one, at))
         for request, pool in suspects.items():
@@ -134,13 +146,17 @@ class Suspects:
         return request.phase is Phase.RUNNING or request.id in self._requests.queue
 
     def _takes_share(self, request: Request, pool: Pool) -> bool:
-        """Return True if the suspect counts towards the quarter. One that waits for busy workers
-        must not keep another from an idle one."""
+        """Return True if the suspect counts towards the quarter of the pool that suspects may
+        occupy.
+
+        A queued suspect does not count while the pool has an idle worker. It cannot use that
+        worker, and must not keep another suspect from using it.
+        """
         return request.phase is Phase.RUNNING or (self._is_under_way(request) and not pool.idle)
 
     def _pool_for(self, request: Request, now: float) -> Pool | None:
-        """Return the pool that would get the request now. If there is none, the request waits for a
-        worker to come back, or ends, like any other."""
+        """Return the pool that would get the suspect now. Return None if there is no such pool.
+        Like any other request, the suspect then waits for a worker to come back, or is ended."""
         choice = choose(request)
         if isinstance(choice, GiveUp):
             self._let_go(request, now)
@@ -167,14 +183,15 @@ class Suspects:
 
 
 def _needs_own_process(request: Request, wait: _Wait, now: float) -> bool:
-    """Return True if a suspect may not share a process with lanes yet."""
+    """Return True if the suspect must run alone in a process with lanes, by rule 4."""
     suspicion = request.suspicion
     is_likely = suspicion.deaths > SUSPECT_FROM or suspicion.strikes or suspicion.may_have_blocked
     return suspicion.endangers_neighbours and (now < wait.ends_at or bool(is_likely))
 
 
 def _has_turn(request: Request, pool: Pool, taken: int, wait: _Wait, now: float) -> bool:
-    """Return True if a suspect may go to a pool in which ``taken`` others have their turn."""
+    """Return True if the suspect may be scheduled now, in a pool in which other suspects already
+    occupy ``taken`` workers or lanes."""
     has_share = taken < max(1, len(pool.workers) * pool.concurrency // SHARE)
     if now >= wait.ends_at:
         return has_share or not request.runs.overdue

@@ -1,6 +1,8 @@
-"""The timers that limit how long a request waits: set them, and act when they are due.
+"""Set the timers that limit how long a request waits, and act when they are due.
 
-The start of an attempt cancels a request's timers.
+The start of an attempt cancels the request's timers, except for its deadline. An *item* is one of
+many jobs, as of a ``map``, and has no deadline while it waits for a busy worker
+(``item_clock.py``).
 """
 
 from balancer.core.core_state import CoreState
@@ -22,8 +24,9 @@ from balancer.core.scheduling.worker_choice import AwaitWorker, Choice, choose, 
 
 
 def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: float) -> None:
-    """Limit a request's waits: for a dead worker to come back, for a first worker, and for the
-    worker of its session key. A timer that is set keeps its time."""
+    """Set the timers that limit a request's waits: for a dead worker to come back, for its first
+    attempt, and for the usual worker of its session key. A timer that is set already is not
+    restarted."""
     if request.arrival.is_item:
         limit_wait(request, core.timers, now)
     limits = core.limits
@@ -45,15 +48,16 @@ def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: flo
     if affinity is None or limits.sticky_wait_s is None:
         return
     if affinity.may_wait and affinity.timer is None:
-        # The time in which it may wait for other requests of a batch does not count.
+        # The preferred worker may be idle while the request waits for a batch to fill. That time is
+        # added, so that it does not use up the wait for the preferred worker.
         batch_wait_s = awaited_limits(core, request, awaited).batch_wait_s
         ends_at = request.wait_ends_at(now, limits.sticky_wait_s + batch_wait_s)
         affinity.timer = core.timers.set(ends_at, StickyWaitEnded(request.id))
 
 
 def awaited_limits(core: CoreState, request: Request, awaited: Choice) -> Limits:
-    """Return the limits of the pool for which a request waits. While none of its pools has a worker
-    for it, that is the first of them."""
+    """Return the limits of the pool for which a request waits. If none of the request's pools has a
+    worker for it, return the limits of its first pool."""
     if isinstance(awaited, Worker):
         return awaited.pool.limits
     if isinstance(awaited, Pool):
@@ -67,13 +71,16 @@ def _waits_to_deadline(request: Request, awaited: AwaitWorker, limits: Limits) -
     for ``grace_s``. That worker must be alive, or one that our launcher starts."""
     is_expected = awaited.is_alive or (awaited.is_starting and limits.revive_grace_s is None)
     if request.history.done is not None and not request.runs.overdue:
-        # Its work is done, so only another handler is worth a long wait.
+        # A handler without a return value has run the request already, so the client can be
+        # answered with None. A long wait is worthwhile only for a pool with another handler, which
+        # might return a value.
         return is_expected and has_unasked_pool(request)
     return is_expected
 
 
 class WaitTimers:
-    """Refuses or sends the requests that have waited for as long as they may."""
+    """Handles the requests whose waiting time is over: refuses them, or sends them to another
+    worker."""
 
     def __init__(self, core: CoreState, requests: Requests, attempts: Attempts) -> None:
         self._core = core
@@ -81,9 +88,11 @@ class WaitTimers:
         self._attempts = attempts
 
     def on_deadline_passed(self, event: DeadlinePassed, now: float) -> None:
+        """Refuse a request with a 504, because its time is over. An item whose work has never begun
+        was waiting for a worker to come back, and gets a 503 instead."""
         request = self._requests[event.request]
         if now < request.deadline:
-            return  # the timer is that of an item whose clock has been stopped since
+            return  # the request is an item whose deadline was removed or put off meanwhile
         if request.arrival.is_item and not request.has_begun:
             self._requests.give_up(request, now)
         else:
@@ -103,9 +112,10 @@ class WaitTimers:
         request.placement.affinity.reset(may_wait=False)
         choice = choose(request)
         if not isinstance(choice, Worker):
-            return  # it keeps its place in the queue
+            return  # no worker is idle, so the request keeps its place in the queue
         if choice.pool.limits.batch_wait_s:
-            # Queued again by itself, it would lose its place among the waiting requests.
+            # The request may still have to wait for a batch to fill. If only this request were
+            # scheduled again, it would lose its place in the queue, so all requests are.
             self._core.pools.must_reschedule = True
         else:
             self._requests.queue.remove(request)

@@ -1,15 +1,20 @@
-"""Choose where a request goes next, in pure functions.
+"""Choose where a request goes next. These functions change no state.
 
-The order of the pools is a preference. A pool with busy workers is waited for, and a pool with no
-worker up is skipped, unless it has a range and can start one (``scaling.py``). Within a pool the
-worker that became idle last is asked first, because its memory is in the caches: of 64 workers
-under the load of 4, that costs a third less than taking turns. A pool can have another policy, and
-a request with a key prefers the worker of that key.
+The pools are asked in their order. If a pool's workers are busy, the request waits for that pool.
+If a pool has no worker up, or only workers that the request avoids, the pool is skipped, unless it
+can start a worker on demand (``scaling.py``).
 
-A worker that has declined, sent an invalid reply or timed out is not asked again. The process that
-replaces a dead one may be. An ejected worker is asked only if no worker in rotation is left.
+Within a pool, the worker that became idle last is asked first, because its memory is still in the
+CPU's caches. With 64 workers and load for 4, that costs a third less than taking turns. A pool can
+have another policy (``pools/policies.py``), and a request with a session key prefers the usual
+worker of that key.
 
-A request that must wait for a pool may go to another one instead: see ``overflow``.
+A request avoids each worker that has declined it, sent an invalid reply or timed out. All other
+workers are called *untried* below, including the process that replaces a dead worker. An *ejected*
+worker is paused because of its failures, and is asked only if no idle or busy untried worker is
+left. An *overdue* worker has timed out, but still runs its request.
+
+A request that must wait for a pool may go to a fallback pool instead: see ``overflow.py``.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Set
@@ -24,12 +29,14 @@ from balancer.core.requests.request_lifecycle import Request
 
 @record
 class AwaitWorker:
-    """The decision that a request waits, because a worker that it has not tried may come back."""
+    """The decision that a request waits, although no untried worker is idle or busy. Such a worker
+    may come back, or an overdue worker may still answer the request."""
 
     is_alive: bool
-    """True if such a worker is alive: overdue or still connecting. It will reply or be killed."""
+    """True if one of the awaited workers has a living process, for example because it is overdue or
+    still connecting. That worker will either reply or be killed."""
     is_starting: bool = False
-    """True if our launcher starts such a worker."""
+    """True if one of the awaited workers is down, and our launcher will start it."""
 
 
 @record
@@ -38,7 +45,8 @@ class GiveUp:
 
 
 Choice = Worker | Pool | AwaitWorker | GiveUp
-"""The worker to ask now, the pool to wait for until a worker is idle there, or neither."""
+"""Where a request goes next: to this worker now, into the queue of this busy pool, into a wait for
+a worker to come back, or nowhere."""
 _GIVE_UP = GiveUp()
 _AWAITS_OVERDUE = AwaitWorker(is_alive=True)
 
@@ -46,8 +54,8 @@ _AWAITS_OVERDUE = AwaitWorker(is_alive=True)
 def choose(request: Request) -> Choice:
     """Return where the request should go now, regardless of other requests.
 
-    The first pool decides that has a worker which the request does not avoid: the request goes to
-    that worker if it is idle, and otherwise waits for the pool.
+    Find the first pool with an idle or busy worker that the request does not avoid. If such a
+    worker is idle, the request goes to it. Otherwise the request waits for that pool.
     """
     placement = request.placement
     if request.awaits_overdue:
@@ -86,10 +94,11 @@ def _idle_in_order(request: Request, pool: Pool) -> Iterable[Worker]:
 
 
 def _choose_among_unavailable(request: Request) -> Choice:
-    """Decide about a request for which no worker is idle or busy that it has not tried.
+    """Decide what becomes of a request when none of its untried workers is idle or busy.
 
-    The request goes to an ejected worker as its last resort. Without one, it waits for a late
-    answer, or for a worker that may come back. Only if there is nothing to wait for is it given up.
+    The request goes to an ejected worker as its last resort. If there is none, it waits for the
+    late answer of an overdue worker, or for a worker that may come back. It is given up only if
+    there is nothing to wait for.
     """
     placement = request.placement
     excluded = placement.excluded
@@ -120,14 +129,15 @@ def _choose_among_unavailable(request: Request) -> Choice:
 
 
 def _may_provide_worker(request: Request, pool: Pool) -> bool:
-    """Return True if a pool with a range can start a worker that the request has not tried, or can
-    keep one that was about to stop."""
+    """Return True if the pool starts workers on demand and can provide an untried worker, either by
+    starting one or by keeping one that was about to stop."""
     asked = [one.slot for one in pool.unavailable().unresponsive if one.state is State.ASKED]
     return any(slot not in request.placement.excluded for slot in [*pool.spares, *asked])
 
 
 def other_hosts_first(workers: Iterable[Worker], request: Request) -> list[Worker]:
-    """Sort workers for a retry: those on hosts where the request already lost a worker go last."""
+    """Sort workers for a retry. The workers on hosts where the request has already lost a worker go
+    last, because the whole host may be down."""
     return sorted(workers, key=lambda worker: worker.host in request.placement.lost_hosts)
 
 
@@ -158,8 +168,9 @@ def has_unasked_pool(request: Request) -> bool:
 
 
 def pools_with_same_work(pool: Pool, pools: Collection[Pool]) -> frozenset[str]:
-    """Return the names of this pool and of the pools that would do the same work for the request:
-    those that split the load with it, or are linked to it as a fallback."""
+    """Return the names of this pool and of the pools that would do the same work for a request: the
+    pools that split the load with it by weight, its fallback pool, and the pools whose fallback it
+    is."""
     same = {pool, *[one for one in pools if one.overflow is pool or pool.overflow is one]}
     if any(one.settings.weight is not None for one in same):
         same.update([one for one in pools if one.settings.weight is not None])
