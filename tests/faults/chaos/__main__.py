@@ -32,7 +32,7 @@ def main() -> int:
     jobs = _jobs(arguments)
     batch_sizes = BATCH_SIZES if jobs.concurrency == 1 else (1,)
     batch_max = arguments.batch_max or random.Random(f"batches {seed}").choice(batch_sizes)
-    has_overtime = arguments.overtime or random.Random(f"overtime {seed}").random() < 0.5
+    has_overtime = arguments.overtime or _draws_overtime(seed, jobs)
     has_overtime |= "long" in (kinds or ())  # a run without overtime leaves that fault out
     print(f"a free worker may be handed {batch_max} at once; overtime is {has_overtime}")
     if jobs.stops_first:
@@ -64,6 +64,18 @@ def _jobs(arguments: argparse.Namespace) -> Jobs:
     kind = arguments.jobs or random.Random(f"jobs {arguments.seed}").choice(kinds)
     is_drawn = random.Random(f"stop first {arguments.seed}").random() < STOP_FIRST_SHARE
     return Jobs(arguments.concurrency, kind == "async", arguments.stop_first or is_drawn)
+
+
+def _draws_overtime(seed: int, jobs: Jobs) -> bool:
+    """Return True for half of the seeds, but never for workers with lanes that stop first.
+
+    With overtime, a blocked process lives while a client waits for one of its requests. With
+    ``--stop-first`` no process starts beside it. Hangs can then block all workers until the
+    deadlines of patient requests. The manual states this limit, but the checks would report it.
+    """
+    if jobs.concurrency > 1 and jobs.stops_first:
+        return False
+    return random.Random(f"overtime {seed}").random() < 0.5
 
 
 def _arguments() -> argparse.Namespace:
