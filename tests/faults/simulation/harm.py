@@ -147,7 +147,7 @@ def harm_of(load: Load, core: type[Dispatcher] = Dispatcher) -> Harm:
 
     plain, protected = play(core=_core_without_shedding(), ejection_s=None), play(core=core)
     lost = _count_answers(plain) - _count_answers(protected)
-    return Harm(lost, plain.longest_queue, plain.upsets, len(protected.spoilt))
+    return Harm(lost, plain.longest_queue, plain.upsets, len(protected.failing))
 
 
 def _count_answers(traffic: Traffic) -> int:

@@ -57,7 +57,7 @@ def tell(result: Result) -> Iterator[str]:
 
 
 def _setting(scenario: Scenario) -> Iterator[str]:
-    plain = draw(Tape().lane("scenario"))
+    plain = draw(Tape().track("scenario"))
     for owner, simple in ((scenario, plain), (scenario.limits, plain.limits)):
         for name in (field.name for field in fields(owner)):
             value = getattr(owner, name)

@@ -10,7 +10,7 @@ Retry = Callable[[Recording], tuple[Cost, Recording] | None]
 really taken of it; else None.
 """
 Variants = Callable[[list[int], int, int], Iterator[list[int]]]
-"""What could stand in place of a lane's values; begin and end say which of them are in question."""
+"""Yields the lists that could replace a track's values. Only ``values[begin:end]`` may change."""
 
 RUNS_MAX = 2_000
 
@@ -34,7 +34,7 @@ class Shrinker:
         while before != self.best and not self._is_over():
             before = self.best
             parts = 1
-            # Coarse cuts in every lane before fine ones in any: small worlds are played faster.
+            # Coarse cuts in every track before fine ones in any: small worlds are played faster.
             while parts <= 2 * max(map(len, self.best.values()), default=0):
                 self._pass(parts, _leave_out)
                 self._pass(parts, _flatten)
@@ -46,7 +46,7 @@ class Shrinker:
         return self.runs >= self._runs_max
 
     def _pass(self, parts: int | None, variants: Variants) -> None:
-        """Change every one of so many parts of every lane, or with None every single value."""
+        """Change every one of so many parts of every track, or with None every single value."""
         for name in sorted(self.best, key=lambda name: -len(self.best[name])):
             length = len(self.best.get(name, ()))
             size = length // parts if parts is not None else 1
@@ -82,11 +82,11 @@ class Shrinker:
 
 def _weight(recording: Recording) -> tuple[int, int, int]:
     """The lighter the simpler: few decisions that differ from 0, then few at all, then low."""
-    lanes = recording.values()
+    tracks = recording.values()
     return (
-        sum(len(values) - values.count(0) for values in lanes),
-        sum(len(values) for values in lanes),
-        sum(sum(values) for values in lanes),
+        sum(len(values) - values.count(0) for values in tracks),
+        sum(len(values) for values in tracks),
+        sum(sum(values) for values in tracks),
     )
 
 

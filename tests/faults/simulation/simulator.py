@@ -23,7 +23,7 @@ from balancer.core.events import (
 )
 from tests.faults.simulation.checks.checkers import Checkers, Rest
 from tests.faults.simulation.checks.range_checks import RangeWatch
-from tests.faults.simulation.records.ledger import arrivals_of
+from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.tape import Recording, Tape
 from tests.faults.simulation.watchdog import watchdog
@@ -93,7 +93,9 @@ class Simulation:
         ignored: Set[str] = frozenset(),
     ) -> None:
         self._tape = tape
-        self._scenario = scenario = scenario or with_later_faults(draw(tape.lane("scenario")), tape)
+        self._scenario = scenario = scenario or with_later_faults(
+            draw(tape.track("scenario")), tape
+        )
         self._world = world = World(tape, scenario.grid_s)
         self._launcher = (RangeLauncher if scenario.ranges else Launcher)(world, scenario)
         self._links = Links(world, self._launcher)
@@ -105,7 +107,7 @@ class Simulation:
         self._pauses: list[tuple[float, float]] = []
         self._slow_step_s = 0.0
         # Everything that the one is told, a second core is told too: it must do the same.
-        is_doubled = tape.lane("twin").chance(0.25)
+        is_doubled = tape.track("twin").chance(0.25)
         self._twin = core(scenario.limits, scenario.pools, settings) if is_doubled else None
         self.result = Result(scenario)
 
@@ -159,24 +161,24 @@ class Simulation:
         self._launcher.start()
         self._clients.start()
         FaultInjector(world, scenario, self._launcher).start()
-        lane = world.lane("loop")
+        track = world.track("loop")
         if Fault.DRAIN in scenario.faults:
-            world.later(lane.duration_s(0.0, scenario.period_s), self._drain)
+            world.later(track.duration_s(0.0, scenario.period_s), self._drain)
         if Fault.PAUSE in scenario.faults:
-            for _ in lane.repeat(0, 3):
-                begin = START_AT + lane.duration_s(0.0, scenario.period_s)
-                self._pauses.append((begin, begin + lane.duration_s(0.25, 3.0)))
+            for _ in track.repeat(0, 3):
+                begin = START_AT + track.duration_s(0.0, scenario.period_s)
+                self._pauses.append((begin, begin + track.duration_s(0.25, 3.0)))
         if Fault.SLOW_STEP in scenario.faults:
-            self._slow_step_s = lane.choice((0.0, 0.0001, 0.01))
+            self._slow_step_s = track.choice((0.0, 0.0001, 0.01))
             world.faults[Fault.SLOW_STEP] += self._slow_step_s > 0
         world.later(scenario.period_s, self._calm_down)
 
     def _drain(self) -> None:
-        world, lane = self._world, self._world.lane("loop")
+        world, track = self._world, self._world.track("loop")
         world.faults[Fault.DRAIN] += 1
-        world.mail.append(DrainStarted(lane.duration_s(0.0, 5.0)))
-        if lane.chance(0.3):  # a second signal is less patient
-            world.later(lane.duration_s(0.0, 2.0), self._drain)
+        world.mail.append(DrainStarted(track.duration_s(0.0, 5.0)))
+        if track.chance(0.3):  # a second signal is less patient
+            world.later(track.duration_s(0.0, 2.0), self._drain)
 
     def _calm_down(self) -> None:
         self._world.is_quiet = True
@@ -219,7 +221,7 @@ class Simulation:
         return RequestsArrived(arrivals) if len(arrivals) > 1 else event
 
     def _is_together(self) -> bool:
-        return self._world.lane("mail").chance(0.7)
+        return self._world.track("mail").chance(0.7)
 
     def _step(self, event: Event | None) -> None:
         world, dispatcher = self._world, self._dispatcher

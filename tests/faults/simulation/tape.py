@@ -1,7 +1,7 @@
 """Every decision of a world, written down: a tape plays it again, a shorter one a simpler one.
 
-A tape has a lane for each part of the world, so that one decision less in one part does not shift
-those of another. 0 is always the simplest choice: no fault, the shortest time, the fewest; a lane
+A tape has a track for each part of the world, so that one decision less in one part does not shift
+those of another. 0 is always the simplest choice: no fault, the shortest time, the fewest; a track
 that is at its end gives 0 for ever. So a tape shrinks by leaving decisions out and lowering others.
 """
 
@@ -12,10 +12,10 @@ from typing import TypeVar
 T = TypeVar("T")
 
 Recording = dict[str, list[int]]
-"""The decisions of each lane, without the zeros at its end."""
+"""The decisions of each track, without the zeros at its end."""
 
 
-class Lane:
+class Track:
     """The decisions of one part of the world: as recorded, or thrown by dice."""
 
     __slots__ = ("_dice", "_grid_s", "_recorded", "taken")
@@ -45,7 +45,7 @@ class Lane:
 
     def repeat(self, low: int, high: int) -> Iterator[int]:
         """Count, ``low`` to ``high`` times. Every time beyond ``low`` is a 1 before what belongs
-        to it, so that leaving out this part of the lane leaves out this time and no other."""
+        to it, so that leaving out this part of the track leaves out this time and no other."""
         planned = int(self._dice.random() * (high - low + 1)) if self._dice is not None else 0
         for number in range(high):
             if number >= low and not self._goes_on(number < low + planned):
@@ -74,31 +74,31 @@ class Lane:
 
 
 class Tape:
-    """The lanes of one world: ``Tape(dice=Random(seed))`` is that of a seed."""
+    """The tracks of one world: ``Tape(dice=Random(seed))`` is that of a seed."""
 
     def __init__(
         self, recording: Mapping[str, Sequence[int]] | None = None, *, dice: Random | None = None
     ) -> None:
         self._recording = recording or {}
         self._dice = dice
-        self._lanes: dict[str, Lane] = {}
+        self._tracks: dict[str, Track] = {}
 
-    def lane(
+    def track(
         self, name: str, grid_s: float = 1.0, *, is_apart: bool = False, salt: str = ""
-    ) -> Lane:
-        """The lane of this name, which must be letters and digits; its grid is set but once.
-        With ``is_apart`` it has its own dice, so that it changes no other lane. Two such
-        lanes may throw the same numbers, unless their ``salt`` differs."""
-        if name not in self._lanes:
+    ) -> Track:
+        """The track of this name, which must be letters and digits; its grid is set but once.
+        With ``is_apart`` it has its own dice, so that it changes no other track. Two such
+        tracks may throw the same numbers, unless their ``salt`` differs."""
+        if name not in self._tracks:
             dice = self._dice
             if is_apart and dice is not None:
                 dice = Random(repr(dice.getstate()[1][:4]) + salt)
-            self._lanes[name] = Lane(self._recording.get(name, ()), dice, grid_s)
-        return self._lanes[name]
+            self._tracks[name] = Track(self._recording.get(name, ()), dice, grid_s)
+        return self._tracks[name]
 
     def taken(self) -> Recording:
         """What was decided so far."""
-        stripped = {name: without_last_zeros(lane.taken) for name, lane in self._lanes.items()}
+        stripped = {name: without_last_zeros(track.taken) for name, track in self._tracks.items()}
         return {name: values for name, values in stripped.items() if values}
 
 
@@ -113,7 +113,7 @@ def without_last_zeros(values: Sequence[int]) -> list[int]:
 
 
 def to_text(recording: Recording) -> str:
-    """``clients:1.0x3.2/a1:4`` has the lanes clients (1, 0, 0, 0, 2) and a1 (4)."""
+    """``clients:1.0x3.2/a1:4`` has the tracks clients (1, 0, 0, 0, 2) and a1 (4)."""
     return "/".join(f"{name}:{'.'.join(_runs(values))}" for name, values in recording.items())
 
 
@@ -129,10 +129,10 @@ def _runs(values: Sequence[int]) -> Iterator[str]:
 def from_text(text: str) -> Recording:
     """ValueError if the text is no tape."""
     recording: Recording = {}
-    for lane in text.split("/") if text else []:
-        name, colon, runs = lane.partition(":")
+    for track in text.split("/") if text else []:
+        name, colon, runs = track.partition(":")
         if not colon or not name.isalnum() or name in recording:
-            raise ValueError(f"not a tape: {lane[:40]!r} is no lane")
+            raise ValueError(f"not a tape: {track[:40]!r} is no track")
         recording[name] = [value for run in runs.split(".") for value in _values(run)]
     return recording
 

@@ -38,7 +38,7 @@ def test_the_campaign_draws_lanes_for_some_seeds_and_leaves_the_others_as_they_a
 @pytest.mark.parametrize("workers", [1, 2, 4])
 def test_only_the_requests_fail_that_crash_block_or_never_end(workers, has_threads, overtime):
     scenario = replace(
-        draw(Tape().lane("scenario")),  # an empty tape gives the simplest scenario
+        draw(Tape().track("scenario")),  # an empty tape gives the simplest scenario
         slots=tuple((f"a{number}", "a") for number in range(1, workers + 1)),
         limits=Limits(deadline_s=300.0, max_body_bytes=100, overtime=overtime),
         faults=frozenset({Fault.POISON}),

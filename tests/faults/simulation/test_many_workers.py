@@ -16,7 +16,7 @@ from balancer.core.events import (
     ReplyArrived,
 )
 from balancer.core.pool_settings import Policy, PoolSettings
-from tests.faults.simulation.records.ledger import arrivals_of
+from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.simulator import Simulation
 from tests.faults.simulation.tape import Tape
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault, draw
@@ -61,7 +61,7 @@ class QuickCheckers:
 
 def test_each_of_1000_workers_gets_requests_and_each_request_ends_once():
     scenario = replace(
-        draw(Tape({}).lane("scenario")),  # an empty tape gives the simplest scenario
+        draw(Tape({}).track("scenario")),  # an empty tape gives the simplest scenario
         slots=tuple((f"a{number}", "a") for number in range(1, WORKERS + 1)),
         batching={"a": Batching.NONE},
         settings={"a": PoolSettings(policy=Policy.ROUND_ROBIN)},

@@ -13,7 +13,7 @@ from tests.faults.simulation.tape import Recording, Tape, from_text, to_text
 from tests.support.compiled import needs_plain_python
 
 
-class ForgetsAnswersOfSecondTries(Dispatcher):
+class ForgetsAnswersOfSecondAttempts(Dispatcher):
     """Breaks P1, but only for a request whose first try has failed."""
 
     def step(self, event: Event, now: float) -> list[Action]:
@@ -36,10 +36,10 @@ def test_an_empty_tape_is_the_simplest_world() -> None:
     assert result.outcomes == {"answer": 5}  # one request, and four to see that all is well
 
 
-def test_a_lane_takes_what_it_is_given_within_bounds_and_then_zeros() -> None:
+def test_a_track_takes_what_it_is_given_within_bounds_and_then_zeros() -> None:
     tape = Tape({"a": [9, 1, 7]})
-    lane = tape.lane("a")
-    assert (lane.below(3), lane.chance(0.0), lane.choice("xyz"), lane.between(4, 6)) == (
+    track = tape.track("a")
+    assert (track.below(3), track.chance(0.0), track.choice("xyz"), track.between(4, 6)) == (
         2,
         False,
         "z",
@@ -48,13 +48,13 @@ def test_a_lane_takes_what_it_is_given_within_bounds_and_then_zeros() -> None:
     assert tape.taken() == {"a": [2, 0, 2]}
 
 
-def test_one_round_of_a_lane_can_be_removed_without_changing_the_others() -> None:
+def test_one_round_of_a_track_can_be_removed_without_changing_the_others() -> None:
     drawn = Tape(dice=Random(2))
-    values = [drawn.lane("a").below(100) for _ in drawn.lane("a").repeat(0, 9)]
+    values = [drawn.track("a").below(100) for _ in drawn.track("a").repeat(0, 9)]
     (recording,) = drawn.taken().values()
     assert len(values) > 2
-    lane = Tape({"a": recording[:2] + recording[4:]}).lane("a")
-    assert [lane.below(100) for _ in lane.repeat(0, 9)] == [values[0], *values[2:]]
+    track = Tape({"a": recording[:2] + recording[4:]}).track("a")
+    assert [track.below(100) for _ in track.repeat(0, 9)] == [values[0], *values[2:]]
 
 
 @pytest.mark.parametrize("text", ["a", "a:1.x", "a:1/a:2", "a b:1", ":1"])
@@ -77,7 +77,7 @@ def test_the_shrinker_leaves_out_and_lowers_what_does_not_matter() -> None:
 
 @needs_plain_python
 def test_a_finding_shrinks_to_a_short_story() -> None:
-    core = ForgetsAnswersOfSecondTries
+    core = ForgetsAnswersOfSecondAttempts
     findings = (result for result in (play(seed, core) for seed in range(20)) if result.error)
     found = min(findings, key=lambda result: result.requests)
     short = shortest(found, core)

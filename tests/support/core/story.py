@@ -95,7 +95,7 @@ class Story:
         self.actions += self.core.expire(now)
         return [say(action) for action in self.actions if not isinstance(action, AttemptFailed)]
 
-    def failed_tries(self) -> list[AttemptFailed]:
+    def failed_attempts(self) -> list[AttemptFailed]:
         """The tries that failed in the latest ``at``."""
         return [action for action in self.actions if isinstance(action, AttemptFailed)]
 
@@ -115,8 +115,8 @@ def say(action: Action) -> str:
     match action:
         case Forward(worker, request, attempt):
             return f"{request} -> {_name(worker)} (attempt {attempt})"
-        case ForwardBatch(worker, tries):
-            names = ", ".join(str(one.request) for one in tries)
+        case ForwardBatch(worker, forwards):
+            names = ", ".join(str(one.request) for one in forwards)
             return f"{names} -> {_name(worker)} together"
         case Hedge(Forward(worker, request, attempt), slow_worker):
             beside = f"{_name(worker)} beside {_name(slow_worker)}"
@@ -141,7 +141,7 @@ def say(action: Action) -> str:
         case Replace(worker):
             return f"replace {_name(worker)}"
         case WorkerFailing(worker, errors):
-            return f"{_name(worker)} spoilt after {errors} errors"
+            return f"{_name(worker)} failing after {errors} errors"
         case Released(worker):
             return f"{_name(worker)} released"
         case StartWorker(slot):

@@ -53,7 +53,7 @@ class Traffic:
         **limits,
     ) -> None:
         self.jobs = sorted(jobs, key=lambda job: job.sent_at)
-        self.spoilt: list[ev.WorkerId] = []
+        self.failing: list[ev.WorkerId] = []
         """The workers that were replaced."""
         self.longest_queue = self.upsets = 0
         """An upset is a time without an idle worker in which a deadline was missed."""
@@ -112,7 +112,7 @@ class Traffic:
                 if reason is ev.Reason.DEADLINE and not self._is_upset:
                     self._is_upset, self.upsets = True, self.upsets + 1
             case ev.WorkerFailing(worker, is_repeat=False):
-                self.spoilt.append(worker)
+                self.failing.append(worker)
                 successor = self._next_worker(worker.slot)
                 self._at(now + 10, connects(successor, beside_older=True))
                 self._at(now + 10, ready(successor))

@@ -4,23 +4,23 @@ them."""
 from balancer.core import events as ev
 from tests.faults.simulation.checks.end_checks import check_forget
 from tests.faults.simulation.checks.overtime_checks import check_kill
-from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import Violation
 
 
-def check_forget_or_cancel(ledger: Ledger, now: float, action: ev.Forget) -> None:
-    event = ledger.event
+def check_forget_or_cancel(model: CoreModel, now: float, action: ev.Forget) -> None:
+    event = model.event
     if not isinstance(event, ev.RequestCancelled):
-        check_forget(ledger, now, action)
-    elif event.request != action.request or action.request not in ledger.cases:
+        check_forget(model, now, action)
+    elif event.request != action.request or action.request not in model.open_requests:
         raise Violation("cancel", f"{action} because of {event}")
 
 
-def check_kill_or_cancel(ledger: Ledger, now: float, action: ev.Kill) -> None:
+def check_kill_or_cancel(model: CoreModel, now: float, action: ev.Kill) -> None:
     """Cancelling kills nobody but the workers that are busy with this request alone."""
-    event, worker = ledger.event, ledger.roster.find(action.worker)
+    event, worker = model.event, model.worker_table.find(action.worker)
     if not isinstance(event, ev.RequestCancelled):
-        check_kill(ledger, now, action)
+        check_kill(model, now, action)
         return
     attempt = worker.attempt if worker is not None else None
     if worker is None or attempt is None or not worker.is_ours:
@@ -29,11 +29,11 @@ def check_kill_or_cancel(ledger: Ledger, now: float, action: ev.Kill) -> None:
         raise Violation("cancel", f"{action} because of {event}, but it holds {attempt}")
 
 
-def check_stopped(ledger: Ledger, event: ev.RequestCancelled) -> None:
+def check_stopped(model: CoreModel, event: ev.RequestCancelled) -> None:
     """Called after the step: nothing goes on for the request alone."""
-    if event.request in ledger.cases:
+    if event.request in model.open_requests:
         raise Violation("cancel", f"{event}, and the request is kept")
-    for worker in ledger.roster.workers.values():
+    for worker in model.worker_table.workers.values():
         attempt = worker.attempt
         if worker.is_ours and attempt is not None and attempt.requests == (event.request,):
             raise Violation("cancel", f"{event}, and {worker} continues")

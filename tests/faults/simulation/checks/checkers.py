@@ -8,6 +8,13 @@ from typing import Any
 from balancer.core import events as ev
 from balancer.core.events import Action, Event, RequestId
 from tests.faults.simulation.checks import state_checks
+from tests.faults.simulation.checks.attempt_checks import (
+    check_attempt_failed,
+    check_ejected,
+    check_readmitted,
+    check_released,
+    check_reply_dropped,
+)
 from tests.faults.simulation.checks.batch_checks import check_forward_batch, check_lone_forward
 from tests.faults.simulation.checks.cancel_checks import (
     check_forget_or_cancel,
@@ -15,27 +22,20 @@ from tests.faults.simulation.checks.cancel_checks import (
 )
 from tests.faults.simulation.checks.demand_checks import check_growing, check_start, check_stop
 from tests.faults.simulation.checks.end_checks import check_answer, check_refuse
-from tests.faults.simulation.checks.failing_worker_checks import SpoiltWatch
+from tests.faults.simulation.checks.failing_worker_checks import FailingWorkerWatch
 from tests.faults.simulation.checks.hedge_checks import HedgeWatch, check_hedge
 from tests.faults.simulation.checks.overload_checks import OverloadWatch
 from tests.faults.simulation.checks.overtime_checks import check_replace
-from tests.faults.simulation.checks.try_checks import (
-    check_ejected,
-    check_readmitted,
-    check_released,
-    check_reply_dropped,
-    check_try_failed,
-)
-from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import State, Violation
 from tests.faults.simulation.situations.situations import Observer
 from tests.faults.simulation.worlds.scenario import Scenario
 
-_CHECKS: dict[type, Callable[[Ledger, float, Any], None]] = {
+_CHECKS: dict[type, Callable[[CoreModel, float, Any], None]] = {
     ev.Forward: check_lone_forward,
     ev.ForwardBatch: check_forward_batch,
     ev.Hedge: check_hedge,
-    ev.AttemptFailed: check_try_failed,
+    ev.AttemptFailed: check_attempt_failed,
     ev.Kill: check_kill_or_cancel,
     ev.Replace: check_replace,
     ev.WorkerFailing: lambda *_: None,  # see ``SpoiltWatch``
@@ -77,11 +77,11 @@ class Checkers:
     def __init__(
         self, scenario: Scenario, executions: Counter[RequestId], ignored: Set[str] = frozenset()
     ) -> None:
-        self._ledger = Ledger(scenario.limits, scenario.pools, scenario.settings, scenario.ranges)
-        self.observer = Observer(self._ledger, ignored)
-        self._hedges = HedgeWatch(self._ledger)
-        self._overload = OverloadWatch(self._ledger)
-        self._spoilt = SpoiltWatch(self._ledger)
+        self._model = CoreModel(scenario.limits, scenario.pools, scenario.settings, scenario.ranges)
+        self.observer = Observer(self._model, ignored)
+        self._hedges = HedgeWatch(self._model)
+        self._overload = OverloadWatch(self._model)
+        self._failing_workers = FailingWorkerWatch(self._model)
         self._executions = executions
         """The truth: how often a handler began with each request."""
         self.outcomes: Counter[str] = Counter()
@@ -98,42 +98,42 @@ class Checkers:
         is_drained: bool,
     ) -> None:
         """Violation if a promise is broken by this step."""
-        ledger = self._ledger
-        slots_before = ledger.roster.slot_count()
+        model = self._model
+        slots_before = model.worker_table.slot_count()
         if event is not None:
             self.observer.look(now, event)
-        ledger.note_event(now, event)
-        if ledger.roster.replies:
-            self._spoilt.on_replies(event.worker, actions)
+        model.note_event(now, event)
+        if model.worker_table.replies:
+            self._failing_workers.on_replies(event.worker, actions)
         for action in actions:
-            _CHECKS[type(action)](ledger, now, action)
-            self._spoilt.on_action(action)
+            _CHECKS[type(action)](model, now, action)
+            self._failing_workers.on_action(action)
             self._overload.on_action(now, action)
             self.observer.look(now, action)
-            ledger.note_action(now, action)
+            model.note_action(now, action)
             self._count(now, action)
         if event is None:
-            ledger.note_time(now)
-        state_checks.check_placing(ledger, now, slots_before)
-        state_checks.check_settled(ledger, now)
+            model.note_time(now)
+        state_checks.check_placing(model, now, slots_before)
+        state_checks.check_settled(model, now)
         if actions and any(map(self._goes_on, actions)):
-            state_checks.check_retries(ledger, now)
-        ledger.note_end_of_step(now)
-        state_checks.check_waiting(ledger, now)
-        check_growing(ledger)
-        state_checks.check_holders(ledger, now)
-        state_checks.check_dates(ledger, now, next_deadline)
+            state_checks.check_retries(model, now)
+        model.note_end_of_step(now)
+        state_checks.check_waiting(model, now)
+        check_growing(model)
+        state_checks.check_holders(model, now)
+        state_checks.check_dates(model, now, next_deadline)
         self._hedges.check(now)
         self._overload.on_end_of_step()
-        self._spoilt.on_end_of_step()
+        self._failing_workers.on_end_of_step()
         self._check_counts(open_requests, is_drained)
 
     def _goes_on(self, action: Action) -> bool:
         """Whether it failed a try that has been, or will be, followed by one on the budget."""
         if not isinstance(action, ev.AttemptFailed):
             return False
-        case = self._ledger.cases.get(action.request)
-        return case is not None and case.has_cost
+        request = self._model.open_requests.get(action.request)
+        return request is not None and request.has_cost
 
     def _count(self, now: float, action: Action) -> None:
         if isinstance(action, ev.Refuse):
@@ -145,33 +145,37 @@ class Checkers:
             self._answered_at[action.request] = now
 
     def _check_counts(self, open_requests: int, is_drained: bool) -> None:
-        ledger = self._ledger
-        if open_requests != len(ledger.cases):
-            raise Violation("P1 one answer", f"{open_requests} open, not {len(ledger.cases)}")
-        if is_drained != (ledger.is_draining and not ledger.cases):
-            raise Violation("drain", f"drained is {is_drained} with {len(ledger.cases)} open")
+        model = self._model
+        if open_requests != len(model.open_requests):
+            raise Violation(
+                "P1 one answer", f"{open_requests} open, not {len(model.open_requests)}"
+            )
+        if is_drained != (model.is_draining and not model.open_requests):
+            raise Violation(
+                "drain", f"drained is {is_drained} with {len(model.open_requests)} open"
+            )
 
     def check_at_rest(self, rest: Rest) -> None:
         """No new faults begin and nothing happens any more: nothing may be left."""
-        ledger = self._ledger
-        if ledger.cases:
-            raise Violation("P1 one answer", f"{list(ledger.cases.values())} at the end")
+        model = self._model
+        if model.open_requests:
+            raise Violation("P1 one answer", f"{list(model.open_requests.values())} at the end")
         if rest.next_deadline is not None:
             raise Violation("P8 bounded", f"there is a date at {rest.next_deadline}, and nobody's")
         once = set(rest.once)
-        for (request, pool), runs in rest.runs_in.items():
-            if request in once and runs > 1:
-                raise Violation("P6 once", f"{request}: {runs} executions in {pool}")
-        for request, sent_at in rest.probes.items():
-            took_s = self._answered_at.get(request, float("inf")) - sent_at
+        for (request_id, pool), runs in rest.runs_in.items():
+            if request_id in once and runs > 1:
+                raise Violation("P6 once", f"{request_id}: {runs} executions in {pool}")
+        for request_id, sent_at in rest.probes.items():
+            took_s = self._answered_at.get(request_id, float("inf")) - sent_at
             if took_s > _PROBE_ANSWERED_IN_S:
-                raise Violation("liveness", f"{request}, which can be served, took {took_s} s")
+                raise Violation("liveness", f"{request_id}, which can be served, took {took_s} s")
         if rest.is_full:
             self._check_full()
 
     def _check_full(self) -> None:
-        roster = self._ledger.roster
-        idle = {slot for slot, worker in roster.workers.items() if worker.state is State.IDLE}
-        missing = {slot for slots in roster.slots.values() for slot in slots} - idle
+        worker_table = self._model.worker_table
+        idle = {slot for slot, worker in worker_table.workers.items() if worker.state is State.IDLE}
+        missing = {slot for slots in worker_table.slots.values() for slot in slots} - idle
         if missing:
             raise Violation("P9 self-healing", f"{missing} did not come back")

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome
-from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import PROBATION_FROM, TINY_S, State, Violation, Worker
 
-_PROMISE = "P12 spoilt worker"
+_PROMISE = "P12 failing worker"
 _ROUNDS_MIN, _POINTS = 6, 18
 _FIRST_PAUSE_S = 0.125
 
@@ -32,12 +32,12 @@ class Probation:
         return self.passed >= self.rounds
 
 
-class SpoiltWatch:
+class FailingWorkerWatch:
     """Counts the errors of each worker's handler, and judges what follows from them. Where requests
     have keys, it cannot tell which of them pass a worker, and checks less."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, model: CoreModel) -> None:
+        self._model = model
         self._probations: defaultdict[ev.WorkerId, Probation] = defaultdict(Probation)
         self._replaced: set[str] = set()
         """The slots without a success since their worker was reported."""
@@ -48,10 +48,10 @@ class SpoiltWatch:
 
     def on_replies(self, id: ev.WorkerId, actions: Sequence[ev.Action]) -> None:
         """Call it before the ledger takes note of the actions."""
-        roster, self._failed = self._ledger.roster, None
-        worker = roster.find(id)
-        ends = {(one.outcome, one.status) for one in roster.replies.values()}
-        if worker is None or self._ledger.limits.ejection_s is None:
+        worker_table, self._failed = self._model.worker_table, None
+        worker = worker_table.find(id)
+        ends = {(one.outcome, one.status) for one in worker_table.replies.values()}
+        if worker is None or self._model.limits.ejection_s is None:
             return
         if ends & {(Outcome.ANSWER, 200), (Outcome.DONE, 200)}:
             if worker.errors >= PROBATION_FROM:
@@ -75,9 +75,9 @@ class SpoiltWatch:
         if is_test or worker.errors == PROBATION_FROM:
             own.rounds, own.passed, own.ends = own.rounds + 1, 0, []
         is_reported = any(isinstance(action, ev.WorkerFailing) for action in actions)
-        is_spoilt = own.points >= _POINTS and not own.is_reported
-        if is_reported != is_spoilt and not self._ledger.has_keys:
-            raise Violation(_PROMISE, f"{worker.id} is spoilt: {is_spoilt}, by {own}")
+        is_failing = own.points >= _POINTS and not own.is_reported
+        if is_reported != is_failing and not self._model.has_keys:
+            raise Violation(_PROMISE, f"{worker.id} is failing: {is_failing}, by {own}")
         own.is_reported |= is_reported
         is_first_pause = worker.errors == PROBATION_FROM and not self._others_with_errors(worker)
         is_first_pause &= worker.pool not in self._recovered
@@ -89,9 +89,9 @@ class SpoiltWatch:
         """Call it before the ledger takes note of the action."""
         match action:
             case ev.Forward() | ev.ForwardBatch() if self._probations:
-                self._note_attempt(self._ledger.roster.find(action.worker), action)
+                self._note_attempt(self._model.worker_table.find(action.worker), action)
             case ev.Hedge() if self._probations:
-                self._note_attempt(self._ledger.roster.find(action.forward.worker), action)
+                self._note_attempt(self._model.worker_table.find(action.forward.worker), action)
             case ev.Ejected(after_errors=True):
                 self._check_ejection(action)
             case ev.WorkerFailing():
@@ -99,27 +99,27 @@ class SpoiltWatch:
 
     def on_end_of_step(self) -> None:
         """A pause ends with its round."""
-        ledger = self._ledger
+        model = self._model
         for id, own in self._probations.items():
-            worker = ledger.roster.find(id)
+            worker = model.worker_table.find(id)
             if worker is None or worker.state is not State.EJECTED or worker.bad_attempts:
                 continue
-            if own.is_due and not own.is_reported and not ledger.has_keys:
+            if own.is_due and not own.is_reported and not model.has_keys:
                 raise Violation(_PROMISE, f"{id} is still paused after {own}")
 
     def _note_attempt(self, chosen: Worker, action: ev.Action) -> None:
         if isinstance(action, ev.Forward):
             self._check_order(chosen, action)
         for other in self._others_with_errors(chosen):
-            if other.attempt is None and (self._ledger.has_keys or not self._is_tested(chosen)):
+            if other.attempt is None and (self._model.has_keys or not self._is_tested(chosen)):
                 self._probations[other.id].passed += 1
 
     def _check_order(self, chosen: Worker, action: ev.Forward) -> None:
         """A new request goes to a worker whose test is due, and last to others on probation."""
-        ledger = self._ledger
-        is_new = ledger.event is ledger.cases[action.request].arrived
-        if is_new and not ledger.has_keys and not ledger.limits.batch_wait_s:
-            for other in ledger.roster.workers.values():
+        model = self._model
+        is_new = model.event is model.open_requests[action.request].arrived
+        if is_new and not model.has_keys and not model.limits.batch_wait_s:
+            for other in model.worker_table.workers.values():
                 is_idle = other.pool == chosen.pool and other.state is State.IDLE
                 if is_idle and self._rank(other) < self._rank(chosen):
                     raise Violation(_PROMISE, f"{chosen.id} goes before {other.id}")
@@ -128,7 +128,7 @@ class SpoiltWatch:
         worker, own = self._failed, self._probations[action.worker]
         if worker is None or worker.errors < PROBATION_FROM or not self._has_peer(worker):
             raise Violation(_PROMISE, f"{action} of {worker}")
-        limits = self._ledger.limits
+        limits = self._model.limits
         longest_s = _FIRST_PAUSE_S * 2 ** min(16, worker.errors - PROBATION_FROM)
         longest_s = min(longest_s, limits.ejection_s)
         if not own.is_reported and action.duration_s > longest_s + TINY_S:
@@ -157,7 +157,7 @@ class SpoiltWatch:
         return -1 if self._is_tested(worker) else worker.errors >= PROBATION_FROM
 
     def _others(self, worker: Worker) -> list[Worker]:
-        workers = self._ledger.roster.workers.values()
+        workers = self._model.worker_table.workers.values()
         return [one for one in workers if one.pool == worker.pool and one is not worker]
 
     def _others_with_errors(self, worker: Worker) -> list[Worker]:

@@ -1,8 +1,15 @@
 """P11: a request is shed only while its pool is behind, and only if it waits for too long."""
 
 from balancer.core import events as ev
-from tests.faults.simulation.records.ledger import Ledger
-from tests.faults.simulation.records.records import TINY_S, Attempt, Case, State, Violation, Worker
+from tests.faults.simulation.records.core_model import CoreModel
+from tests.faults.simulation.records.records import (
+    TINY_S,
+    Attempt,
+    OpenRequest,
+    State,
+    Violation,
+    Worker,
+)
 from tests.faults.simulation.records.sessions import could_take
 
 _PROMISE = "P11 useful work"
@@ -17,8 +24,8 @@ def is_shed(action: ev.Action) -> bool:
 class OverloadWatch:
     """Keeps the timeouts that each pool has missed since one of its workers was last idle."""
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, model: CoreModel) -> None:
+        self._model = model
         self._missed_s: dict[str, float] = {}
         """The longest one, for the pools that may be behind."""
         self._shares: dict[str, float] = {}
@@ -30,8 +37,8 @@ class OverloadWatch:
         """Call it before the ledger takes note of the action."""
         match action:
             case ev.AttemptFailed(why=ev.AttemptFailure.TIMEOUT):
-                case = self._ledger.cases[action.request]
-                self._note_timeout(case, case.try_of(action.worker), now)
+                request = self._model.open_requests[action.request]
+                self._note_timeout(request, request.attempt_at(action.worker), now)
             case ev.Kill() if any(self._is_open_at_deadline(id, now) for id in action.requests):
                 # After a pause of the loop, an earlier timer has ended the attempt.
                 self._surely_missed_s = 0.0
@@ -40,86 +47,88 @@ class OverloadWatch:
             ):
                 self._surely_missed_s = 0.0  # the same
             case ev.Refuse() if is_shed(action):
-                self._check_shed(self._ledger.cases[action.request], action, now)
+                self._check_shed(self._model.open_requests[action.request], action, now)
             case ev.Forward() if self._missed_s:
-                self._check_start(self._ledger.cases[action.request], action, now)
+                self._check_start(self._model.open_requests[action.request], action, now)
             case ev.ForwardBatch() if self._missed_s:
                 self._surely_missed_s = 0.0
 
-    def _is_open_at_deadline(self, request: ev.RequestId, now: float) -> bool:
-        case = self._ledger.cases.get(request)
-        return case is not None and case.deadline == now
+    def _is_open_at_deadline(self, request_id: ev.RequestId, now: float) -> bool:
+        request = self._model.open_requests.get(request_id)
+        return request is not None and request.deadline == now
 
     def on_end_of_step(self) -> None:
-        if self._ledger.roster.spares.pool_of:  # the pool grows before it sheds
+        if self._model.worker_table.spares.pool_of:  # the pool grows before it sheds
             self._surely_missed_s = 0.0
-        for worker in self._ledger.roster.workers.values() if self._missed_s else ():
+        for worker in self._model.worker_table.workers.values() if self._missed_s else ():
             if worker.state is State.IDLE:
                 self._surely_missed_s = 0.0
-                if not self._ledger.queued:
+                if not self._model.queued:
                     self._missed_s.pop(worker.pool, None)
                     self._shares.pop(worker.pool, None)
 
-    def _note_timeout(self, case: Case, attempt: Attempt, now: float) -> None:
+    def _note_timeout(self, request: OpenRequest, attempt: Attempt, now: float) -> None:
         share = self._shares.get(attempt.pool, 1.0)
-        if now >= case.deadline and _is_late(case, attempt.started_at + TINY_S, share / 2):
-            timeout_s = _timeout_s(case)
+        if now >= request.deadline and _is_late(request, attempt.started_at + TINY_S, share / 2):
+            timeout_s = _timeout_s(request)
             self._missed_s[attempt.pool] = max(timeout_s, self._missed_s.get(attempt.pool, 0.0))
-            is_within = not _is_late(case, attempt.started_at - TINY_S, share)
+            is_within = not _is_late(request, attempt.started_at - TINY_S, share)
             self._shares[attempt.pool] = share / 2 if is_within else share
             is_only_pool = (
-                len(self._ledger.roster.slots) == 1 and case.deadline == attempt.times_out_at
+                len(self._model.worker_table.slots) == 1
+                and request.deadline == attempt.times_out_at
             )
             if (
                 is_only_pool
-                and not self._ledger.roster.spares.slots_of(attempt.pool)
-                and now == case.deadline
-                and _is_late(case, attempt.started_at - TINY_S)
+                and not self._model.worker_table.spares.slots_of(attempt.pool)
+                and now == request.deadline
+                and _is_late(request, attempt.started_at - TINY_S)
             ):
                 self._surely_missed_s = timeout_s
 
-    def _check_start(self, case: Case, action: ev.Forward, now: float) -> None:
+    def _check_start(self, request: OpenRequest, action: ev.Forward, now: float) -> None:
         """A pool that is behind begins no late request while another of its priority waits. A
         worker that waits for a batch counts as idle."""
-        if self._ledger.limits.batch_wait_s:
+        if self._model.limits.batch_wait_s:
             self._surely_missed_s = 0.0
-        if _timeout_s(case) > 2 * self._surely_missed_s - TINY_S:
+        if _timeout_s(request) > 2 * self._surely_missed_s - TINY_S:
             self._surely_missed_s = 0.0
-        elif self._ledger.roster.replies and _is_late(case, now - TINY_S):
-            worker = self._ledger.roster.find(action.worker)
-            is_plain = case.arrived.key is None and not case.attempts
-            if is_plain and any(self._is_for(one, worker) for one in self._rivals_of(case)):
-                raise Violation(_PROMISE, f"{case} has waited for half of its time, and begins")
+        elif self._model.worker_table.replies and _is_late(request, now - TINY_S):
+            worker = self._model.worker_table.find(action.worker)
+            is_plain = request.arrived.key is None and not request.attempts
+            if is_plain and any(self._is_for(one, worker) for one in self._rivals_of(request)):
+                raise Violation(_PROMISE, f"{request} has waited for half of its time, and begins")
 
-    def _check_shed(self, case: Case, action: ev.Refuse, now: float) -> None:
+    def _check_shed(self, request: OpenRequest, action: ev.Refuse, now: float) -> None:
         if action.may_have_run or not action.retry_after_s:
             raise Violation(_PROMISE, f"{action} must be safe to send again, and say when")
-        timeout_s, rivals = _timeout_s(case), len(self._rivals_of(case))
+        timeout_s, rivals = _timeout_s(request), len(self._rivals_of(request))
         pools = [pool for pool, one in self._missed_s.items() if timeout_s <= 2 * one + TINY_S]
         if not pools:
             raise Violation(_PROMISE, f"{action}, and no pool is behind with such requests")
         if not rivals:
             raise Violation(_PROMISE, f"{action}, and it is the last of its priority")
         share = min(self._shares[pool] for pool in pools)
-        if not _is_late(case, now + TINY_S, share):
+        if not _is_late(request, now + TINY_S, share):
             raise Violation(_PROMISE, f"{action}, and it need not wait too long")
 
-    def _rivals_of(self, case: Case) -> list[Case]:
-        waiting = (*self._ledger.queued.values(), *self._ledger.unplaced.values())
-        priority = case.arrived.priority
-        return [one for one in waiting if one is not case and one.arrived.priority == priority]
+    def _rivals_of(self, request: OpenRequest) -> list[OpenRequest]:
+        waiting = (*self._model.queued.values(), *self._model.unplaced.values())
+        priority = request.arrived.priority
+        return [one for one in waiting if one is not request and one.arrived.priority == priority]
 
-    def _is_for(self, case: Case, worker: Worker) -> bool:
+    def _is_for(self, request: OpenRequest, worker: Worker) -> bool:
         is_open = (
-            worker.id.slot not in case.excluded_slots and worker.pool not in case.excluded_pools
+            worker.id.slot not in request.excluded_slots
+            and worker.pool not in request.excluded_pools
         )
-        is_plain = case.gives_way_until is None and not case.overdue and not case.attempts
-        return is_open and is_plain and could_take(self._ledger, case, worker)
+        is_plain = request.gives_way_until is None and not request.overdue and not request.attempts
+        return is_open and is_plain and could_take(self._model, request, worker)
 
 
-def _timeout_s(case: Case) -> float:
-    return case.deadline - case.arrived_at
+def _timeout_s(request: OpenRequest) -> float:
+    return request.deadline - request.arrived_at
 
 
-def _is_late(case: Case, starts_at: float, share: float = 0.5) -> bool:
-    return not case.may_have_run and starts_at > case.arrived_at + share * _timeout_s(case)
+def _is_late(request: OpenRequest, starts_at: float, share: float = 0.5) -> bool:
+    return not request.may_have_run and starts_at > request.arrived_at + share * _timeout_s(request)

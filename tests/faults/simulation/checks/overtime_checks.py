@@ -1,14 +1,14 @@
 """Checks of workers that take longer than a try should: Replace, Kill, and the dates of both."""
 
 from balancer.core import events as ev
-from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import NEVER, TINY_S, Attempt, State, Violation, Worker
 
 _LOOK_EVERY_S = 1.0
 
 
-def check_kill(ledger: Ledger, now: float, action: ev.Kill) -> None:
-    worker = ledger.roster.find(action.worker)
+def check_kill(model: CoreModel, now: float, action: ev.Kill) -> None:
+    worker = model.worker_table.find(action.worker)
     if worker is None:
         raise Violation("P9 hang", f"{action} of a worker that is gone or killed already")
     attempt = worker.attempt
@@ -16,11 +16,11 @@ def check_kill(ledger: Ledger, now: float, action: ev.Kill) -> None:
         raise Violation("P9 hang", f"{action}, but it holds {attempt}")
     if worker.state is State.ASKED:
         return  # see ``range_checks``
-    if attempt is not None and ledger.awaited(attempt):
-        raise Violation("overtime", f"{action}, and {ledger.awaited(attempt)} wait for it")
+    if attempt is not None and model.awaited(attempt):
+        raise Violation("overtime", f"{action}, and {model.awaited(attempt)} wait for it")
     kill_at = _kill_at(worker)
     if attempt is not None and worker.is_ours:
-        kill_at = ledger.replace_at(attempt, now) if attempt.is_over else NEVER
+        kill_at = model.replace_at(attempt, now) if attempt.is_over else NEVER
     if now < kill_at - TINY_S:
         raise Violation("P9 hang", f"{action} before {kill_at}")
 
@@ -34,8 +34,8 @@ def _kill_at(worker: Worker) -> float:
     return worker.ready_until if worker.state is State.CONNECTING else NEVER
 
 
-def check_replace(ledger: Ledger, now: float, action: ev.Replace) -> None:
-    worker = ledger.roster.find(action.worker)
+def check_replace(model: CoreModel, now: float, action: ev.Replace) -> None:
+    worker = model.worker_table.find(action.worker)
     attempt = worker.attempt if worker is not None else None
     if worker is None or attempt is None or action.requests != attempt.requests:
         raise Violation("replace", f"{action}, but it is {worker}")
@@ -43,11 +43,11 @@ def check_replace(ledger: Ledger, now: float, action: ev.Replace) -> None:
         raise Violation("slow is not dead", f"{action} of a worker that keeps its slot")
     if not attempt.may_run_over or attempt.is_replaced or not _may_be_replaced(worker):
         raise Violation("replace", f"{action} is not called for: {worker}")
-    if now < ledger.replace_at(attempt, now) - TINY_S:
-        raise Violation("replace", f"{action} before {ledger.replace_at(attempt, now)}")
-    if not ledger.awaited(attempt):
+    if now < model.replace_at(attempt, now) - TINY_S:
+        raise Violation("replace", f"{action} before {model.replace_at(attempt, now)}")
+    if not model.awaited(attempt):
         raise Violation("replace", f"{action}, and no request waits for it")
-    if ledger.roster.replaced(worker.pool) >= len(ledger.roster.slots[worker.pool]):
+    if model.worker_table.replaced(worker.pool) >= len(model.worker_table.slots[worker.pool]):
         raise Violation("replace", f"{action}, and the pool has one beside each slot")
 
 
@@ -55,51 +55,55 @@ def _may_be_replaced(worker: Worker) -> bool:
     return worker.is_ours and worker.state is not State.DRAINING
 
 
-def note_late_workers(ledger: Ledger, now: float) -> None:
+def note_late_workers(model: CoreModel, now: float) -> None:
     """The dates of a late worker move when its client leaves, and when its pool learns."""
-    for worker in ledger.roster.all():
+    for worker in model.worker_table.all():
         attempt = worker.attempt
         if attempt is not None and attempt.is_over:
-            attempt.kill_at = max(attempt.kill_at, ledger.replace_at(attempt, now))
+            attempt.kill_at = max(attempt.kill_at, model.replace_at(attempt, now))
             attempt.look_at = max(attempt.look_at, attempt.kill_at)
-            if attempt.kill_at <= now and not _has_room(ledger, worker.pool):
+            if attempt.kill_at <= now and not _has_room(model, worker.pool):
                 attempt.look_at = now + _LOOK_EVERY_S
 
 
-def check_replaced(ledger: Ledger, now: float) -> None:
+def check_replaced(model: CoreModel, now: float) -> None:
     """After all dates up to now: each worker whose slot is wanted back is replaced, if that may be.
     Whoever is not is looked at again later."""
-    for worker in ledger.roster.all():
+    for worker in model.worker_table.all():
         attempt = worker.attempt
         if attempt is None or not attempt.is_over or attempt.look_at > now:
             continue
-        is_due = _is_to_be_looked_at(worker, attempt) and ledger.awaited(attempt)
+        is_due = _is_to_be_looked_at(worker, attempt) and model.awaited(attempt)
         # Where a worker was killed at the same time, the other may have been looked at before.
-        if is_due and _has_room(ledger, worker.pool) and worker.pool not in ledger.roster.killed_in:
+        if (
+            is_due
+            and _has_room(model, worker.pool)
+            and worker.pool not in model.worker_table.killed_in
+        ):
             raise Violation("replace", f"{worker} keeps its slot since {attempt.look_at}")
         attempt.look_at = now + _LOOK_EVERY_S
 
 
-def _has_room(ledger: Ledger, pool: str) -> bool:
-    return _beside(ledger, pool) < len(ledger.roster.slots[pool])
+def _has_room(model: CoreModel, pool: str) -> bool:
+    return _beside(model, pool) < len(model.worker_table.slots[pool])
 
 
-def _beside(ledger: Ledger, pool: str) -> int:
+def _beside(model: CoreModel, pool: str) -> int:
     """How many finish beside their slot, those included that were retired for another reason."""
     retired = [
         worker.attempt
-        for worker in ledger.roster.aside.values()
+        for worker in model.worker_table.aside.values()
         if worker.pool == pool and worker.state is State.DRAINING
     ]
     late = [one for one in retired if one is not None and one.may_run_over and one.is_over]
-    return ledger.roster.replaced(pool) + sum(not attempt.is_replaced for attempt in late)
+    return model.worker_table.replaced(pool) + sum(not attempt.is_replaced for attempt in late)
 
 
 def _is_to_be_looked_at(worker: Worker, attempt: Attempt) -> bool:
     return attempt.may_run_over and not attempt.is_replaced and _may_be_replaced(worker)
 
 
-def next_date(ledger: Ledger, worker: Worker) -> float:
+def next_date(model: CoreModel, worker: Worker) -> float:
     """When something is due for it, if it stays as it is."""
     attempt = worker.attempt
     if attempt is None:
@@ -107,8 +111,8 @@ def next_date(ledger: Ledger, worker: Worker) -> float:
         return kill_at if kill_at < worker.ejected_until else worker.ejected_until
     if not attempt.is_over:
         return attempt.times_out_at
-    waiting = ledger.awaited(attempt)
+    waiting = model.awaited(attempt)
     if not waiting:
         return _kill_at(worker)
-    ends_at = max(case.deadline for case in waiting)
+    ends_at = max(request.deadline for request in waiting)
     return min(ends_at, attempt.look_at) if _is_to_be_looked_at(worker, attempt) else ends_at

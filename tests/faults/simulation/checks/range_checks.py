@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from balancer.core import events as ev
 from balancer.core.events import Reason, WorkerId
 from tests.faults.simulation.checks.overload_checks import is_shed
-from tests.faults.simulation.records.lane_books import Case, LaneBooks, Worker
-from tests.faults.simulation.records.ledger import arrivals_of
+from tests.faults.simulation.records.core_model import arrivals_of
+from tests.faults.simulation.records.lane_model import LaneModel, OpenRequest, Worker
 from tests.faults.simulation.records.records import TINY_S, Violation
 from tests.faults.simulation.worlds.scenario import Scenario, number_of
 
@@ -24,8 +24,8 @@ class RangeWatch:
     def __init__(self, scenario: Scenario) -> None:
         self._scenario = scenario
         self._now = 0.0
-        self._books = LaneBooks(scenario)
-        self._spares = self._books.spares
+        self._model = LaneModel(scenario)
+        self._spares = self._model.spares
         self._worked_at: dict[WorkerId, float] = {}
         """When each process got ready, or last had a request."""
         self._wanted_at: dict[WorkerId, float] = {}
@@ -43,19 +43,19 @@ class RangeWatch:
         next_deadline: float | None,
     ) -> None:
         """Violation if a rule is broken by this step."""
-        books = self._books
+        model = self._model
         self._now = now
         self._note_times(now)
-        sender = books.workers.get(event.worker) if isinstance(event, ev.IdleAnswered) else None
+        sender = model.workers.get(event.worker) if isinstance(event, ev.IdleAnswered) else None
         self._answered = sender if sender is not None and sender.is_asked else None
-        books.note_event(now, event)
+        model.note_event(now, event)
         if self._answered is not None:
             self._check_answer(self._answered, event, actions, now)
         for action in actions:
             self._check_action(now, action)
-            books.note_action(now, action)
+            model.note_action(now, action)
         if event is None:
-            books.note_time(now)
+            model.note_time(now)
         self._note_times(now)
         for pool in self._scenario.pools:
             self._check_growth(pool, now)
@@ -72,7 +72,7 @@ class RangeWatch:
 
     def _note_times(self, now: float) -> None:
         is_waited_for = bool(self._waiting())
-        for worker in self._books.workers.values():
+        for worker in self._model.workers.values():
             if worker.runs or not worker.lanes:
                 self._worked_at[worker.id] = now
             if worker.runs or not worker.is_in_rotation or is_waited_for:
@@ -86,92 +86,100 @@ class RangeWatch:
                 self._check_question(action, now)
             case ev.StopWorker():
                 self._check_stop(action, now)
-            case ev.Kill() if action.worker in self._books.workers:
-                self._check_kill(self._books.workers[action.worker], now)
-            case ev.Refuse() if action.request in self._books.cases:
-                self._check_refusal(action, self._books.cases[action.request], now)
+            case ev.Kill() if action.worker in self._model.workers:
+                self._check_kill(self._model.workers[action.worker], now)
+            case ev.Refuse() if action.request in self._model.open_requests:
+                self._check_refusal(action, self._model.open_requests[action.request], now)
 
     # --- who serves, and who waits ------------------------------------------------------------
 
     def _serving(self, pool: str) -> list[Worker]:
         """The processes that certainly take requests, now or after those that they have."""
-        workers = self._books.in_rotation(pool)
+        workers = self._model.in_rotation(pool)
         return [one for one in workers if not _is_doubtful(one, self._now)]
 
     def _may_serve(self, pool: str) -> list[Worker]:
-        workers = self._books.in_rotation(pool)
+        workers = self._model.in_rotation(pool)
         return [one for one in workers if one.lanes > 1 or not _is_late(one)]
 
     def _places_to_come(self, pool: str) -> int:
         """How many requests the workers will take at once that are down or connecting."""
-        workers = self._books.workers.values()
+        workers = self._model.workers.values()
         ready = {one.id.slot for one in workers if one.lanes and not one.is_retired}
-        coming = [slot for slot in self._books.slots_of(pool) if slot not in ready]
+        coming = [slot for slot in self._model.slots_of(pool) if slot not in ready]
         return len(coming) * self._spares.ranges[pool].concurrency
 
-    def _waiting(self) -> list[Case]:
-        cases = self._books.cases.values()
-        return [case for case in cases if not case.current and not case.is_next_chunk]
+    def _waiting(self) -> list[OpenRequest]:
+        requests = self._model.open_requests.values()
+        return [
+            request for request in requests if not request.current and not request.is_next_chunk
+        ]
 
-    def _may_go_to(self, case: Case, pool: str) -> bool:
+    def _may_go_to(self, request: OpenRequest, pool: str) -> bool:
         settings = self._scenario.settings
-        pools = [*self._books.pools_for(case)]
+        pools = [*self._model.pools_for(request)]
         return pool in pools or pool in [settings[one].overflow for one in pools if one in settings]
 
-    def _may_need_start(self, case: Case, pool: str, now: float) -> bool:
-        books = self._books
-        if not self._may_go_to(case, pool):
+    def _may_need_start(self, request: OpenRequest, pool: str, now: float) -> bool:
+        model = self._model
+        if not self._may_go_to(request, pool):
             return False
-        untried = [one for one in self._serving(pool) if one.id.slot not in case.avoided]
-        may_be_reserved = any(other.may_be_suspect for other in books.cases.values())
+        untried = [one for one in self._serving(pool) if one.id.slot not in request.avoided]
+        may_be_reserved = any(other.may_be_suspect for other in model.open_requests.values())
         if any(not worker.runs for worker in untried) and not may_be_reserved:
             return False
-        keeps_to_key = books.limits.sticky_wait_s is None and books.has_first_limits
-        waits_for_key = keeps_to_key and case.arrived.key is not None and not case.attempts
-        return not (untried and (waits_for_key or case.is_suspect))
+        keeps_to_key = model.limits.sticky_wait_s is None and model.has_first_limits
+        waits_for_key = keeps_to_key and request.arrived.key is not None and not request.attempts
+        return not (untried and (waits_for_key or request.is_suspect))
 
-    def _is_plain(self, case: Case) -> bool:
+    def _is_plain(self, request: OpenRequest) -> bool:
         """Whether it takes any worker of its pools that it has not tried."""
-        waits_for_key = case.arrived.key is not None and not case.attempts
-        is_special = case.overdue or case.may_be_suspect or case.is_next_chunk or waits_for_key
-        return case.is_usual and not is_special
+        waits_for_key = request.arrived.key is not None and not request.attempts
+        is_special = (
+            request.overdue or request.may_be_suspect or request.is_next_chunk or waits_for_key
+        )
+        return request.is_usual and not is_special
 
-    def _certainly_waiting(self, pool: str, slots: Sequence[str]) -> list[Case]:
+    def _certainly_waiting(self, pool: str, slots: Sequence[str]) -> list[OpenRequest]:
         """The requests that only this pool can serve, that find no room there, and that may use
         each of these slots."""
-        books = self._books
-        if any(len(one.runs) < one.lanes for one in books.in_rotation(pool)):
+        model = self._model
+        if any(len(one.runs) < one.lanes for one in model.in_rotation(pool)):
             return []
-        return [case for case in self._waiting() if self._is_only_for(case, pool, slots)]
+        return [request for request in self._waiting() if self._is_only_for(request, pool, slots)]
 
-    def _is_only_for(self, case: Case, pool: str, slots: Sequence[str]) -> bool:
-        is_open = self._is_plain(case) and case.avoided.isdisjoint(slots)
-        return is_open and [*self._books.pools_for(case)] == [pool]
+    def _is_only_for(self, request: OpenRequest, pool: str, slots: Sequence[str]) -> bool:
+        is_open = self._is_plain(request) and request.avoided.isdisjoint(slots)
+        return is_open and [*self._model.pools_for(request)] == [pool]
 
-    def _waiting_for(self, worker: Worker) -> list[Case]:
+    def _waiting_for(self, worker: Worker) -> list[OpenRequest]:
         """The requests that this process could certainly take."""
         slots = [worker.id.slot]
-        return [case for case in self._waiting() if self._is_only_for(case, worker.pool, slots)]
+        return [
+            request for request in self._waiting() if self._is_only_for(request, worker.pool, slots)
+        ]
 
     # --- more workers -------------------------------------------------------------------------
 
     def _is_too_small(self, pool: str) -> bool:
         bounds = self._spares.ranges.get(pool)
-        return bounds is None or len(self._books.slots_of(pool)) < bounds.least
+        return bounds is None or len(self._model.slots_of(pool)) < bounds.least
 
     def _check_start(self, action: ev.StartWorker, now: float) -> None:
         pool = self._spares.pool_of.get(action.slot, "")
         free = self._spares.free(pool)
         if action.slot not in free:
             raise Violation("free slot", f"{action}, and only {free} are free")
-        waiting = [case for case in self._waiting() if self._may_need_start(case, pool, now)]
+        waiting = [
+            request for request in self._waiting() if self._may_need_start(request, pool, now)
+        ]
         if not self._is_too_small(pool):
             if len(waiting) <= self._places_to_come(pool):
                 raise Violation("no stampede", f"{action}, and only {waiting} wait for a worker")
-            if all(action.slot in case.refused_slots for case in waiting):
+            if all(action.slot in request.refused_slots for request in waiting):
                 raise Violation("no stampede", f"{action}, and {waiting} will not go there")
         lower = {slot for slot in free if number_of(slot) < number_of(action.slot)}
-        if lower and not any(lower <= case.avoided for case in waiting):
+        if lower and not any(lower <= request.avoided for request in waiting):
             raise Violation("lowest number", f"{action}, and {lower} are free")
 
     def _check_growth(self, pool: str, now: float) -> None:
@@ -184,34 +192,34 @@ class RangeWatch:
         if len(waiting) > self._places_to_come(pool):
             raise Violation("grows", f"{waiting} wait, and {free} are free")
 
-    def _check_refusal(self, action: ev.Refuse, case: Case, now: float) -> None:
-        if not self._is_plain(case):
+    def _check_refusal(self, action: ev.Refuse, request: OpenRequest, now: float) -> None:
+        if not self._is_plain(request):
             return
-        pools = [*self._books.pools_for(case)]
+        pools = [*self._model.pools_for(request)]
         if action.reason in (Reason.EXHAUSTED, Reason.NO_WORKERS):
             for pool in pools:
-                if unused := set(self._spares.slots_of(pool)) - case.avoided:
+                if unused := set(self._spares.slots_of(pool)) - request.avoided:
                     raise Violation("P5 503 last", f"{action}, and {unused} are spare")
-        elif is_shed(action) and all(self._can_grow(pool, case) for pool in pools):
+        elif is_shed(action) and all(self._can_grow(pool, request) for pool in pools):
             raise Violation("grows before it sheds", f"{action}, and {pools} can grow")
 
-    def _can_grow(self, pool: str, case: Case) -> bool:
+    def _can_grow(self, pool: str, request: OpenRequest) -> bool:
         """Requests that have waited get no start if other workers are coming for them."""
-        is_new = any(case.arrived is one for one in arrivals_of(self._books.event))
+        is_new = any(request.arrived is one for one in arrivals_of(self._model.event))
         slots = self._spares.slots_of(pool) if is_new else self._spares.starting(pool)
-        return bool(slots) and not case.attempts
+        return bool(slots) and not request.attempts
 
     # --- fewer workers ------------------------------------------------------------------------
 
     def _check_question(self, action: ev.AskIdle, now: float) -> None:
-        worker = self._books.workers.get(action.worker)
+        worker = self._model.workers.get(action.worker)
         if worker is None or worker.runs or not worker.is_in_rotation:
             raise Violation("only idle ones stop", f"{action} of {worker}")
         idle_s = now - self._worked_at[worker.id]
-        if idle_s < self._books.limits.scale_down_after_s - TINY_S:
+        if idle_s < self._model.limits.scale_down_after_s - TINY_S:
             raise Violation("only idle ones stop", f"{action} after {idle_s} s")
         is_soon = now < worker.answered_at + _ASKS_AGAIN_AFTER_S - TINY_S
-        if is_soon and self._books.reconfigured_at < worker.answered_at:
+        if is_soon and self._model.reconfigured_at < worker.answered_at:
             raise Violation("only idle ones stop", f"{action}, and it has just answered")
         self._check_unneeded(action, worker)
         for other in self._serving(worker.pool):
@@ -235,20 +243,20 @@ class RangeWatch:
         others = [one for one in self._serving(worker.pool) if one is not worker]
         if bounds is None or len(others) < bounds.least or event.background_work:
             return
-        is_awaited = any(self._may_go_to(case, worker.pool) for case in self._waiting())
+        is_awaited = any(self._may_go_to(request, worker.pool) for request in self._waiting())
         if not is_awaited and ev.StopWorker(worker.id) not in actions:
             raise Violation("shrinks", f"{worker.id} stays after {event}")
 
     def _check_stop(self, action: ev.StopWorker, now: float) -> None:
-        worker, event = self._answered, self._books.event
+        worker, event = self._answered, self._model.event
         if worker is None or worker.id != action.worker or worker.runs or event.background_work:
             raise Violation("only idle ones stop", f"{action} because of {event}")
         self._check_unneeded(action, worker)
 
     def _due_at(self, worker: Worker) -> float:
         """When it must be asked at the latest, if it stays as it is."""
-        after_s = max(self._books.limits.scale_down_after_s, _ASKS_AGAIN_AFTER_S)
-        return max(self._wanted_at[worker.id], self._books.reconfigured_at) + after_s
+        after_s = max(self._model.limits.scale_down_after_s, _ASKS_AGAIN_AFTER_S)
+        return max(self._wanted_at[worker.id], self._model.reconfigured_at) + after_s
 
     def _check_surplus(self, pool: str, now: float, next_deadline: float | None) -> None:
         bounds = self._spares.ranges.get(pool)
@@ -263,24 +271,24 @@ class RangeWatch:
             return
         if now < worker.answers_until - TINY_S:
             raise Violation("P9 hang", f"{worker.id} is killed before {worker.answers_until}")
-        if not any(self._may_go_to(case, worker.pool) for case in self._waiting()):
+        if not any(self._may_go_to(request, worker.pool) for request in self._waiting()):
             raise Violation("P9 hang", f"{worker.id} is killed, and no request waits for it")
         if self._spares.starting(worker.pool):
             raise Violation("P9 hang", f"{worker.id} is killed while another worker starts")
 
     def _check_asked(self, now: float) -> None:
         """A worker that does not answer is killed, if a request waits for it long enough."""
-        books = self._books
+        model = self._model
         self._awaited_since = {
             worker.id: self._awaited_since.get(worker.id, now)
-            for worker in books.workers.values()
+            for worker in model.workers.values()
             if worker.is_asked
             and self._waiting_for(worker)
             and not self._spares.starting(worker.pool)
         }
         for id, since in self._awaited_since.items():
-            is_late = now > since + books.limits.first_ping_timeout_s + TINY_S
-            if is_late and books.event is None and books.has_first_limits:
+            is_late = now > since + model.limits.first_ping_timeout_s + TINY_S
+            if is_late and model.event is None and model.has_first_limits:
                 raise Violation("P9 hang", f"{id} does not answer, and is awaited since {since}")
 
 

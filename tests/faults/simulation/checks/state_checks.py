@@ -12,189 +12,197 @@ from tests.faults.simulation.checks.overtime_checks import (
     note_late_workers,
 )
 from tests.faults.simulation.records.batch_rules import fill_until, is_due, up_for, waits_in
-from tests.faults.simulation.records.ledger import Ledger, arrivals_of
+from tests.faults.simulation.records.core_model import CoreModel, arrivals_of
 from tests.faults.simulation.records.records import (
     AT_ONCE,
     NEVER,
     TINY_S,
-    Case,
-    Prospect,
+    Availability,
+    OpenRequest,
     State,
     Violation,
 )
 from tests.faults.simulation.records.sessions import may_keep_waiting
 
 
-def check_placing(ledger: Ledger, now: float, slots_before: int) -> None:
+def check_placing(model: CoreModel, now: float, slots_before: int) -> None:
     """Who joins the queue in this step: a newcomer within the bounds, a failed try close to."""
-    if ledger.unplaced:
-        _check_room(ledger, [*ledger.unplaced.values()], slots_before)
-    limits = ledger.limits
-    for event in arrivals_of(ledger.event):
-        if event.request not in ledger.cases:
+    if model.unplaced:
+        _check_room(model, [*model.unplaced.values()], slots_before)
+    limits = model.limits
+    for event in arrivals_of(model.event):
+        if event.request not in model.open_requests:
             continue
-        if ledger.of_client[event.client] > limits.client_limit:
+        if model.of_client[event.client] > limits.client_limit:
             raise Violation("P8 bounded", f"{event} is above client_limit")
         if event.size_bytes > limits.max_body_bytes:
             raise Violation("P8 bounded", f"{event} is above max_body_bytes")
-        if ledger.is_draining:
+        if model.is_draining:
             raise Violation("drain", f"{event} is accepted")
 
 
-def _check_room(ledger: Ledger, joining: list[Case], slots_before: int) -> None:
-    limits = ledger.limits
+def _check_room(model: CoreModel, joining: list[OpenRequest], slots_before: int) -> None:
+    limits = model.limits
     # Those that a worker is overdue with are not refused: they are as few as the workers.
-    joining = [case for case in joining if not case.overdue]
+    joining = [request for request in joining if not request.overdue]
     if not joining:
         return
-    is_again = any(case.attempts for case in joining)
+    is_again = any(request.attempts for request in joining)
     extra = slots_before * limits.batch_max if is_again else 0
-    extra += max(map(ledger.extra_room, joining))
-    waiting = len(ledger.queued) + len(joining)
-    size_bytes = ledger.queued_bytes + sum(case.arrived.size_bytes for case in joining)
+    extra += max(map(model.extra_room, joining))
+    waiting = len(model.queued) + len(joining)
+    size_bytes = model.queued_bytes + sum(request.arrived.size_bytes for request in joining)
     if waiting > limits.queue_limit + extra:
         raise Violation("P8 bounded", f"{waiting} wait, the limit is {limits.queue_limit}")
     if size_bytes > limits.queue_limit_bytes + extra * limits.max_body_bytes:
         raise Violation("P8 bounded", f"{size_bytes} bytes wait: {limits.queue_limit_bytes}")
 
 
-def check_retries(ledger: Ledger, now: float) -> None:
+def check_retries(model: CoreModel, now: float) -> None:
     """Called when somebody's death or timeout was followed by another try, or will be."""
-    retries, allowed = ledger.retries, ledger.retries_allowed(now)
+    retries, allowed = model.retries, model.retries_allowed(now)
     if retries.within_window(retries.again, now) > allowed:
         raise Violation("retry budget", f"{retries} allows {allowed}")
 
 
-def check_settled(ledger: Ledger, now: float) -> None:
+def check_settled(model: CoreModel, now: float) -> None:
     """What the event was about has been dealt with."""
-    event, released = ledger.event, ledger.roster.released
-    for request in released.requests if released is not None else ():
-        case, reply = ledger.cases.get(request), ledger.roster.replies.get(request)
-        if case is not None and released in (case.holder, case.beside):
+    event, released = model.event, model.worker_table.released
+    for request_id in released.requests if released is not None else ():
+        request, reply = (
+            model.open_requests.get(request_id),
+            model.worker_table.replies.get(request_id),
+        )
+        if request is not None and released in (request.current_attempt, request.hedge):
             raise Violation("P1 one answer", f"{released} has ended and nobody cares")
-        if case is not None and reply is not None and reply.outcome is Outcome.ANSWER:
+        if request is not None and reply is not None and reply.outcome is Outcome.ANSWER:
             raise Violation("P1 one answer", f"{event} is the answer and is not sent")
-        if case is not None and reply is not None and reply.outcome is Outcome.DONE:
-            _check_done(ledger, case)
-    if isinstance(event, ev.ClientGone) and ledger.of_client[event.client]:
+        if request is not None and reply is not None and reply.outcome is Outcome.DONE:
+            _check_done(model, request)
+    if isinstance(event, ev.ClientGone) and model.of_client[event.client]:
         raise Violation("client gone", f"{event}, and its requests are kept")
-    if ledger.roster.to_release:
-        raise Violation("retired", f"{ledger.roster.to_release} are free and not released")
-    if ledger.roster.to_eject:
-        raise Violation("ejection", f"{ledger.roster.to_eject} are not ejected")
-    if not ledger.cases.keys().isdisjoint(ledger.known_names):
+    if model.worker_table.to_release:
+        raise Violation("retired", f"{model.worker_table.to_release} are free and not released")
+    if model.worker_table.to_eject:
+        raise Violation("ejection", f"{model.worker_table.to_eject} are not ejected")
+    if not model.open_requests.keys().isdisjoint(model.known_names):
         raise Violation("P6 once", f"{event} is taken in a second time")
-    if ledger.unreadable is not None:
+    if model.unreadable is not None:
         raise Violation("P1 one answer", f"{event} gets no answer")
 
 
-def _check_done(ledger: Ledger, case: Case) -> None:
+def _check_done(model: CoreModel, request: OpenRequest) -> None:
     """The work is done: the request goes to another handler, or is answered at once."""
-    is_elsewhere = case.holder is not None and case.holder.pool not in case.declined_pools
-    if not is_elsewhere and ledger.prospect(case) is Prospect.NOBODY:
-        raise Violation("done", f"{case} waits for another copy of what is done")
+    is_elsewhere = (
+        request.current_attempt is not None
+        and request.current_attempt.pool not in request.declined_pools
+    )
+    if not is_elsewhere and model.availability(request) is Availability.NOBODY:
+        raise Violation("done", f"{request} waits for another copy of what is done")
 
 
-def check_waiting(ledger: Ledger, now: float) -> None:
+def check_waiting(model: CoreModel, now: float) -> None:
     """Nobody waits for nothing, nor while somebody untried stands by, but for company."""
-    if not ledger.queued:
+    if not model.queued:
         return
-    company: defaultdict[str, list[Case]] = defaultdict(list)
-    for prospect in AT_ONCE:
-        for case in ledger.waiting[prospect]:
-            if case.gives_way_until is None:
-                pool = waits_in(ledger, now, case)
-                if pool is None and may_keep_waiting(ledger, case):
+    company: defaultdict[str, list[OpenRequest]] = defaultdict(list)
+    for availability in AT_ONCE:
+        for request in model.waiting[availability]:
+            if request.gives_way_until is None:
+                pool = waits_in(model, now, request)
+                if pool is None and may_keep_waiting(model, request):
                     continue
                 if pool is None:
-                    raise Violation("P4 failover", f"{case} waits though {prospect}")
-                company[pool].append(case)
-            elif _has_its_turn(ledger, now, case):
-                raise Violation("suspects", f"{case} waits and nothing is wrong")
-    if ledger.has_overflow:
-        check_overflowing(ledger, now)
-    for case in ledger.queued.values():
-        if case.is_poison:
-            raise Violation("P7 poison", f"{case} waits with its last strike")
-    for case in ledger.waiting[Prospect.NOBODY]:
-        raise Violation("P5 503 last", f"{case} waits and nobody is left to ask")
-    if ledger.event is None:
-        for case in ledger.queued.values():
-            if case.grace_ends_at is not None or case.patience_ends_at is not None:
-                _check_patience(ledger, now, case)
-    for pool, cases in company.items():
-        if is_due(ledger, cases):
-            raise Violation("batch", f"{cases} wait for more in {pool}, and somebody is idle")
+                    raise Violation("P4 failover", f"{request} waits though {availability}")
+                company[pool].append(request)
+            elif _has_its_turn(model, now, request):
+                raise Violation("suspects", f"{request} waits and nothing is wrong")
+    if model.has_overflow:
+        check_overflowing(model, now)
+    for request in model.queued.values():
+        if request.is_poison:
+            raise Violation("P7 poison", f"{request} waits with its last strike")
+    for request in model.waiting[Availability.NOBODY]:
+        raise Violation("P5 503 last", f"{request} waits and nobody is left to ask")
+    if model.event is None:
+        for request in model.queued.values():
+            if request.grace_ends_at is not None or request.patience_ends_at is not None:
+                _check_patience(model, now, request)
+    for pool, requests in company.items():
+        if is_due(model, requests):
+            raise Violation("batch", f"{requests} wait for more in {pool}, and somebody is idle")
 
 
-def _has_its_turn(ledger: Ledger, now: float, case: Case) -> bool:
+def _has_its_turn(model: CoreModel, now: float, request: OpenRequest) -> bool:
     """Whether a suspect must go: its pool has room for one more, and can spare a worker or has been
     spared for long enough."""
-    pool, untried = up_for(ledger, case)
+    pool, untried = up_for(model, request)
     if not any(worker.state is State.IDLE for worker in untried):
         return False
-    others = [one for one in ledger.cases.values() if one.is_suspect and one is not case]
-    if len(ledger.roster.slots) == 1:  # else one may hold this pool's share and wait for another
-        others = [one for one in others if one.holder is not None]
-    states = [worker.state for worker in ledger.roster.workers.values() if worker.pool == pool]
-    kept = 1 if now < case.leaves_last_idle_until + TINY_S else 0
+    others = [one for one in model.open_requests.values() if one.is_suspect and one is not request]
+    if (
+        len(model.worker_table.slots) == 1
+    ):  # else one may hold this pool's share and wait for another
+        others = [one for one in others if one.current_attempt is not None]
+    states = [worker.state for worker in model.worker_table.workers.values() if worker.pool == pool]
+    kept = 1 if now < request.leaves_last_idle_until + TINY_S else 0
     can_spare = states.count(State.IDLE) > kept or State.BUSY not in states
-    has_waited = now >= case.gives_way_until + TINY_S
-    has_share = len(others) < share_of_suspects(ledger, pool)
-    return (has_share or not case.overdue) if has_waited else (has_share and can_spare)
+    has_waited = now >= request.gives_way_until + TINY_S
+    has_share = len(others) < share_of_suspects(model, pool)
+    return (has_share or not request.overdue) if has_waited else (has_share and can_spare)
 
 
-def _check_patience(ledger: Ledger, now: float, case: Case) -> None:
-    if case.grace_ends_at is not None and now > case.grace_ends_at + TINY_S:
-        raise Violation("P5 503 last", f"{case} waits longer than revive_grace_s")
-    if case.patience_ends_at is not None and now > case.patience_ends_at + TINY_S:
-        raise Violation("queue timeout", f"{case} waits longer than queue_timeout_s")
+def _check_patience(model: CoreModel, now: float, request: OpenRequest) -> None:
+    if request.grace_ends_at is not None and now > request.grace_ends_at + TINY_S:
+        raise Violation("P5 503 last", f"{request} waits longer than revive_grace_s")
+    if request.patience_ends_at is not None and now > request.patience_ends_at + TINY_S:
+        raise Violation("queue timeout", f"{request} waits longer than queue_timeout_s")
 
 
-def check_dates(ledger: Ledger, now: float, next_deadline: float | None) -> None:
+def check_dates(model: CoreModel, now: float, next_deadline: float | None) -> None:
     """No date is missed, and the next one is known. All dates up to now have passed if the
     event was the passing of time.
     """
-    note_late_workers(ledger, now)
-    if ledger.event is None:
-        check_replaced(ledger, now)
-    soonest = _soonest_date(ledger, now)
-    if ledger.event is None and soonest <= now - TINY_S:
+    note_late_workers(model, now)
+    if model.event is None:
+        check_replaced(model, now)
+    soonest = _soonest_date(model, now)
+    if model.event is None and soonest <= now - TINY_S:
         raise Violation("P1 deadline", f"what was due at {soonest} was not done")
-    if ledger.event is None and next_deadline is not None and next_deadline <= now:
+    if model.event is None and next_deadline is not None and next_deadline <= now:
         raise Violation("P1 deadline", f"{next_deadline} is due and was passed over")
     if soonest != NEVER and (next_deadline is None or next_deadline > soonest + TINY_S):
         raise Violation("P1 deadline", f"the next date is {soonest}, not {next_deadline}")
 
 
-def _soonest_date(ledger: Ledger, now: float) -> float:
+def _soonest_date(model: CoreModel, now: float) -> float:
     # Loops and comparisons instead of ``min``: this runs after every step, for every request.
-    soonest = ledger.drain_ends_at if ledger.is_draining and ledger.cases else NEVER
-    for case in ledger.cases.values():
-        if case.deadline < soonest:
-            soonest = case.deadline
-    for case in ledger.waiting[Prospect.IDLE]:
-        if waits_in(ledger, now, case) is not None:
-            soonest = min(soonest, fill_until(ledger.limits, case))
-    for case in ledger.queued.values():
-        if case.sticky_until and case.sticky_until < soonest:
-            soonest = case.sticky_until
-    for worker in ledger.roster.all():
-        if (date := next_date(ledger, worker)) < soonest:
+    soonest = model.drain_ends_at if model.is_draining and model.open_requests else NEVER
+    for request in model.open_requests.values():
+        if request.deadline < soonest:
+            soonest = request.deadline
+    for request in model.waiting[Availability.IDLE]:
+        if waits_in(model, now, request) is not None:
+            soonest = min(soonest, fill_until(model.limits, request))
+    for request in model.queued.values():
+        if request.sticky_until and request.sticky_until < soonest:
+            soonest = request.sticky_until
+    for worker in model.worker_table.all():
+        if (date := next_date(model, worker)) < soonest:
             soonest = date
     return soonest
 
 
-def check_holders(ledger: Ledger, now: float) -> None:
+def check_holders(model: CoreModel, now: float) -> None:
     """Who waits for a try waits for one that a worker has in hand and whose time is not over."""
-    for case in ledger.cases.values():
-        if case.holder is None and case.beside is None:
+    for request in model.open_requests.values():
+        if request.current_attempt is None and request.hedge is None:
             continue
-        for attempt in (case.holder, case.beside):
+        for attempt in (request.current_attempt, request.hedge):
             if attempt is None:
                 continue
-            worker = ledger.roster.find(attempt.worker)
+            worker = model.worker_table.find(attempt.worker)
             if worker is None or worker.attempt is not attempt:
-                raise Violation("P1 one answer", f"{case} waits for a worker that lets it go")
+                raise Violation("P1 one answer", f"{request} waits for a worker that lets it go")
             if attempt.is_over:
-                raise Violation("P4 failover", f"{case} waits for a try whose time is over")
+                raise Violation("P4 failover", f"{request} waits for an attempt whose time is over")

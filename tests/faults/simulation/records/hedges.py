@@ -13,27 +13,27 @@ _SAMPLES, _UPDATE_EVERY = 200, 20
 
 
 @dataclass(slots=True)
-class PoolBook:
+class PoolHistory:
     took_s: list[float] = field(default_factory=list)
-    tries: int = 0
+    attempts: int = 0
     hedged_after: list[int] = field(default_factory=list)
     """For each hedge, how many other tries there had been."""
 
 
-class HedgeBook:
+class HedgeHistory:
     """The books of all pools. There are new ones after each change of the configuration."""
 
     def __init__(self, limits: Limits) -> None:
         self._after, self._cost = limits.hedge_after, limits.tries_per_hedge
         self.after_s = self._after if isinstance(self._after, float) else None
         """After how long a try is slow, if that is always the same."""
-        self._pools: defaultdict[str, PoolBook] = defaultdict(PoolBook)
+        self._pools: defaultdict[str, PoolHistory] = defaultdict(PoolHistory)
 
-    def note_try(self, pool: str) -> None:
-        self._pools[pool].tries += 1
+    def note_attempt(self, pool: str) -> None:
+        self._pools[pool].attempts += 1
 
     def note_hedge(self, pool: str) -> None:
-        self._pools[pool].hedged_after.append(self._pools[pool].tries)
+        self._pools[pool].hedged_after.append(self._pools[pool].attempts)
 
     def note_end(self, pool: str, took_s: float) -> None:
         self._pools[pool].took_s.append(took_s)
@@ -50,11 +50,12 @@ class HedgeBook:
     def allows_one(self, pool: str) -> bool:
         """Whether one more is at most the agreed share of the tries: from the beginning, and but
         for a burst since any of the hedges before."""
-        book = self._pools[pool]
-        hedged: Sequence[int] = book.hedged_after
-        if (len(hedged) + 1) * self._cost > book.tries:
+        history = self._pools[pool]
+        hedged: Sequence[int] = history.hedged_after
+        if (len(hedged) + 1) * self._cost > history.attempts:
             return False
         return all(
-            (len(hedged) - number + 1) * self._cost <= book.tries - before + _BURST * self._cost
+            (len(hedged) - number + 1) * self._cost
+            <= history.attempts - before + _BURST * self._cost
             for number, before in enumerate(hedged)
         )

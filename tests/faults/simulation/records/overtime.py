@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.events import AttemptFailure, FailedAttempt, Outcome, RequestId
-from tests.faults.simulation.records.records import TINY_S, Attempt, Case, Worker
+from tests.faults.simulation.records.records import TINY_S, Attempt, OpenRequest, Worker
 
 _HOUR_S = 3600.0
 
@@ -28,9 +28,9 @@ class LongMemory:
         return self._longest_s if now <= self._ends_at else 0.0
 
 
-def own_timeout_s(case: Case, limits: Limits) -> float | None:
+def own_timeout_s(request: OpenRequest, limits: Limits) -> float | None:
     """The call's ``try_timeout``, if it differs from that of an attempt with these limits."""
-    own_s = case.arrived.try_timeout_s
+    own_s = request.arrived.try_timeout_s
     return own_s if own_s and own_s != limits.try_timeout_s else None
 
 
@@ -43,49 +43,53 @@ def _limit_s(limits: Limits, own_s: float | None, left_s: float, longest_s: floa
     return max(limits.try_timeout_s, min(2 * longest_s, (longest_s + left_s) / 2))
 
 
-def times_out_at(case: Case, limits: Limits, memory: LongMemory, now: float) -> float:
+def times_out_at(request: OpenRequest, limits: Limits, memory: LongMemory, now: float) -> float:
     """When a try that begins now is over."""
-    if case.arrived.exclusive:
-        return case.deadline
+    if request.arrived.exclusive:
+        return request.deadline
     limit_s = _limit_s(
-        limits, own_timeout_s(case, limits), case.deadline - now, memory.longest_s(now)
+        limits, own_timeout_s(request, limits), request.deadline - now, memory.longest_s(now)
     )
-    return min(case.deadline, now + limit_s)
+    return min(request.deadline, now + limit_s)
 
 
 def replace_at(attempt: Attempt, longest_s: float, *, is_awaited: bool) -> float:
     """When the slot of a late worker is wanted back. If no client waits, the worker is killed."""
-    case, limits = attempt.case, attempt.limits
-    timeout_s = case.deadline - case.arrived_at
+    request, limits = attempt.timed_request, attempt.limits
+    timeout_s = request.deadline - request.arrived_at
     left_s = (
-        case.deadline - attempt.started_at if is_awaited or not attempt.may_run_over else timeout_s
+        request.deadline - attempt.started_at
+        if is_awaited or not attempt.may_run_over
+        else timeout_s
     )
-    ends_at = attempt.started_at + _limit_s(limits, own_timeout_s(case, limits), left_s, longest_s)
+    ends_at = attempt.started_at + _limit_s(
+        limits, own_timeout_s(request, limits), left_s, longest_s
+    )
     if attempt.is_kept:
         ends_at = attempt.started_at + max(limits.deadline_s, timeout_s)
-    elif case.arrived.exclusive:
-        ends_at = max(ends_at, case.deadline)
+    elif request.arrived.exclusive:
+        ends_at = max(ends_at, request.deadline)
     paused_s = attempt.over_since - attempt.times_out_at if attempt.is_over else 0.0
     return ends_at + limits.hang_kill_after_s + paused_s
 
 
-def last_of(cases: Iterable[Case]) -> Case:
+def last_of(requests: Iterable[OpenRequest]) -> OpenRequest:
     """The request whose time a batch has."""
-    return max(cases, key=lambda case: case.deadline)
+    return max(requests, key=lambda request: request.deadline)
 
 
 def begin(
-    cases: Sequence[Case], worker: Worker, limits: Limits, ends_at: float, now: float
+    requests: Sequence[OpenRequest], worker: Worker, limits: Limits, ends_at: float, now: float
 ) -> Attempt:
     """The try of these requests, which is over at ``ends_at``."""
-    usual_s, own_s = limits.try_timeout_s, own_timeout_s(cases[0], limits)
+    usual_s, own_s = limits.try_timeout_s, own_timeout_s(requests[0], limits)
     return Attempt(
-        tuple(case.arrived.request for case in cases),
+        tuple(request.arrived.request for request in requests),
         worker.id,
         worker.pool,
         now,
         ends_at,
-        last_of(cases),
+        last_of(requests),
         limits,
         is_full=ends_at >= now + usual_s - TINY_S,
         may_run_over=limits.overtime and own_s is None,
@@ -93,34 +97,37 @@ def begin(
     )
 
 
-def awaited(cases: Mapping[RequestId, Case], attempt: Attempt) -> list[Case]:
+def awaited(requests: Mapping[RequestId, OpenRequest], attempt: Attempt) -> list[OpenRequest]:
     """The requests that still wait for this try."""
-    found = (cases.get(request) for request in attempt.requests)
+    found = (requests.get(request_id) for request_id in attempt.requests)
     return [
-        case
-        for case in found
-        if case is not None and attempt in (case.holder, case.beside, *case.overdue)
+        request
+        for request in found
+        if request is not None
+        and attempt in (request.current_attempt, request.hedge, *request.overdue)
     ]
 
 
 def note_end(
-    cases: Iterable[Case], attempt: Attempt, event: ev.Event | None, strikes_max: int
+    requests: Iterable[OpenRequest], attempt: Attempt, event: ev.Event | None, strikes_max: int
 ) -> bool:
     """The worker is gone or has replied. Its death is a strike, and a new process may do; whether
     it has died."""
     is_dead = isinstance(event, ev.WorkerConnected | ev.SlotRemoved) or (
         isinstance(event, ev.WorkerLost) and not event.undelivered
     )
-    for case in cases:
-        case.overdue.remove(attempt)
+    for request in requests:
+        request.overdue.remove(attempt)
         if is_dead:
             slot = attempt.worker.slot
             is_silent = isinstance(event, ev.WorkerLost) and event.is_silent
             if not attempt.is_batch and not is_silent:  # else it need not have been the cause
-                case.strikes += 1
-                case.excluded_slots -= {slot}
-            case.failed = [_as_death(one) if one.worker == slot else one for one in case.failed]
-        case.limit_runs(strikes_max)
+                request.strikes += 1
+                request.excluded_slots -= {slot}
+            request.failed = [
+                _as_death(one) if one.worker == slot else one for one in request.failed
+            ]
+        request.limit_runs(strikes_max)
     return is_dead
 
 
@@ -130,15 +137,17 @@ def _as_death(failed: FailedAttempt) -> FailedAttempt:
     return FailedAttempt(failed.worker, AttemptFailure.DIED, failed.took_s)
 
 
-def note_in_vain(case: Case, worker: ev.WorkerId, pools: Set[str], outcome: Outcome) -> None:
+def note_in_vain(
+    request: OpenRequest, worker: ev.WorkerId, pools: Set[str], outcome: Outcome
+) -> None:
     """The worker has no answer to the request, nor will the next process of its slot have one.
     These pools have the same work."""
-    case.excluded_slots |= {worker.slot}
+    request.excluded_slots |= {worker.slot}
     if outcome in (Outcome.NOTHING, Outcome.DONE):
-        case.may_have_run = True
+        request.may_have_run = True
         if outcome is Outcome.DONE:
-            case.done_by = worker
+            request.done_by = worker
             # Other copies of the handler are not waited for.
-            case.overdue = [attempt for attempt in case.overdue if attempt.pool not in pools]
-        if outcome is Outcome.DONE or case.arrived.once:
-            case.declined_pools |= pools
+            request.overdue = [attempt for attempt in request.overdue if attempt.pool not in pools]
+        if outcome is Outcome.DONE or request.arrived.once:
+            request.declined_pools |= pools

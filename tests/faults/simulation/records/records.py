@@ -43,7 +43,7 @@ class State:
     ASKED = "asked whether it can stop"
 
 
-class Prospect:
+class Availability:
     """The best that a waiting request can hope for."""
 
     IDLE = "somebody untried is idle"
@@ -56,7 +56,7 @@ class Prospect:
     NOBODY = "nobody is left to ask"
 
 
-AT_ONCE = (Prospect.IDLE, Prospect.EJECTED)
+AT_ONCE = (Availability.IDLE, Availability.EJECTED)
 """What leaves no reason to wait."""
 
 
@@ -71,7 +71,7 @@ class Attempt:
     started_at: float
     times_out_at: float
     """With several requests: when the last of them has run out of time."""
-    case: "Case"
+    timed_request: "OpenRequest"
     """Its request, or that of a batch with the last deadline."""
     limits: Limits
     is_full: bool
@@ -123,7 +123,7 @@ class Worker:
 
 
 @dataclass(slots=True, eq=False)
-class Case:
+class OpenRequest:
     """A request that has no outcome yet."""
 
     arrived: RequestArrived
@@ -132,9 +132,9 @@ class Case:
     """What the request names itself, if that is not the usual one."""
     attempts: list[Attempt] = field(default_factory=list)
     failed: list[FailedAttempt] = field(default_factory=list)
-    holder: Attempt | None = None
+    current_attempt: Attempt | None = None
     """The try it waits for; without one it waits for a worker."""
-    beside: Attempt | None = None
+    hedge: Attempt | None = None
     """The second try at the same time, if the first was slow."""
     overdue: list[Attempt] = field(default_factory=list)
     """The tries whose time has passed and whose workers may still answer."""
@@ -157,7 +157,7 @@ class Case:
     """Workers that it has killed or hung alone: in company it need not have been the cause."""
     has_hung: bool = False
     """One of them was hung."""
-    was_in_company: bool = False
+    was_shared: bool = False
     """Its latest failed try was that of a batch, or was lost with its host."""
     has_cost: bool = False
     """The try after its latest failure is on the budget."""
@@ -181,21 +181,21 @@ class Case:
     patience_ends_at: float | None = None
     """While it was never tried: until when it waits in the queue, if there is such a limit."""
 
-    def try_of(self, worker: WorkerId) -> Attempt | None:
+    def attempt_at(self, worker: WorkerId) -> Attempt | None:
         """The one it waits for, if that is with this worker."""
-        tries = (self.holder, self.beside)
-        return next((one for one in tries if one is not None and one.worker == worker), None)
+        attempts = (self.current_attempt, self.hedge)
+        return next((one for one in attempts if one is not None and one.worker == worker), None)
 
     @property
     def excluded_pools(self) -> frozenset[str]:
         closed = self.closed_pools
         return closed | self.declined_pools if closed else self.declined_pools
 
-    def end_try(self, attempt: Attempt) -> None:
+    def end_attempt(self, attempt: Attempt) -> None:
         """If there is another one, that goes on."""
-        if self.holder is attempt:
-            self.holder = self.beside
-        self.beside = None
+        if self.current_attempt is attempt:
+            self.current_attempt = self.hedge
+        self.hedge = None
 
     @property
     def is_suspect(self) -> bool:
@@ -218,7 +218,7 @@ class Case:
 
 
 @dataclass(slots=True)
-class RetryBook:
+class RetryCounts:
     """First tries, and tries after a death or a timeout, by the second."""
 
     window_s: int

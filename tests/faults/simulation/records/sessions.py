@@ -6,10 +6,10 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING
 
 from balancer.core.default_limits import Limits
-from tests.faults.simulation.records.records import NEVER, Case, State, Worker
+from tests.faults.simulation.records.records import NEVER, OpenRequest, State, Worker
 
 if TYPE_CHECKING:
-    from tests.faults.simulation.records.ledger import Ledger
+    from tests.faults.simulation.records.core_model import CoreModel
 
 
 def own_order(key: str, slots: Iterable[str]) -> tuple[str, ...]:
@@ -38,17 +38,19 @@ def pool_of(key: str, shares: Mapping[str, int]) -> str:
     return max(shares, key=rank)
 
 
-def open_slots(ledger: "Ledger", case: Case, slots: Mapping[str, None]) -> Mapping[str, None]:
+def open_slots(
+    model: "CoreModel", request: OpenRequest, slots: Mapping[str, None]
+) -> Mapping[str, None]:
     """The slots of a pool whose workers may get the request. While it is sticky, that is the first
     one up in its key's order; and while dates pass, any before it that may or may not be up."""
-    if not case.is_sticky or case.arrived.key is None:
+    if not request.is_sticky or request.arrived.key is None:
         return slots
     found: dict[str, None] = {}
-    for slot in own_order(case.arrived.key, slots):
-        worker = ledger.roster.workers.get(slot)
-        if slot in case.excluded_slots or worker is None:
+    for slot in own_order(request.arrived.key, slots):
+        worker = model.worker_table.workers.get(slot)
+        if slot in request.excluded_slots or worker is None:
             continue
-        may_have_changed = _has_date(ledger, worker)
+        may_have_changed = _has_date(model, worker)
         is_up = worker.state in (State.IDLE, State.BUSY)
         if is_up or may_have_changed:
             found[slot] = None
@@ -57,20 +59,22 @@ def open_slots(ledger: "Ledger", case: Case, slots: Mapping[str, None]) -> Mappi
     return slots
 
 
-def could_take(ledger: "Ledger", case: Case, worker: Worker) -> bool:
+def could_take(model: "CoreModel", request: OpenRequest, worker: Worker) -> bool:
     """Whether this idle worker is certainly open to the request. While that is sticky, no worker
     before it in the key's order may be up."""
-    slots = open_slots(ledger, case, ledger.roster.slots[worker.pool])
-    return worker.id.slot in ([*slots][:1] if case.is_sticky else slots)
+    slots = open_slots(model, request, model.worker_table.slots[worker.pool])
+    return worker.id.slot in ([*slots][:1] if request.is_sticky else slots)
 
 
-def may_keep_waiting(ledger: "Ledger", case: Case) -> bool:
+def may_keep_waiting(model: "CoreModel", request: OpenRequest) -> bool:
     """Whether the request is sticky, and the first worker in its key's order may be up and busy,
     though others are idle."""
-    for pool, slots in ledger.sweep(case) if case.is_sticky else ():
-        if pool in case.excluded_pools:
+    for pool, slots in model.sweep(request) if request.is_sticky else ():
+        if pool in request.excluded_pools:
             continue
-        workers = [ledger.roster.workers.get(s) for s in slots if s not in case.excluded_slots]
+        workers = [
+            model.worker_table.workers.get(s) for s in slots if s not in request.excluded_slots
+        ]
         states = [worker.state for worker in workers if worker is not None]
         first = next((one for one in states if one in (State.IDLE, State.BUSY)), None)
         if first is not None:
@@ -78,11 +82,11 @@ def may_keep_waiting(ledger: "Ledger", case: Case) -> bool:
     return False
 
 
-def _has_date(ledger: "Ledger", worker: Worker) -> bool:
+def _has_date(model: "CoreModel", worker: Worker) -> bool:
     """Its timeout or the end of its ejection is among the dates that pass now."""
     attempt = worker.attempt
     ends_at = worker.ejected_until if attempt is None else attempt.times_out_at
-    return ledger.event is None and ends_at <= ledger.now and worker.state is not State.OVERDUE
+    return model.event is None and ends_at <= model.now and worker.state is not State.OVERDUE
 
 
 def is_before(key: str, slots: Iterable[str], other: Worker, chosen: Worker) -> bool:
@@ -90,28 +94,28 @@ def is_before(key: str, slots: Iterable[str], other: Worker, chosen: Worker) -> 
     return order.index(other.id.slot) < order.index(chosen.id.slot)
 
 
-def may_wait(case: Case, limits: Limits) -> bool:
-    return case.arrived.key is not None and limits.sticky_wait_s != 0
+def may_wait(request: OpenRequest, limits: Limits) -> bool:
+    return request.arrived.key is not None and limits.sticky_wait_s != 0
 
 
-def note_waits(ledger: "Ledger", now: float) -> None:
+def note_waits(model: "CoreModel", now: float) -> None:
     """From now on those that are queued wait for the worker of their key, as long as they may."""
-    wait_s = ledger.limits.sticky_wait_s
-    new = [one for one in ledger.queued.values() if one.is_sticky and one.sticky_until is None]
-    for case in new if wait_s is not None else ():
-        ends_at = min(case.deadline, case.patience_ends_at or NEVER)
-        case.sticky_until = now + min(wait_s + ledger.limits.batch_wait_s, (ends_at - now) / 2)
-    if wait_s == 0 and ledger.event is None:  # it was longer when they came
-        note_time(ledger, now)
+    wait_s = model.limits.sticky_wait_s
+    new = [one for one in model.queued.values() if one.is_sticky and one.sticky_until is None]
+    for request in new if wait_s is not None else ():
+        ends_at = min(request.deadline, request.patience_ends_at or NEVER)
+        request.sticky_until = now + min(wait_s + model.limits.batch_wait_s, (ends_at - now) / 2)
+    if wait_s == 0 and model.event is None:  # it was longer when they came
+        note_time(model, now)
 
 
-def note_time(ledger: "Ledger", now: float) -> bool:
+def note_time(model: "CoreModel", now: float) -> bool:
     """Whether any of these waits has ended."""
     ended = [
-        case
-        for case in ledger.queued.values()
-        if case.sticky_until is not None and case.sticky_until <= now
+        request
+        for request in model.queued.values()
+        if request.sticky_until is not None and request.sticky_until <= now
     ]
-    for case in ended:
-        case.is_sticky, case.sticky_until = False, None
+    for request in ended:
+        request.is_sticky, request.sticky_until = False, None
     return bool(ended)

@@ -2,7 +2,7 @@
 
 from collections import Counter, defaultdict
 
-from tests.faults.simulation.records.records import Case, Violation
+from tests.faults.simulation.records.records import OpenRequest, Violation
 
 SHARE = 16
 """Of so many turns, each of the two lower priorities has one."""
@@ -12,11 +12,11 @@ _LAST = 3
 Rank = tuple[int, bool]
 
 
-class TurnBook:
+class TurnCounts:
     """Tell it each try after it was checked."""
 
     def __init__(self) -> None:
-        self.tries = 0
+        self.attempts = 0
         self._turns: Counter[str] = Counter()
         """How often a worker of each pool was sent something that had waited."""
         self._lower_at: defaultdict[str, list[int]] = defaultdict(list)
@@ -26,59 +26,61 @@ class TurnBook:
         self._passed: Counter[tuple[str, int]] = Counter()
         """Turns in a row that were for others, by pool and priority."""
 
-    def note_served(self, case: Case, pool: str, *, is_turn: bool) -> None:
+    def note_served(self, request: OpenRequest, pool: str, *, is_turn: bool) -> None:
         """It goes to a worker after it has waited. If that is no turn, its client may go on."""
-        if not case.failed:
-            for name in (*_names(case, ""), *(_names(case, pool) if is_turn else ())):
-                self._served_at[name] = self.tries + 1
+        if not request.failed:
+            for name in (*_names(request, ""), *(_names(request, pool) if is_turn else ())):
+                self._served_at[name] = self.attempts + 1
 
-    def note_waited(self, case: Case, pool: str, *, is_turn: bool, is_usual: bool) -> None:
+    def note_waited(
+        self, request: OpenRequest, pool: str, *, is_turn: bool, is_usual: bool
+    ) -> None:
         """It is usual that a worker has replied and gets the next request of its pool."""
         self._turns[pool] += is_turn
         for priority in range(_LAST):
-            if case.arrived.priority >= priority:
+            if request.arrived.priority >= priority:
                 self._passed[pool, priority] = 0
             elif is_usual and is_turn:
                 self._passed[pool, priority] += 1
 
-    def has_had_its_turn(self, case: Case, other: Case, pool: str) -> bool:
+    def has_had_its_turn(self, request: OpenRequest, other: OpenRequest, pool: str) -> bool:
         """Whether the client was last served by the pool while the other one waited, who was not
         served since by any; or the other request is an earlier one of the same client."""
-        if case is other:
+        if request is other:
             return False
-        for mine, others in zip(_names(case, ""), _names(other, ""), strict=True):
+        for mine, others in zip(_names(request, ""), _names(other, ""), strict=True):
             if mine != others:
                 last_at = self._served_at[(pool, *mine[1:])]
                 return max(other.waits_since, self._served_at[others]) < last_at
-        return other.arrived.request < case.arrived.request
+        return other.arrived.request < request.arrived.request
 
-    def take_lower_turn(self, case: Case, pool: str) -> None:
+    def take_lower_turn(self, request: OpenRequest, pool: str) -> None:
         """A request goes though more urgent ones wait. It may take a turn that comes soon, if those
         before it must wait for something else; so three turns are counted together."""
         now, before = self._turns[pool], self._lower_at[pool]
         if len(before) > 2 and now - before[-3] < SHARE:
-            raise Violation("turn", f"{case.arrived} overtakes the urgent: {before[-3:]}, {now}")
+            raise Violation("turn", f"{request.arrived} overtakes the urgent: {before[-3:]}, {now}")
         before.append(now)
 
-    def is_starved(self, other: Case, pool: str) -> bool:
+    def is_starved(self, other: OpenRequest, pool: str) -> bool:
         """Whether the request was passed over too often. Two lower priorities may share the turns,
         and some turns are lost when workers come and go."""
         passed = self._passed[pool, other.arrived.priority]
-        return min(self.tries - other.waits_since, passed) >= 4 * SHARE
+        return min(self.attempts - other.waits_since, passed) >= 4 * SHARE
 
 
-def _names(case: Case, pool: str) -> tuple[tuple[object, ...], ...]:
+def _names(request: OpenRequest, pool: str) -> tuple[tuple[object, ...], ...]:
     """The connection, and the one behind it."""
-    arrived = case.arrived
+    arrived = request.arrived
     connection = pool, arrived.priority, arrived.client
     return connection, (*connection, arrived.sender)
 
 
-def is_of_same(one: Case, other: Case) -> bool:
+def is_of_same(one: OpenRequest, other: OpenRequest) -> bool:
     """Whether the two are untried requests of the same client and priority."""
     return not (one.failed or other.failed) and _names(one, "") == _names(other, "")
 
 
-def rank_of(case: Case) -> Rank:
+def rank_of(request: OpenRequest) -> Rank:
     """By priority, and who comes back from a failed try first."""
-    return case.arrived.priority, not case.failed
+    return request.arrived.priority, not request.failed

@@ -4,8 +4,8 @@ from balancer.core import events as ev
 from balancer.core.events import AttemptFailure, Batching, Outcome, Reason
 from tests.faults.simulation.checks.end_predicates import last_in_hand, refused
 from tests.faults.simulation.records.batch_rules import fill_until, up_for
-from tests.faults.simulation.records.ledger import Ledger, arrivals_of
-from tests.faults.simulation.records.records import Attempt, Case, State
+from tests.faults.simulation.records.core_model import CoreModel, arrivals_of
+from tests.faults.simulation.records.records import Attempt, OpenRequest, State
 from tests.faults.simulation.situations.situation_predicates import (
     Predicate,
     attempt_of,
@@ -15,8 +15,8 @@ from tests.faults.simulation.situations.situation_predicates import (
 )
 
 
-def held_batch(ledger: Ledger, item: ev.BatchReplied | ev.ReplyArrived | ev.WorkerLost) -> bool:
-    attempt = attempt_of(ledger, item)
+def held_batch(model: CoreModel, item: ev.BatchReplied | ev.ReplyArrived | ev.WorkerLost) -> bool:
+    attempt = attempt_of(model, item)
     return attempt is not None and attempt.is_batch
 
 
@@ -24,133 +24,141 @@ def held_batch(ledger: Ledger, item: ev.BatchReplied | ev.ReplyArrived | ev.Work
 
 
 def goes_to(batching: Batching) -> Predicate:
-    def predicate(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
-        worker = worker_of(ledger, action)
+    def predicate(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
+        worker = worker_of(model, action)
         return worker is not None and worker.batching is batching
 
     return predicate
 
 
-def had_waited(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
+def had_waited(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
     """Somebody in it was made to wait though a worker was idle, and that is over by the clock."""
-    cases = [ledger.cases[one.request] for one in action.forwards]
-    until = [fill_until(ledger.limits, case) for case in cases]
-    return ledger.event is None and any(0 < at <= now for at in until)
+    requests = [model.open_requests[one.request] for one in action.forwards]
+    until = [fill_until(model.limits, request) for request in requests]
+    return model.event is None and any(0 < at <= now for at in until)
 
 
-def was_filled_up(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
-    return bool(arrivals_of(ledger.event)) and len(action.forwards) == ledger.limits.batch_max
+def was_filled_up(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
+    return bool(arrivals_of(model.event)) and len(action.forwards) == model.limits.batch_max
 
 
-def some_were_declined(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
-    return any(ledger.cases[one.request].failed for one in action.forwards)
+def some_were_declined(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
+    return any(model.open_requests[one.request].failed for one in action.forwards)
 
 
-def is_cut_short(ledger: Ledger, now: float, action: ev.ForwardBatch) -> bool:
+def is_cut_short(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
     """The next in line must go alone, and there was room for more."""
     taken = {one.request for one in action.forwards}
-    left = [case for request, case in ledger.queued.items() if request not in taken]
-    is_full = len(taken) == ledger.limits.batch_max
-    return not is_full and any(case.must_go_alone and not case.is_suspect for case in left)
+    left = [request for request_id, request in model.queued.items() if request_id not in taken]
+    is_full = len(taken) == model.limits.batch_max
+    return not is_full and any(request.must_go_alone and not request.is_suspect for request in left)
 
 
-def waited_in_vain(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    case = ledger.cases[action.request]
-    return ledger.event is None and not case.attempts and 0 < fill_until(ledger.limits, case) <= now
-
-
-def overtakes_who_waits(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    case, worker = ledger.cases[action.request], worker_of(ledger, action)
-    if worker is None or worker.batching is not Batching.WHOLE or not case.must_go_alone:
-        return False
-    return any(
-        now < fill_until(ledger.limits, other) and up_for(ledger, other)[0] == worker.pool
-        for other in ledger.queued.values()
+def waited_in_vain(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    request = model.open_requests[action.request]
+    return (
+        model.event is None
+        and not request.attempts
+        and 0 < fill_until(model.limits, request) <= now
     )
 
 
-def each_goes_alone(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    """All of a batch that died are open, and this is the last of them that goes on."""
-    case = ledger.cases[action.request]
-    if not case.was_in_company or case.failed[-1].why is not AttemptFailure.DIED:
+def overtakes_who_waits(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    request, worker = model.open_requests[action.request], worker_of(model, action)
+    if worker is None or worker.batching is not Batching.WHOLE or not request.must_go_alone:
         return False
-    batch = case.attempts[-1]
-    others = [ledger.cases.get(request) for request in batch.requests if request != action.request]
+    return any(
+        now < fill_until(model.limits, other) and up_for(model, other)[0] == worker.pool
+        for other in model.queued.values()
+    )
+
+
+def each_goes_alone(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    """All of a batch that died are open, and this is the last of them that goes on."""
+    request = model.open_requests[action.request]
+    if not request.was_shared or request.failed[-1].why is not AttemptFailure.DIED:
+        return False
+    batch = request.attempts[-1]
+    others = [
+        model.open_requests.get(request_id)
+        for request_id in batch.requests
+        if request_id != action.request
+    ]
     return all(other is not None and other.attempts[-1] is not batch for other in others)
 
 
 # --- batches end -------------------------------------------------------------------------------
 
 
-def is_mixed(ledger: Ledger, now: float, event: ev.BatchReplied) -> bool:
+def is_mixed(model: CoreModel, now: float, event: ev.BatchReplied) -> bool:
     outcomes = {reply.outcome for reply in event.replies}
-    return held_batch(ledger, event) and Outcome.ANSWER in outcomes and len(outcomes) > 1
+    return held_batch(model, event) and Outcome.ANSWER in outcomes and len(outcomes) > 1
 
 
-def is_late_and_mixed(ledger: Ledger, now: float, event: ev.BatchReplied) -> bool:
+def is_late_and_mixed(model: CoreModel, now: float, event: ev.BatchReplied) -> bool:
     """It answers somebody who had moved on, and is no use to another who had."""
-    attempt = attempt_of(ledger, event)
-    if not is_late(ledger, event) or attempt is None or len(event.replies) != len(attempt.requests):
+    attempt = attempt_of(model, event)
+    if not is_late(model, event) or attempt is None or len(event.replies) != len(attempt.requests):
         return False
     pairs = zip(attempt.requests, event.replies, strict=True)
-    return len({r.outcome is Outcome.ANSWER for one, r in pairs if one in ledger.cases}) > 1
+    return len({r.outcome is Outcome.ANSWER for one, r in pairs if one in model.open_requests}) > 1
 
 
-def is_miscounted(ledger: Ledger, now: float, event: ev.BatchReplied | ev.ReplyArrived) -> bool:
-    attempt = attempt_of(ledger, event)
+def is_miscounted(model: CoreModel, now: float, event: ev.BatchReplied | ev.ReplyArrived) -> bool:
+    attempt = attempt_of(model, event)
     count = len(event.replies) if isinstance(event, ev.BatchReplied) else 1
     return attempt is not None and attempt.is_batch and count != len(attempt.requests)
 
 
-def is_all_garbled(ledger: Ledger, now: float, event: ev.BatchReplied) -> bool:
-    return held_batch(ledger, event) and {r.outcome for r in event.replies} == {Outcome.GARBLED}
+def is_all_garbled(model: CoreModel, now: float, event: ev.BatchReplied) -> bool:
+    return held_batch(model, event) and {r.outcome for r in event.replies} == {Outcome.GARBLED}
 
 
-def retired_one_finishes(ledger: Ledger, now: float, event: ev.BatchReplied) -> bool:
-    return held_batch(ledger, event) and state_of(ledger, event) is State.DRAINING
+def retired_one_finishes(model: CoreModel, now: float, event: ev.BatchReplied) -> bool:
+    return held_batch(model, event) and state_of(model, event) is State.DRAINING
 
 
-def never_left(ledger: Ledger, now: float, event: ev.WorkerLost) -> bool:
-    return event.undelivered and held_batch(ledger, event)
+def never_left(model: CoreModel, now: float, event: ev.WorkerLost) -> bool:
+    return event.undelivered and held_batch(model, event)
 
 
-def died_for_some(ledger: Ledger, now: float, event: ev.WorkerLost) -> bool:
+def died_for_some(model: CoreModel, now: float, event: ev.WorkerLost) -> bool:
     """Not all who were in the batch still waited for it."""
-    attempt = attempt_of(ledger, event)
+    attempt = attempt_of(model, event)
     if attempt is None or not attempt.is_batch or attempt.is_over:
         return False
-    return len({_waits_for(ledger, attempt, request) for request in attempt.requests}) > 1
+    return len({_waits_for(model, attempt, request_id) for request_id in attempt.requests}) > 1
 
 
-def tells_of_little(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
+def tells_of_little(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
     """What seemed too slow for a batch fits into one."""
-    attempt = attempt_of(ledger, event)
+    attempt = attempt_of(model, event)
     if attempt is None or attempt.is_batch or event.took_s is None:
         return False
-    return event.took_s < ledger.limits.batch_budget_s < now - attempt.started_at
+    return event.took_s < model.limits.batch_budget_s < now - attempt.started_at
 
 
-def client_goes(ledger: Ledger, now: float, event: ev.ClientGone) -> bool:
+def client_goes(model: CoreModel, now: float, event: ev.ClientGone) -> bool:
     return any(
-        case.holder is not None and case.holder.is_batch
-        for case in ledger.cases.values()
-        if case.arrived.client == event.client
+        request.current_attempt is not None and request.current_attempt.is_batch
+        for request in model.open_requests.values()
+        if request.arrived.client == event.client
     )
 
 
-def _waits_for(ledger: Ledger, attempt: Attempt, request: ev.RequestId) -> bool:
-    case = ledger.cases.get(request)
-    return case is not None and case.holder is attempt
+def _waits_for(model: CoreModel, attempt: Attempt, request_id: ev.RequestId) -> bool:
+    request = model.open_requests.get(request_id)
+    return request is not None and request.current_attempt is attempt
 
 
-def was_in_batch(ledger: Ledger, now: float, case: Case) -> bool:
-    return last_in_hand(ledger, now, case) and case.was_in_company
+def was_in_batch(model: CoreModel, now: float, request: OpenRequest) -> bool:
+    return last_in_hand(model, now, request) and request.was_shared
 
 
-def was_poison_in_company(ledger: Ledger, now: float, case: Case) -> bool:
+def was_poison_in_company(model: CoreModel, now: float, request: OpenRequest) -> bool:
     """It has harmed one more than may be told by its strikes."""
-    harmed = sum(one.why in (AttemptFailure.DIED, AttemptFailure.TIMEOUT) for one in case.failed)
-    return harmed > case.strikes
+    harmed = sum(one.why in (AttemptFailure.DIED, AttemptFailure.TIMEOUT) for one in request.failed)
+    return harmed > request.strikes
 
 
 BATCHES: dict[type, dict[str, Predicate]] = {
@@ -187,7 +195,7 @@ BATCHES: dict[type, dict[str, Predicate]] = {
         "a deadline passed within a batch": refused(Reason.DEADLINE, was_in_batch),
         "a drain ran out on a batch": refused(Reason.DRAINING, was_in_batch),
         "a failed batch found the queue full": refused(
-            Reason.QUEUE_FULL, lambda _, __, case: case.was_in_company
+            Reason.QUEUE_FULL, lambda _, __, request: request.was_shared
         ),
         "a request in company was poison": refused(Reason.POISONED, was_poison_in_company),
     },

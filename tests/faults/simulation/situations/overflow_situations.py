@@ -2,16 +2,16 @@
 
 from balancer.core import events as ev
 from tests.faults.simulation.checks.overflow_checks import is_overflow
-from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.situations.situation_predicates import Predicate
 
 
 def overflows(*, has_waited: bool) -> Predicate:
-    def predicate(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-        worker = ledger.roster.workers[action.worker.slot]
-        is_queued = action.request in ledger.queued
-        case = ledger.cases[action.request]
-        return is_queued is has_waited and is_overflow(ledger, now, case, worker)
+    def predicate(model: CoreModel, now: float, action: ev.Forward) -> bool:
+        worker = model.worker_table.workers[action.worker.slot]
+        is_queued = action.request in model.queued
+        request = model.open_requests[action.request]
+        return is_queued is has_waited and is_overflow(model, now, request, worker)
 
     return predicate
 

@@ -4,59 +4,59 @@ takes note."""
 from balancer.core import events as ev
 from balancer.core.events import Outcome, Reason
 from tests.faults.simulation.checks.end_predicates import refused
-from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.overtime import replace_at
-from tests.faults.simulation.records.records import Case
+from tests.faults.simulation.records.records import OpenRequest
 from tests.faults.simulation.situations.situation_predicates import Predicate, attempt_of
 
 
-def awaited_late(ledger: Ledger, item: ev.ReplyArrived | ev.WorkerLost) -> Case | None:
+def awaited_late(model: CoreModel, item: ev.ReplyArrived | ev.WorkerLost) -> OpenRequest | None:
     """The request that the worker is overdue with and that still waits for it."""
-    attempt = attempt_of(ledger, item)
-    cases = ledger.awaited(attempt) if attempt is not None and attempt.is_over else []
-    return cases[0] if cases else None
+    attempt = attempt_of(model, item)
+    requests = model.awaited(attempt) if attempt is not None and attempt.is_over else []
+    return requests[0] if requests else None
 
 
-def is_awaited_late(ledger: Ledger, now: float, event: ev.WorkerLost) -> bool:
-    return awaited_late(ledger, event) is not None
+def is_awaited_late(model: CoreModel, now: float, event: ev.WorkerLost) -> bool:
+    return awaited_late(model, event) is not None
 
 
 def comes_late(outcome: Outcome, *, is_tried: bool) -> Predicate:
     """With such a reply, while another worker tries the request or while none does."""
 
-    def predicate(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
-        case = awaited_late(ledger, event)
-        is_such = case is not None and (case.holder is not None) is is_tried
+    def predicate(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
+        request = awaited_late(model, event)
+        is_such = request is not None and (request.current_attempt is not None) is is_tried
         return is_such and event.reply.outcome is outcome
 
     return predicate
 
 
-def had_gone_on(ledger: Ledger, now: float, action: ev.Kill) -> bool:
-    attempt = attempt_of(ledger, action)
+def had_gone_on(model: CoreModel, now: float, action: ev.Kill) -> bool:
+    attempt = attempt_of(model, action)
     return attempt is not None and attempt.is_replaced
 
 
-def had_more_time(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
+def had_more_time(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
     """No client waits for it, and without the pool's memory it would have been killed."""
-    attempt = attempt_of(ledger, event)
-    if attempt is None or not attempt.is_over or ledger.awaited(attempt):
+    attempt = attempt_of(model, event)
+    if attempt is None or not attempt.is_over or model.awaited(attempt):
         return False
     return now > replace_at(attempt, 0.0, is_awaited=False)
 
 
-def dies_last(ledger: Ledger, now: float, case: Case) -> bool:
-    return case.arrived.request in ledger.queued
+def dies_last(model: CoreModel, now: float, request: OpenRequest) -> bool:
+    return request.arrived.request in model.queued
 
 
-def runs_in_next_pool(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    case = ledger.cases[action.request]
-    return case.arrived.once and case.may_have_run
+def runs_in_next_pool(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    request = model.open_requests[action.request]
+    return request.arrived.once and request.may_have_run
 
 
-def others_declined(ledger: Ledger, now: float, action: ev.Answer) -> bool:
-    case = ledger.cases[action.request]
-    return case.done_by == action.worker and case.attempts[-1].worker != action.worker
+def others_declined(model: CoreModel, now: float, action: ev.Answer) -> bool:
+    request = model.open_requests[action.request]
+    return request.done_by == action.worker and request.attempts[-1].worker != action.worker
 
 
 OVERTIME: dict[type, dict[str, Predicate]] = {
@@ -70,16 +70,19 @@ OVERTIME: dict[type, dict[str, Predicate]] = {
     },
     ev.WorkerLost: {"a worker died whose late answer was waited for": is_awaited_late},
     ev.Forward: {
-        "a request had a second run beside the first": lambda ledger, _, action: bool(
-            ledger.cases[action.request].overdue
+        "a request had a second run beside the first": lambda model, _, action: bool(
+            model.open_requests[action.request].overdue
         ),
-        "a try had more time than usual": lambda ledger, now, action: (
+        "an attempt had more time than usual": lambda model, now, action: (
             action.expires_at
             > now
-            + (ledger.cases[action.request].arrived.try_timeout_s or ledger.limits.try_timeout_s)
+            + (
+                model.open_requests[action.request].arrived.try_timeout_s
+                or model.limits.try_timeout_s
+            )
         ),
-        "another handler was asked after work that was done": lambda ledger, _, action: (
-            ledger.cases[action.request].done_by is not None
+        "another handler was asked after work that was done": lambda model, _, action: (
+            model.open_requests[action.request].done_by is not None
         ),
         "a once request ran in a second pool": runs_in_next_pool,
     },

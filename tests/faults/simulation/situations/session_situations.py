@@ -3,37 +3,39 @@
 from balancer.core import events as ev
 from balancer.core.events import Sticky
 from tests.faults.simulation.checks.session_checks import has_no_room
-from tests.faults.simulation.records.ledger import Ledger
-from tests.faults.simulation.records.records import Case
+from tests.faults.simulation.records.core_model import CoreModel
+from tests.faults.simulation.records.records import OpenRequest
 from tests.faults.simulation.records.sessions import open_slots
 from tests.faults.simulation.situations.situation_predicates import Predicate
 
 
-def has_waited(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    case = ledger.cases[action.request]
-    return case.sticky_until is not None and now < case.sticky_until
+def has_waited(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    request = model.open_requests[action.request]
+    return request.sticky_until is not None and now < request.sticky_until
 
 
-def moves_after(ledger: Ledger, now: float, action: ev.Forward) -> bool:
+def moves_after(model: CoreModel, now: float, action: ev.Forward) -> bool:
     """The worker of its key is busy all the time."""
-    return ledger.event is None and _moves(ledger, ledger.cases[action.request], action)
+    return model.event is None and _moves(model, model.open_requests[action.request], action)
 
 
-def moves_for_room(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    case = ledger.cases[action.request]
-    is_moved = ledger.event is not None and _moves(ledger, case, action)
-    return is_moved and has_no_room(ledger, case)
+def moves_for_room(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    request = model.open_requests[action.request]
+    is_moved = model.event is not None and _moves(model, request, action)
+    return is_moved and has_no_room(model, request)
 
 
-def _moves(ledger: Ledger, case: Case, action: ev.Forward) -> bool:
-    pool = ledger.roster.workers[action.worker.slot].pool
-    return action.worker.slot not in open_slots(ledger, case, ledger.roster.slots[pool])
+def _moves(model: CoreModel, request: OpenRequest, action: ev.Forward) -> bool:
+    pool = model.worker_table.workers[action.worker.slot].pool
+    return action.worker.slot not in open_slots(model, request, model.worker_table.slots[pool])
 
 
-def passes_one_that_keeps(ledger: Ledger, now: float, action: ev.Forward) -> bool:
+def passes_one_that_keeps(model: CoreModel, now: float, action: ev.Forward) -> bool:
     """An earlier request waits for another worker, which is busy."""
-    earlier = (case for request, case in ledger.queued.items() if request < action.request)
-    return any(case.sticky_until is not None for case in earlier)
+    earlier = (
+        request for request_id, request in model.queued.items() if request_id < action.request
+    )
+    return any(request.sticky_until is not None for request in earlier)
 
 
 SESSIONS: dict[type, dict[str, Predicate]] = {

@@ -8,46 +8,46 @@ from typing import Any
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome
-from tests.faults.simulation.records.ledger import Ledger
-from tests.faults.simulation.records.records import NEVER, Attempt, Case, State, Worker
+from tests.faults.simulation.records.core_model import CoreModel
+from tests.faults.simulation.records.records import NEVER, Attempt, OpenRequest, State, Worker
 
-Predicate = Callable[[Ledger, float, Any], bool]
-
-
-def worker_of(ledger: Ledger, item: Any) -> Worker | None:
-    return ledger.roster.find(item.worker)
+Predicate = Callable[[CoreModel, float, Any], bool]
 
 
-def state_of(ledger: Ledger, item: Any) -> str | None:
-    worker = worker_of(ledger, item)
+def worker_of(model: CoreModel, item: Any) -> Worker | None:
+    return model.worker_table.find(item.worker)
+
+
+def state_of(model: CoreModel, item: Any) -> str | None:
+    worker = worker_of(model, item)
     return worker.state if worker is not None else None
 
 
-def attempt_of(ledger: Ledger, item: Any) -> Attempt | None:
-    worker = worker_of(ledger, item)
+def attempt_of(model: CoreModel, item: Any) -> Attempt | None:
+    worker = worker_of(model, item)
     return worker.attempt if worker is not None else None
 
 
-def held_case(ledger: Ledger, item: Any) -> Case | None:
+def held_request(model: CoreModel, item: Any) -> OpenRequest | None:
     """The open request that the worker holds; of a batch the first."""
-    attempt = attempt_of(ledger, item)
-    return ledger.cases.get(attempt.requests[0]) if attempt is not None else None
+    attempt = attempt_of(model, item)
+    return model.open_requests.get(attempt.requests[0]) if attempt is not None else None
 
 
-def is_over_for_all(ledger: Ledger, attempt: Attempt) -> bool:
-    return not any(request in ledger.cases for request in attempt.requests)
+def is_over_for_all(model: CoreModel, attempt: Attempt) -> bool:
+    return not any(request_id in model.open_requests for request_id in attempt.requests)
 
 
-def beside(ledger: Ledger, slot: str) -> list[Worker]:
+def beside(model: CoreModel, slot: str) -> list[Worker]:
     return [
         worker
-        for worker in ledger.roster.aside.values()
+        for worker in model.worker_table.aside.values()
         if worker.id.slot == slot and worker.state is State.CONNECTING
     ]
 
 
-def is_late(ledger: Ledger, item: Any) -> bool:
-    attempt = attempt_of(ledger, item)
+def is_late(model: CoreModel, item: Any) -> bool:
+    attempt = attempt_of(model, item)
     return attempt is not None and attempt.is_over
 
 
@@ -58,18 +58,19 @@ def is_answer(item: ev.ReplyArrived) -> bool:
 # --- requests come, clients go -----------------------------------------------------------------
 
 
-def name_is_open(ledger: Ledger, now: float, event: ev.RequestArrived) -> bool:
+def name_is_open(model: CoreModel, now: float, event: ev.RequestArrived) -> bool:
     if not event.once or event.id is None:
         return False
-    arrived = (case.arrived for case in ledger.cases.values())
+    arrived = (request.arrived for request in model.open_requests.values())
     return any(other.once and other.id == event.id for other in arrived)
 
 
 def client_goes_while(is_tried: bool) -> Predicate:
-    def predicate(ledger: Ledger, now: float, event: ev.ClientGone) -> bool:
+    def predicate(model: CoreModel, now: float, event: ev.ClientGone) -> bool:
         return any(
-            case.arrived.client == event.client and (case.holder is not None) is is_tried
-            for case in ledger.cases.values()
+            request.arrived.client == event.client
+            and (request.current_attempt is not None) is is_tried
+            for request in model.open_requests.values()
         )
 
     return predicate
@@ -78,85 +79,85 @@ def client_goes_while(is_tried: bool) -> Predicate:
 # --- replies -----------------------------------------------------------------------------------
 
 
-def late_reply_wins(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
-    case = held_case(ledger, event)
-    is_race = case is not None and case.holder is not None and is_late(ledger, event)
+def late_reply_wins(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
+    request = held_request(model, event)
+    is_race = request is not None and request.current_attempt is not None and is_late(model, event)
     return is_race and is_answer(event)
 
 
-def late_reply_from_queue(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
-    case = held_case(ledger, event)
-    return case is not None and case.holder is None and is_answer(event)
+def late_reply_from_queue(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
+    request = held_request(model, event)
+    return request is not None and request.current_attempt is None and is_answer(event)
 
 
-def late_reply_is_no_use(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
-    is_open = held_case(ledger, event) is not None
-    return is_open and is_late(ledger, event) and not is_answer(event)
+def late_reply_is_no_use(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
+    is_open = held_request(model, event) is not None
+    return is_open and is_late(model, event) and not is_answer(event)
 
 
-def reply_on_the_date(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
-    attempt = attempt_of(ledger, event)
+def reply_on_the_date(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
+    attempt = attempt_of(model, event)
     return attempt is not None and not attempt.is_over and attempt.times_out_at <= now
 
 
-def reply_to_nobody(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
-    attempt = attempt_of(ledger, event)
-    return attempt is not None and not attempt.is_over and is_over_for_all(ledger, attempt)
+def reply_to_nobody(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
+    attempt = attempt_of(model, event)
+    return attempt is not None and not attempt.is_over and is_over_for_all(model, attempt)
 
 
-def doubled_reply(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
-    worker = worker_of(ledger, event)
+def doubled_reply(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
+    worker = worker_of(model, event)
     return worker is not None and worker.attempt is None
 
 
-def spared_from_ejection(ledger: Ledger, now: float, event: ev.ReplyArrived) -> bool:
-    worker = worker_of(ledger, event)
+def spared_from_ejection(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
+    worker = worker_of(model, event)
     if worker is None or event.reply.outcome is not Outcome.GARBLED or worker.attempt is None:
         return False
-    serving = [other for other in ledger.roster.workers.values() if other.pool == worker.pool]
-    return worker.bad_attempts + 1 >= ledger.limits.ejection_tries and len(serving) == 1
+    serving = [other for other in model.worker_table.workers.values() if other.pool == worker.pool]
+    return worker.bad_attempts + 1 >= model.limits.ejection_tries and len(serving) == 1
 
 
 # --- workers come and go -----------------------------------------------------------------------
 
 
-def old_news(ledger: Ledger, now: float, event: ev.WorkerLost | ev.ReplyArrived) -> bool:
-    return worker_of(ledger, event) is None
+def old_news(model: CoreModel, now: float, event: ev.WorkerLost | ev.ReplyArrived) -> bool:
+    return worker_of(model, event) is None
 
 
-def lost_for_nobody(ledger: Ledger, now: float, event: ev.WorkerLost) -> bool:
-    attempt = attempt_of(ledger, event)
-    return attempt is not None and is_over_for_all(ledger, attempt)
+def lost_for_nobody(model: CoreModel, now: float, event: ev.WorkerLost) -> bool:
+    attempt = attempt_of(model, event)
+    return attempt is not None and is_over_for_all(model, attempt)
 
 
-def says_older_is_dead(ledger: Ledger, now: float, event: ev.WorkerConnected) -> bool:
-    older = ledger.roster.workers.get(event.worker.slot)
+def says_older_is_dead(model: CoreModel, now: float, event: ev.WorkerConnected) -> bool:
+    older = model.worker_table.workers.get(event.worker.slot)
     is_newer = older is not None and older.id.incarnation < event.worker.incarnation
     return is_newer and older is not None and older.attempt is not None and not event.beside_older
 
 
 def ready_beside(is_busy: bool) -> Predicate:
-    def predicate(ledger: Ledger, now: float, event: ev.WorkerReady) -> bool:
-        older = ledger.roster.workers.get(event.worker.slot)
-        if event.worker not in ledger.roster.aside or older is None:
+    def predicate(model: CoreModel, now: float, event: ev.WorkerReady) -> bool:
+        older = model.worker_table.workers.get(event.worker.slot)
+        if event.worker not in model.worker_table.aside or older is None:
             return False
         return (older.attempt is not None) is is_busy
 
     return predicate
 
 
-def pool_runs_empty(ledger: Ledger, now: float, event: ev.SlotRetired) -> bool:
-    pools = [slots for slots in ledger.roster.slots.values() if event.slot in slots]
-    return bool(ledger.queued) and any(len(slots) == 1 for slots in pools)
+def pool_runs_empty(model: CoreModel, now: float, event: ev.SlotRetired) -> bool:
+    pools = [slots for slots in model.worker_table.slots.values() if event.slot in slots]
+    return bool(model.queued) and any(len(slots) == 1 for slots in pools)
 
 
 def holds(state: str) -> Predicate:
-    return lambda ledger, now, item: state_of(ledger, item) is state
+    return lambda model, now, item: state_of(model, item) is state
 
 
 def slot_holds(state: str) -> Predicate:
-    def predicate(ledger: Ledger, now: float, event: ev.SlotRemoved | ev.SlotRetired) -> bool:
-        worker = ledger.roster.workers.get(event.slot)
+    def predicate(model: CoreModel, now: float, event: ev.SlotRemoved | ev.SlotRetired) -> bool:
+        worker = model.worker_table.workers.get(event.slot)
         return worker is not None and worker.state is state
 
     return predicate
@@ -165,35 +166,35 @@ def slot_holds(state: str) -> Predicate:
 # --- tries -------------------------------------------------------------------------------------
 
 
-def last_resort(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    worker = worker_of(ledger, action)
+def last_resort(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    worker = worker_of(model, action)
     return worker is not None and now < worker.ejected_until < NEVER
 
 
-def same_slot_again(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    attempts = ledger.cases[action.request].attempts
+def same_slot_again(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    attempts = model.open_requests[action.request].attempts
     return any(attempt.worker.slot == action.worker.slot for attempt in attempts)
 
 
-def passes_over_a_pool(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    worker = worker_of(ledger, action)
-    for pool, slots in ledger.roster.slots.items():
+def passes_over_a_pool(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    worker = worker_of(model, action)
+    for pool, slots in model.worker_table.slots.items():
         if worker is None or pool == worker.pool:
             return False
-        if slots and not any(slot in ledger.roster.workers for slot in slots):
+        if slots and not any(slot in model.worker_table.workers for slot in slots):
             return True
     return False
 
 
 def suspect_goes(in_time: bool) -> Predicate:
-    def predicate(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-        until = ledger.cases[action.request].gives_way_until
-        is_waiting = action.request in ledger.queued
+    def predicate(model: CoreModel, now: float, action: ev.Forward) -> bool:
+        until = model.open_requests[action.request].gives_way_until
+        is_waiting = action.request in model.queued
         return is_waiting and until is not None and (now < until) is in_time
 
     return predicate
 
 
-def cut_by_deadline(ledger: Ledger, now: float, action: ev.Forward) -> bool:
-    case = ledger.cases[action.request]
-    return case.deadline < now + (case.arrived.try_timeout_s or ledger.limits.try_timeout_s)
+def cut_by_deadline(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    request = model.open_requests[action.request]
+    return request.deadline < now + (request.arrived.try_timeout_s or model.limits.try_timeout_s)

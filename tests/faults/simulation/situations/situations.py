@@ -5,7 +5,7 @@ from collections.abc import Iterable, Set
 from balancer.core import events as ev
 from balancer.core.events import Reason
 from tests.faults.simulation.checks import end_predicates as end
-from tests.faults.simulation.records.ledger import Ledger
+from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import State
 from tests.faults.simulation.situations import situation_predicates as at
 from tests.faults.simulation.situations.batch_situations import BATCHES
@@ -16,8 +16,8 @@ from tests.faults.simulation.situations.session_situations import SESSIONS
 
 SITUATIONS: dict[type, dict[str, at.Predicate]] = {
     ev.RequestArrived: {
-        "a request came while nobody was up": lambda ledger, _, __: not ledger.roster.workers,
-        "a request came during the drain": lambda ledger, _, __: ledger.is_draining,
+        "a request came while nobody was up": lambda model, _, __: not model.worker_table.workers,
+        "a request came during the drain": lambda model, _, __: model.is_draining,
         "a once name came again while its first was open": at.name_is_open,
     },
     ev.ClientGone: {
@@ -25,17 +25,17 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
         "a client went while its request waited": at.client_goes_while(is_tried=False),
     },
     ev.DrainStarted: {
-        "a drain began while requests waited": lambda ledger, _, __: bool(ledger.queued),
-        "a second drain was less patient": lambda ledger, now, event: (
-            ledger.is_draining and now + event.timeout_s < ledger.drain_ends_at
+        "a drain began while requests waited": lambda model, _, __: bool(model.queued),
+        "a second drain was less patient": lambda model, now, event: (
+            model.is_draining and now + event.timeout_s < model.drain_ends_at
         ),
     },
     ev.Reconfigured: {
-        "the order of the pools changed while requests waited": lambda ledger, _, event: (
-            bool(ledger.queued) and tuple(ledger.roster.slots) != event.pools
+        "the order of the pools changed while requests waited": lambda model, _, event: (
+            bool(model.queued) and tuple(model.worker_table.slots) != event.pools
         ),
-        "the queue became shorter than what waited": lambda ledger, _, event: (
-            event.limits.queue_limit < len(ledger.queued)
+        "the queue became shorter than what waited": lambda model, _, event: (
+            event.limits.queue_limit < len(model.queued)
         ),
     },
     ev.ReplyArrived: {
@@ -46,8 +46,8 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
         "a reply came after its client had gone": at.reply_to_nobody,
         "a reply came twice": at.doubled_reply,
         "a reply came from a worker that is gone": at.old_news,
-        "a retired worker answered": lambda ledger, _, event: (
-            at.is_answer(event) and at.state_of(ledger, event) is State.DRAINING
+        "a retired worker answered": lambda model, _, event: (
+            at.is_answer(event) and at.state_of(model, event) is State.DRAINING
         ),
         "the last that served was spared from ejection": at.spared_from_ejection,
     },
@@ -56,38 +56,39 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
         "an ejected worker died": at.holds(State.EJECTED),
         "an overdue worker died before it was killed": at.holds(State.OVERDUE),
         "a retired worker died with its request": at.holds(State.DRAINING),
-        "a successor died before it was ready": lambda ledger, _, event: (
-            event.worker in ledger.roster.aside and at.state_of(ledger, event) is State.CONNECTING
+        "a successor died before it was ready": lambda model, _, event: (
+            event.worker in model.worker_table.aside
+            and at.state_of(model, event) is State.CONNECTING
         ),
-        "a worker died while its successor was starting": lambda ledger, _, event: (
-            event.worker not in ledger.roster.aside
-            and at.worker_of(ledger, event) is not None
-            and bool(at.beside(ledger, event.worker.slot))
+        "a worker died while its successor was starting": lambda model, _, event: (
+            event.worker not in model.worker_table.aside
+            and at.worker_of(model, event) is not None
+            and bool(at.beside(model, event.worker.slot))
         ),
         "a worker died with a request that was over": at.lost_for_nobody,
-        "a request certainly never left": lambda ledger, _, event: (
-            event.undelivered and at.held_case(ledger, event) is not None
+        "a request certainly never left": lambda model, _, event: (
+            event.undelivered and at.held_request(model, event) is not None
         ),
     },
     ev.WorkerConnected: {
         "a new process said that a busy one was dead": at.says_older_is_dead,
-        "a second successor stood beside": lambda ledger, _, event: (
-            event.beside_older and bool(at.beside(ledger, event.worker.slot))
+        "a second successor stood beside": lambda model, _, event: (
+            event.beside_older and bool(at.beside(model, event.worker.slot))
         ),
     },
     ev.WorkerReady: {
         "a successor was ready while the older one was busy": at.ready_beside(is_busy=True),
         "a successor was ready while the older one was idle": at.ready_beside(is_busy=False),
         "a worker was ready twice": at.holds(State.IDLE),
-        "a worker came back to those who had waited for it": lambda ledger, _, event: (
-            any(case.grace_ends_at is not None for case in ledger.queued.values())
-            or (bool(ledger.queued) and len(ledger.roster.workers) == 1)
+        "a worker came back to those who had waited for it": lambda model, _, event: (
+            any(request.grace_ends_at is not None for request in model.queued.values())
+            or (bool(model.queued) and len(model.worker_table.workers) == 1)
         ),
     },
     ev.SlotRemoved: {
         "a busy slot was removed": at.slot_holds(State.BUSY),
-        "a slot was removed with a successor beside": lambda ledger, _, event: bool(
-            at.beside(ledger, event.slot)
+        "a slot was removed with a successor beside": lambda model, _, event: bool(
+            at.beside(model, event.slot)
         ),
     },
     ev.SlotRetired: {
@@ -101,26 +102,26 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
         "a pool with nobody up was passed over": at.passes_over_a_pool,
         "a suspect went before its time to give way was over": at.suspect_goes(in_time=True),
         "a suspect had given way for long enough": at.suspect_goes(in_time=False),
-        "a try began with less time than a whole one": at.cut_by_deadline,
+        "an attempt began with less time than a whole one": at.cut_by_deadline,
         "a request went to a fifth worker": lambda _, __, action: action.attempt == 5,
     },
     ev.Answer: {
         "an answer came after three kinds of failure": lambda _, __, action: end.causes(action) > 2,
-        "an answer came in the last moment": lambda ledger, now, action: (
-            ledger.cases[action.request].deadline <= now
+        "an answer came in the last moment": lambda model, now, action: (
+            model.open_requests[action.request].deadline <= now
         ),
     },
     ev.Refuse: {
         "exhausted for three kinds of failure": lambda _, __, action: (
             action.reason is Reason.EXHAUSTED and end.causes(action) > 2
         ),
-        "a deadline fell between a death and the next try": end.refused(
+        "a deadline fell between a death and the next attempt": end.refused(
             Reason.DEADLINE, end.waits_after_death
         ),
         "a deadline passed while a worker held the request": end.refused(
             Reason.DEADLINE, end.last_in_hand
         ),
-        "a failed try found the queue full": end.refused(Reason.QUEUE_FULL, end.was_tried),
+        "a failed attempt found the queue full": end.refused(Reason.QUEUE_FULL, end.was_tried),
         "poison was stopped while others waited": end.refused(Reason.POISONED, end.others_wait),
         "the retry budget was spent": end.refused(Reason.RETRY_BUDGET, end.was_tried),
         "nobody came back in time to a request that was tried": end.refused(
@@ -130,10 +131,10 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
             Reason.NO_WORKERS, end.grace_ran_out
         ),
         "a once request ended because it may have run": end.refused(
-            Reason.EXHAUSTED, lambda _, __, case: case.is_final
+            Reason.EXHAUSTED, lambda _, __, request: request.is_final
         ),
         "a drain ran out on a request that waited": end.refused(
-            Reason.DRAINING, lambda ledger, _, case: case.arrived.request in ledger.queued
+            Reason.DRAINING, lambda model, _, request: request.arrived.request in model.queued
         ),
         "a drain ran out on a request that was tried": end.refused(
             Reason.DRAINING, end.last_in_hand
@@ -143,8 +144,8 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
     },
     ev.Kill: {
         "a worker that never got ready was killed": lambda _, __, action: not action.requests,
-        "a worker was killed whose request was over": lambda ledger, _, action: any(
-            request not in ledger.cases for request in action.requests
+        "a worker was killed whose request was over": lambda model, _, action: any(
+            request_id not in model.open_requests for request_id in action.requests
         ),
         "a retired worker was killed": at.holds(State.DRAINING),
     },
@@ -169,9 +170,9 @@ def names() -> Iterable[str]:
 class Observer:
     """Notes which situations one world has reached."""
 
-    def __init__(self, ledger: Ledger, ignored: Set[str]) -> None:
+    def __init__(self, model: CoreModel, ignored: Set[str]) -> None:
         self.reached: set[str] = set()
-        self._ledger = ledger
+        self._model = model
         self._left = {
             kind: [pair for pair in pairs if pair[0] not in ignored]
             for kind, pairs in _BY_KIND.items()
@@ -182,7 +183,7 @@ class Observer:
         left = self._left.get(type(item))
         if not left:
             return
-        reached = [name for name, predicate in left if predicate(self._ledger, now, item)]
+        reached = [name for name, predicate in left if predicate(self._model, now, item)]
         if reached:
             self.reached.update(reached)
             self._left[type(item)] = [pair for pair in left if pair[0] not in reached]

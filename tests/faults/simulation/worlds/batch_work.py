@@ -29,7 +29,7 @@ class BatchWork:
         self._process = process
         self._task = task
         self._world = world
-        self._lane = world.lane(task.worker.slot)
+        self._track = world.track(task.worker.slot)
         self._left = deque(task.forwards)
         self._begun_at = world.now
         self._replies: list[WorkerReply] = []
@@ -58,7 +58,7 @@ class BatchWork:
         if behaviour is Behaviour.HANGS:
             return
         if behaviour in _DEADLY and (behaviour is not Behaviour.DIES_AFTER or self._left):
-            self._world.later(self._lane.steps_s(0, 2), self._process.die)
+            self._world.later(self._track.steps_s(0, 2), self._process.die)
             return
         self._note(one, behaviour)
         self._world.later(self._takes_s(one, behaviour), self._do_next)
@@ -79,7 +79,7 @@ class BatchWork:
         if Behaviour.HANGS in behaviours:
             return
         if Behaviour.DIES_BEFORE in behaviours or Behaviour.DIES_DURING in behaviours:
-            self._world.later(self._lane.steps_s(0, 2), self._process.die)
+            self._world.later(self._track.steps_s(0, 2), self._process.die)
         else:
             self._world.later(takes_s, self._reply)
 
@@ -88,7 +88,7 @@ class BatchWork:
     def _takes_s(self, one: Forward, behaviour: Behaviour) -> float:
         """Most are done at once: only so are there whole batches that are done in time."""
         is_usual = behaviour not in (Behaviour.NEAR_TIMEOUT, Behaviour.LATE)
-        if is_usual and (self._world.is_quiet or not self._lane.chance(0.3)):
+        if is_usual and (self._world.is_quiet or not self._track.chance(0.3)):
             return 0.0
         return self._process.takes_s(one, behaviour)
 
@@ -99,7 +99,7 @@ class BatchWork:
     def _note(self, one: Forward, behaviour: Behaviour) -> None:
         """The reply to this request, if it comes to that."""
         outcome, status = self._process.outcome_of(behaviour)
-        if outcome is Outcome.GARBLED and self._lane.chance(0.5):
+        if outcome is Outcome.GARBLED and self._track.chance(0.5):
             self._is_garbled = True
         self._dies_after = self._dies_after or behaviour is Behaviour.DIES_AFTER
         value = value_of(one.request, self._process.worker)
@@ -125,6 +125,6 @@ class BatchWork:
                 BatchReplied(worker, (*replies, replies[-1])),
                 ReplyArrived(worker, replies[0]),
             )
-            return self._lane.choice(odd)
-        took_s = self._lane.choice((None, self._world.now - self._begun_at, 0.0))
+            return self._track.choice(odd)
+        took_s = self._track.choice((None, self._world.now - self._begun_at, 0.0))
         return BatchReplied(worker, replies, took_s)

@@ -29,10 +29,10 @@ def plan_cancellations(world: World, scenario: Scenario, clients: Clients) -> No
     def cancel(age: int) -> None:
         world.mail.append(RequestCancelled(RequestId(max(1, clients.sent - age))))
 
-    lane = world.lane("cancelling")
-    for _ in lane.repeat(1, _CANCELS_MAX):
-        delay_s = lane.duration_s(0.0, scenario.period_s + 2.0)
-        world.later(delay_s, partial(cancel, lane.below(_RECENT)))
+    track = world.track("cancelling")
+    for _ in track.repeat(1, _CANCELS_MAX):
+        delay_s = track.duration_s(0.0, scenario.period_s + 2.0)
+        world.later(delay_s, partial(cancel, track.below(_RECENT)))
 
 
 class CancellingSimulation(Simulation):
@@ -43,8 +43,8 @@ class CancellingSimulation(Simulation):
         plan_cancellations(self._world, self._scenario, self._clients)
 
     def _step(self, event: Event | None) -> None:
-        ledger = self._checkers._ledger
-        is_cancelled = isinstance(event, RequestCancelled) and event.request in ledger.cases
+        model = self._checkers._model
+        is_cancelled = isinstance(event, RequestCancelled) and event.request in model.open_requests
         super()._step(event)
         if is_cancelled:
-            check_stopped(ledger, event)
+            check_stopped(model, event)

@@ -42,41 +42,41 @@ class Clients:
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world = world
         self._scenario = scenario
-        self._lane = world.lane("clients")
+        self._track = world.track("clients")
         self._names = [ClientId(b"client-%d" % n) for n in range(scenario.clients)]
         self.sent = 0
         self.probes: list[Probe] = []
 
     def start(self) -> None:
-        world, lane, period_s = self._world, self._lane, self._scenario.period_s
+        world, track, period_s = self._world, self._track, self._scenario.period_s
         world.faults[Fault.KEPT] += self._scenario.limits.keeps_slow_workers
-        for _ in lane.repeat(1, _BURSTS_MAX):
-            delay_s = lane.duration_s(0.0, period_s)
-            client, size = lane.choice(self._names), lane.choice(self._scenario.bursts)
+        for _ in track.repeat(1, _BURSTS_MAX):
+            delay_s = track.duration_s(0.0, period_s)
+            client, size = track.choice(self._names), track.choice(self._scenario.bursts)
             self._world.faults[Fault.LARGE_BURST] += size > 8
-            letters = [self._letter() for _ in lane.repeat(1, size)]
+            letters = [self._letter() for _ in track.repeat(1, size)]
             world.later(delay_s, partial(self._send, client, letters))
             if self._is_drawn(Fault.RESENT, 0.3):
                 # Tired of waiting, or on a new connection.
-                another = client if lane.chance(0.5) else lane.choice(self._names)
-                delay_s += lane.duration_s(0.0, 3.0)
+                another = client if track.chance(0.5) else track.choice(self._names)
+                delay_s += track.duration_s(0.0, 3.0)
                 world.later(delay_s, partial(self._send, another, letters))
         if Fault.OVERLOAD in self._scenario.faults:
             self._world.faults[Fault.OVERLOAD] += 1
-            self._send_steadily(_OVERLOAD_REQUESTS, timeout_s=lane.choice((1.0, 2.0, 4.0)))
-        if Fault.SPOILT in self._scenario.faults:
+            self._send_steadily(_OVERLOAD_REQUESTS, timeout_s=track.choice((1.0, 2.0, 4.0)))
+        if Fault.FAILING in self._scenario.faults:
             self._send_steadily(_PROOF_REQUESTS, timeout_s=None)
         if Fault.CLIENT_GONE in self._scenario.faults:
-            for _ in lane.repeat(0, 5):
-                client = lane.choice(self._names)
-                world.later(lane.duration_s(0.0, period_s), partial(self._leave, client))
+            for _ in track.repeat(0, 5):
+                client = track.choice(self._names)
+                world.later(track.duration_s(0.0, period_s), partial(self._leave, client))
 
     def _send_steadily(self, count: int, timeout_s: float | None) -> None:
         """Send ordinary requests at equal intervals, as long as faults begin."""
         route = ROUTES[0] if self._scenario.settings else None
         letter = partial(RequestArrived, timeout_s=timeout_s, route=route)
-        for number in self._lane.repeat(count // 2, count):
-            send = partial(self._send, self._lane.choice(self._names), [letter])
+        for number in self._track.repeat(count // 2, count):
+            send = partial(self._send, self._track.choice(self._names), [letter])
             self._world.later(self._scenario.period_s * number / count, send)
 
     def probe(self, gap_s: float) -> None:
@@ -113,33 +113,33 @@ class Clients:
         return is_exclusive
 
     def _letter(self) -> Letter:
-        lane = self._lane
+        track = self._track
         if self._is_drawn(Fault.UNREADABLE, 0.05):
             return partial(RequestUnreadable, error="nonsense")
         timeout_s = try_timeout_s = None
         if self._is_drawn(Fault.OWN_TIMEOUT, 0.3):
-            timeout_s = lane.duration_s(0.0, 15.0)
-            if lane.chance(0.5):
-                try_timeout_s = lane.duration_s(0.0, 2.0)
+            timeout_s = track.duration_s(0.0, 15.0)
+            if track.chance(0.5):
+                try_timeout_s = track.duration_s(0.0, 2.0)
         return partial(
             RequestArrived,
             size_bytes=self._size_bytes(),
             timeout_s=timeout_s,
             try_timeout_s=try_timeout_s,
             once=self._is_drawn(Fault.ONCE, 0.3),
-            id=b"name-%d" % lane.below(9) if self._is_drawn(Fault.NAMED, 0.7) else None,
-            priority=lane.choice((1, 0, 2)) if self._is_drawn(Fault.PRIORITY, 0.5) else 1,
-            route=lane.choice((*ROUTES, None)) if self._scenario.settings else None,
-            key=lane.choice(KEYS) if self._is_drawn(Fault.KEY, 0.5) else None,
+            id=b"name-%d" % track.below(9) if self._is_drawn(Fault.NAMED, 0.7) else None,
+            priority=track.choice((1, 0, 2)) if self._is_drawn(Fault.PRIORITY, 0.5) else 1,
+            route=track.choice((*ROUTES, None)) if self._scenario.settings else None,
+            key=track.choice(KEYS) if self._is_drawn(Fault.KEY, 0.5) else None,
         )
 
     def _size_bytes(self) -> int:
         if self._is_drawn(Fault.TOO_LARGE, 0.05):
             return self._scenario.limits.max_body_bytes + 1
-        return self._lane.choice((0, 1, 50, 100))
+        return self._track.choice((0, 1, 50, 100))
 
     def _is_drawn(self, fault: Fault, probability: float) -> bool:
-        if fault not in self._scenario.faults or not self._lane.chance(probability):
+        if fault not in self._scenario.faults or not self._track.chance(probability):
             return False
         self._world.faults[fault] += 1
         return True

@@ -54,12 +54,14 @@ class FaultInjector:
             Fault.RECONFIGURED: self._reconfigure,
             Fault.STALE_EVENT: self._repeat_old_news,
         }
-        lane = self._world.lane("troubles")
+        track = self._world.track("troubles")
         for fault, happening in kinds.items():
             if fault in self._scenario.faults:
-                for _ in lane.repeat(0, 6):
-                    at_s = lane.duration_s(0.0, self._scenario.period_s)
-                    self._world.later(at_s, partial(self._happen, fault, happening, lane.below(60)))
+                for _ in track.repeat(0, 6):
+                    at_s = track.duration_s(0.0, self._scenario.period_s)
+                    self._world.later(
+                        at_s, partial(self._happen, fault, happening, track.below(60))
+                    )
 
     def _happen(self, fault: Fault, happening: Callable[[int], bool], pick: int) -> None:
         self._world.faults[fault] += happening(pick)
@@ -79,7 +81,7 @@ class FaultInjector:
     def _crash_loop(self, pick: int) -> bool:
         process = self._victim(pick)
         if process is not None:
-            times = self._world.lane(process.worker.slot).between(1, 6)
+            times = self._world.track(process.worker.slot).between(1, 6)
             self._launcher.begin_crash_loop(process.worker.slot, times)
         return process is not None
 
@@ -87,9 +89,9 @@ class FaultInjector:
         process = self._victim(pick)
         if process is None:
             return False
-        lane = self._world.lane(process.worker.slot)
-        process.freeze(lane.choice((0.5, 1.0, 2.0, 4.0)))
-        if lane.chance(0.5):
+        track = self._world.track(process.worker.slot)
+        process.freeze(track.choice((0.5, 1.0, 2.0, 4.0)))
+        if track.chance(0.5):
             missed = partial(self._miss_heartbeats, process, process.worker)
             self._world.later(_HEARTBEAT_TIMEOUT_S, missed)
         return True
@@ -103,13 +105,13 @@ class FaultInjector:
             return
         process.is_cut_off = True
         self._launcher.report_loss(worker, "heartbeat")
-        self._world.later(self._world.lane(worker.slot).steps_s(0, 4), process.die)
+        self._world.later(self._world.track(worker.slot).steps_s(0, 4), process.die)
 
     def _lose_link(self, pick: int) -> bool:
         process = self._victim(pick)
         if process is None or not process.is_ready or process.is_cut_off:
             return False
-        self._relink(process, is_told=not self._world.lane(process.worker.slot).chance(0.3))
+        self._relink(process, is_told=not self._world.track(process.worker.slot).chance(0.3))
         return True
 
     def _relink(self, process: Process, *, is_told: bool) -> None:
@@ -120,7 +122,7 @@ class FaultInjector:
         process.relink(launcher.next_incarnation(old.slot))
         launcher.processes[process.worker] = process
         redial = partial(self._redial, process, process.worker)
-        self._world.later(self._world.lane(old.slot).steps_s(0, 3), redial)
+        self._world.later(self._world.track(old.slot).steps_s(0, 3), redial)
 
     def _redial(self, process: Process, worker: WorkerId) -> None:
         launcher = self._launcher
@@ -155,9 +157,9 @@ class FaultInjector:
         return True
 
     def _reconfigure(self, pick: int) -> bool:
-        scenario, lane = self._scenario, self._world.lane("configuration")
-        limits = draw_limits(lane, is_lasting=scenario.is_lasting)
-        limits = draw_hedging(lane, limits)
+        scenario, track = self._scenario, self._world.track("configuration")
+        limits = draw_limits(track, is_lasting=scenario.is_lasting)
+        limits = draw_hedging(track, limits)
         if Fault.KEPT in scenario.faults and limits.overtime:
             limits = keeping_slow_workers(limits)
         # Seconds that are forgotten do not come back: a window is not compared with another.
@@ -208,10 +210,10 @@ class Links:
 
     def forward(self, task: Task) -> None:
         process = self._launcher.processes[process_of(task.worker)]
-        lane = self._world.lane(task.worker.slot)
+        track = self._world.track(task.worker.slot)
         self._awaited[task.worker] = task
         if process.hears(task.worker):
-            self._world.later(lane.steps_s(0, 1), partial(process.deliver, task))
+            self._world.later(track.steps_s(0, 1), partial(process.deliver, task))
         elif self._launcher.is_drawn(Fault.LOST_TASK, task.worker.slot, 0.5):
             pass  # the link has not noticed yet: the bytes are gone, the notice will come
         else:

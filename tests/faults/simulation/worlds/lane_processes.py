@@ -78,7 +78,7 @@ class LaneProcess(Process):
         self._is_leaving = True
         if self.hears(self.worker):
             self._world.mail.append(WorkerClosing(self.worker))
-        self._world.later(self._lane.steps_s(0, 2), self._end_if_done)
+        self._world.later(self._track.steps_s(0, 2), self._end_if_done)
 
     def relink(self, worker: WorkerId) -> None:
         super().relink(worker)
@@ -89,7 +89,7 @@ class LaneProcess(Process):
     def freeze(self, duration_s: float, lane: int = 0) -> None:
         """Block the loop. The link notices that after a while, if it lasts."""
         self._thaws_at = max(self._thaws_at, self._world.now + duration_s)
-        after_s = self._lane.choice((0.25, 0.5, 2.0))
+        after_s = self._track.choice((0.25, 0.5, 2.0))
         self._world.later(after_s, partial(self._report, WorkerBlocked(self.worker, lane, after_s)))
 
     def _report(self, event: WorkerBlocked) -> None:
@@ -115,7 +115,7 @@ class LaneProcess(Process):
             super()._begin(task, behaviour)
             return
         is_endless = behaviour is Behaviour.HANGS and not self._is_static
-        duration_s = _FOR_EVER_S if is_endless else self._lane.duration_s(0.25, 3.0)
+        duration_s = _FOR_EVER_S if is_endless else self._track.duration_s(0.25, 3.0)
         self.freeze(duration_s, 0 if self._has_threads else task.worker.lane)
         self._reply(task, behaviour)
 
@@ -138,7 +138,7 @@ class LaneLinks(Links):
         process = self._launcher.processes[process_of(order.worker)]
         task = self._awaited.get(order.worker)
         if task is not None:
-            delay_s = self._world.lane(order.worker.slot).steps_s(1, 2)
+            delay_s = self._world.track(order.worker.slot).steps_s(1, 2)
             self._world.later(delay_s, partial(process.cancel, task))
 
     def _report_undelivered(self, worker: WorkerId) -> None:

@@ -17,7 +17,7 @@ from balancer.core.events import (
 )
 from tests.faults.simulation.checks.lane_checks import LaneCheckers, check_core_at_rest
 from tests.faults.simulation.simulator import Result
-from tests.faults.simulation.tape import Lane, Tape
+from tests.faults.simulation.tape import Tape, Track
 from tests.faults.simulation.worlds.cancelling import plan_cancellations
 from tests.faults.simulation.worlds.lane_processes import LaneFault, LaneLinks, LaneProcess
 from tests.faults.simulation.worlds.processes import Process
@@ -48,7 +48,7 @@ class Concurrency:
     task_timeout_s: float | None = None
 
 
-def draw_concurrency(dice: Lane, pools: tuple[str, ...]) -> Concurrency:
+def draw_concurrency(dice: Track, pools: tuple[str, ...]) -> Concurrency:
     return Concurrency(
         lanes={pool: dice.choice((2, 3, 8) if pool == pools[0] else (1, 2, 8)) for pool in pools},
         pools_with_threads=frozenset(pool for pool in pools if dice.chance(0.4)),
@@ -64,9 +64,9 @@ def draw_concurrency(dice: Lane, pools: tuple[str, ...]) -> Concurrency:
 
 def draw_lane_scenario(tape: Tape) -> Scenario:
     """Requests must meet in a process, so there are always bursts, and more often poison."""
-    scenario = with_later_faults(draw(tape.lane("scenario")), tape)
+    scenario = with_later_faults(draw(tape.track("scenario")), tape)
     faults = scenario.faults
-    if tape.lane("concurrency").chance(0.4) and not scenario.is_lasting:
+    if tape.track("concurrency").chance(0.4) and not scenario.is_lasting:
         faults |= {Fault.POISON}
     return replace(scenario, faults=faults, bursts=(*scenario.bursts, 4, 8))
 
@@ -82,7 +82,7 @@ class LaneSimulation(StreamingSimulation):
         concurrency: Concurrency | None = None,
     ) -> None:
         super().__init__(tape, core, scenario or draw_lane_scenario(tape))
-        self._dice = self._world.lane("lanes")
+        self._dice = self._world.track("lanes")
         self._concurrency = concurrency or draw_concurrency(self._dice, self._scenario.pools)
         self._checkers = LaneCheckers(self._scenario, self._world.executions)
         self._links = LaneLinks(self._world, self._launcher)
@@ -129,7 +129,7 @@ class LaneSimulation(StreamingSimulation):
                 if isinstance(action, Cancel):
                     self._links.cancel(action)
             is_chunk = isinstance(told, ChunkArrived) and told.reply.status == CHUNK_STATUS
-            if is_chunk and self._checkers.books.is_cancelled(told.worker):
+            if is_chunk and self._checkers.lane_model.is_cancelled(told.worker):
                 self._end(told.worker)  # the chunk has crossed the order
 
     def _completed(self, event: Event | None) -> Event | None:
@@ -148,4 +148,4 @@ class LaneSimulation(StreamingSimulation):
 
     def _check_at_rest(self) -> None:
         super()._check_at_rest()
-        check_core_at_rest(self._checkers.books, self._dispatcher, self._scenario)
+        check_core_at_rest(self._checkers.lane_model, self._dispatcher, self._scenario)

@@ -75,10 +75,10 @@ class Launcher:
         self.tell(Reconfigured(limits, order, self._scenario.settings))
 
     def kill(self, order: Kill) -> None:
-        lane = self._world.lane(order.worker.slot)
-        delay_s = lane.steps_s(0, 1)
+        track = self._world.track(order.worker.slot)
+        delay_s = track.steps_s(0, 1)
         if self.is_drawn(Fault.SLOW_KILL, order.worker.slot, 0.5):
-            delay_s = lane.duration_s(0.5, 2.0)
+            delay_s = track.duration_s(0.5, 2.0)
         self._world.faults["killed"] += 1
         process = self.processes[order.worker]
         self._world.later(delay_s, process.die)
@@ -93,7 +93,7 @@ class Launcher:
         world = self._world
         if world.is_quiet or fault not in self._scenario.faults:
             return False
-        is_drawn = world.lane(slot).chance(probability)
+        is_drawn = world.track(slot).chance(probability)
         world.faults[fault] += is_drawn
         return is_drawn
 
@@ -117,24 +117,24 @@ class Launcher:
             self._on_death,
         )
         self.processes[process.worker] = process
-        lane = self._world.lane(slot)
+        track = self._world.track(slot)
         older = self._older.get(slot)
-        is_beside = older is not None and (older.is_alive or lane.chance(0.3))
+        is_beside = older is not None and (older.is_alive or track.chance(0.3))
         host = f"host {int(slot[1:]) % 2}" if Fault.LOST_HOST in self._scenario.faults else ""
         self.tell(WorkerConnected(process.worker, is_beside, host))
         if self._bad_starts.get(slot):
             self._bad_starts[slot] -= 1
-            self._world.later(lane.steps_s(0, 2), process.die)
+            self._world.later(track.steps_s(0, 2), process.die)
         if not self.is_drawn(Fault.STUCK_START, slot, 0.2):
             ready = partial(self.report_ready, process, process.worker)
-            self._world.later(lane.steps_s(0, 2), ready)
+            self._world.later(track.steps_s(0, 2), ready)
 
     def replace(self, order: Replace | WorkerFailing) -> None:
         """Start another process beside one that is spoilt or busy for long, as soon as may be."""
         process = self.processes[order.worker]
         self._world.faults["replaced"] += 1
         self._world.later(
-            self._world.lane(order.worker.slot).steps_s(0, 1), partial(self._free, process)
+            self._world.track(order.worker.slot).steps_s(0, 1), partial(self._free, process)
         )
 
     def _free(self, process: Process) -> None:
@@ -153,7 +153,7 @@ class Launcher:
         process = self.processes[worker]
         if self._older.get(worker.slot) is process:
             del self._older[worker.slot]
-        self._world.later(self._world.lane(worker.slot).steps_s(0, 1), process.leave)
+        self._world.later(self._world.track(worker.slot).steps_s(0, 1), process.leave)
 
     def next_incarnation(self, slot: str) -> WorkerId:
         self._incarnations[slot] = self._incarnations.get(slot, 0) + 1
@@ -166,23 +166,23 @@ class Launcher:
         event = WorkerReady(worker, process.batching)
         self.tell(event)
         if self.is_drawn(Fault.READY_TWICE, worker.slot, 0.3):
-            delay_s = self._world.lane(worker.slot).steps_s(0, 3)
+            delay_s = self._world.track(worker.slot).steps_s(0, 3)
             self._world.later(delay_s, partial(self.tell, event))
 
     def _on_death(self, process: Process) -> None:
         slot = process.worker.slot
-        lane = self._world.lane(slot)
+        track = self._world.track(slot)
         is_noticed = self._tell_of_death(process)
-        if self._older.get(slot) is process and not lane.chance(0.3):
+        if self._older.get(slot) is process and not track.chance(0.3):
             del self._older[slot]
         if self.current.get(slot) is not process:
             return
         self.current[slot] = None
-        if self.is_drawn(Fault.NO_RESTART, slot, 0.2) or (not is_noticed and lane.chance(0.5)):
+        if self.is_drawn(Fault.NO_RESTART, slot, 0.2) or (not is_noticed and track.chance(0.5)):
             return
-        delay_s = lane.steps_s(1, 2)
+        delay_s = track.steps_s(1, 2)
         if self.is_drawn(Fault.SLOW_RESTART, slot, 0.5):
-            delay_s = lane.duration_s(0.5, 3.0)
+            delay_s = track.duration_s(0.5, 3.0)
         self._world.later(delay_s, partial(self._start, slot))
 
     def _tell_of_death(self, process: Process) -> bool:
@@ -190,9 +190,9 @@ class Launcher:
         slot = process.worker.slot
         if self.is_drawn(Fault.NO_NOTICE, slot, 0.3):
             return False
-        delay_s = self._world.lane(slot).steps_s(0, 1)
+        delay_s = self._world.track(slot).steps_s(0, 1)
         if self.is_drawn(Fault.LATE_NOTICE, slot, 0.5):
-            delay_s = self._world.lane(slot).duration_s(0.0, 2.0)
+            delay_s = self._world.track(slot).duration_s(0.0, 2.0)
         self._world.later(delay_s, partial(self.report_loss, process.worker, "died"))
         return True
 
@@ -214,19 +214,19 @@ class Launcher:
     def add_slot(self, slot: str, pool: str) -> None:
         if slot in self.current:
             return
-        lane = self._world.lane(slot)
+        track = self._world.track(slot)
         self.pool_of[slot] = pool
         self.current[slot] = None
         if slot not in self._fixed_behaviours:
             is_quiet = self._world.is_quiet
             self._fixed_behaviours[slot] = (
-                None if is_quiet else draw_fixed_behaviour(self._scenario, lane, pool)
+                None if is_quiet else draw_fixed_behaviour(self._scenario, track, pool)
             )
             self._static[slot] = self._may_be_static(pool) and self.is_drawn(
                 Fault.STATIC, slot, 0.5
             )
             is_static = self._static[slot]
-            self._batching[slot] = draw_batching(self._scenario, lane, pool, is_static=is_static)
+            self._batching[slot] = draw_batching(self._scenario, track, pool, is_static=is_static)
         self.tell(SlotAdded(slot, pool, is_ours=not self._static[slot]))
         self._world.later(self._start_delay_s(slot), partial(self._start, slot))
 
@@ -234,32 +234,32 @@ class Launcher:
         return True
 
     def _start_delay_s(self, slot: str) -> float:
-        return self._world.lane(slot).steps_s(0, 2)
+        return self._world.track(slot).steps_s(0, 2)
 
     def retire_slot(self, slot: str) -> None:
         """Its process is stopped when it is released; the slot may be added again."""
-        world, lane = self._world, self._world.lane(slot)
+        world, track = self._world, self._world.track(slot)
         self.current.pop(slot)
         self._older.pop(slot, None)
         self.tell(SlotRetired(slot))
-        if lane.chance(0.5):
-            delay_s = lane.steps_s(0, 4)
+        if track.chance(0.5):
+            delay_s = track.steps_s(0, 4)
             world.later(delay_s, partial(self.add_slot, slot, self.pool_of[slot]))
 
     def remove_slot(self, slot: str) -> None:
         """Its process finishes what it has in hand, or dies; the slot may be added again."""
-        world, lane = self._world, self._world.lane(slot)
+        world, track = self._world, self._world.track(slot)
         process = self.current.pop(slot)
         older = self._older.pop(slot, None)
         if older is not None:
             older.die()
         self.tell(SlotRemoved(slot))
-        if process is not None and lane.chance(0.3):
-            world.later(lane.steps_s(0, 2), process.die)
+        if process is not None and track.chance(0.3):
+            world.later(track.steps_s(0, 2), process.die)
         elif process is not None:
             process.leave()
-        if lane.chance(0.5):
-            delay_s = lane.steps_s(0, 4)
+        if track.chance(0.5):
+            delay_s = track.steps_s(0, 4)
             world.later(delay_s, partial(self.add_slot, slot, self.pool_of[slot]))
 
     # --- when no new faults begin -------------------------------------------------------------
@@ -276,25 +276,25 @@ class Launcher:
                 self.add_slot(f"{pool}9", pool)
             for rank, slot in enumerate(slots):
                 is_bad = self._scenario.is_lasting and rank > 0
-                self._settle(slot, is_bad=is_bad and self._world.lane(slot).chance(0.6))
+                self._settle(slot, is_bad=is_bad and self._world.track(slot).chance(0.6))
 
     def _has_slots(self, pool: str) -> bool:
         return any(self.pool_of[slot] == pool for slot in self.current)
 
     def _settle(self, slot: str, *, is_bad: bool) -> None:
-        lane, process = self._world.lane(slot), self.current[slot]
-        self._fixed_behaviours[slot] = lane.choice(LASTING) if is_bad else None
+        track, process = self._world.track(slot), self.current[slot]
+        self._fixed_behaviours[slot] = track.choice(LASTING) if is_bad else None
         if process is not None:
             process.fixed_behaviour = self._fixed_behaviours[slot]
             # A worker of somebody else's is never killed: only he could free it.
             if self._static[slot] and (process.is_busy or not process.is_ready):
                 process.die()
-        if is_bad and lane.chance(0.3):
+        if is_bad and track.chance(0.3):
             self._world.faults[_GOES_DOWN] += 1
             self._failed.add(slot)
-            if lane.chance(0.5) and process is not None:
+            if track.chance(0.5) and process is not None:
                 process.die()
-        elif is_bad and lane.chance(0.3):
+        elif is_bad and track.chance(0.3):
             self._world.faults[Fault.CRASH_LOOP] += 1
             self.begin_crash_loop(slot, _CRASH_LOOP_MAX)
-        self._world.later(lane.steps_s(1, 3), partial(self._start, slot))
+        self._world.later(track.steps_s(1, 3), partial(self._start, slot))

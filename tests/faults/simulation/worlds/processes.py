@@ -16,11 +16,11 @@ from balancer.core.events import (
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.worlds.batch_work import BatchWork
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault, Scenario
-from tests.faults.simulation.worlds.tasks import Reply, Task, tries_of, value_of
+from tests.faults.simulation.worlds.tasks import Reply, Task, forwards_of, value_of
 from tests.faults.simulation.worlds.world import World
 
 _NO_ANSWER = {Behaviour.EMPTY, Behaviour.NOTHING, Behaviour.GARBLED, Behaviour.EXPIRED}
-_MOST_TRIES = 4
+_MOST_TIMEOUTS = 4
 _OVERLOAD_JOB_S = 0.25
 _EXECUTES_NOTHING = {Behaviour.DIES_BEFORE, Behaviour.EMPTY, Behaviour.EXPIRED}
 
@@ -52,13 +52,11 @@ class Process:
         """Its link is gone and not made anew: nobody hears it."""
         self._world = world
         self._scenario = scenario
-        self._lane = world.lane(worker.slot)
+        self._track = world.track(worker.slot)
         self._is_static = is_static
         # In some slots the replacement fails, too.
-        last_spoilt = {"1": 1, "4": 2}.get(worker.slot[-1], 0)
-        self._has_asked_for_replacement = (
-            Fault.SPOILT in scenario.faults and worker.incarnation <= last_spoilt
-        )
+        last_failing = {"1": 1, "4": 2}.get(worker.slot[-1], 0)
+        self._is_failing = Fault.FAILING in scenario.faults and worker.incarnation <= last_failing
         self._on_death = on_death
         self._task: Task | None = None
         self._thaws_at = world.now
@@ -85,8 +83,8 @@ class Process:
             return
         if not self.hears(task.worker):
             # The link has gone with the bytes; or they were read before, and run for nobody.
-            for one in tries_of(task):
-                if self._lane.chance(0.5):
+            for one in forwards_of(task):
+                if self._track.chance(0.5):
                     self._world.note_execution(one.request, self.pool)
             return
         self._accept(task)
@@ -159,22 +157,22 @@ class Process:
         return behaviour
 
     def _behaviour(self, request: RequestId) -> Behaviour:
-        scenario, lane = self._scenario, self._lane
+        scenario, track = self._scenario, self._track
         rank = scenario.pools.index(self.pool)
         if scenario.is_sorted and request % len(scenario.pools) != rank:
             return Behaviour.EMPTY
         if Fault.POISON in scenario.faults and request % 7 == 0:
             self._world.faults[Fault.POISON] += 1
             return Behaviour.HANGS if request % 2 and not self._is_static else Behaviour.DIES_DURING
-        if self._has_asked_for_replacement:
-            self._world.faults[Fault.SPOILT] += 1
+        if self._is_failing:
+            self._world.faults[Fault.FAILING] += 1
             return Behaviour.ERROR
         if self.fixed_behaviour is not None:
             return self.fixed_behaviour
         is_good = self._world.is_quiet or not scenario.behaviours
-        if is_good or not lane.chance(1 - scenario.quick_share):
+        if is_good or not track.chance(1 - scenario.quick_share):
             return Behaviour.QUICK
-        return lane.choice(scenario.behaviours)
+        return track.choice(scenario.behaviours)
 
     def _begin(self, task: Forward, behaviour: Behaviour) -> None:
         takes_s = self.takes_s(task, behaviour)
@@ -188,24 +186,24 @@ class Process:
 
     def takes_s(self, task: Forward, behaviour: Behaviour) -> float:
         """How long it is busy with the request, if it ever comes to an end with it."""
-        world, lane = self._world, self._lane
-        soon_s, expires_in_s = lane.steps_s(0, 2), task.expires_at - world.now
+        world, track = self._world, self._track
+        soon_s, expires_in_s = track.steps_s(0, 2), task.expires_at - world.now
         if Fault.OVERLOAD in self._scenario.faults and not world.is_quiet:
             soon_s += _OVERLOAD_JOB_S
         # What takes long is given more time from then on, which is not to grow without end.
-        expires_in_s = min(expires_in_s, _MOST_TRIES * self._scenario.limits.try_timeout_s)
+        expires_in_s = min(expires_in_s, _MOST_TIMEOUTS * self._scenario.limits.try_timeout_s)
         match behaviour:
             case Behaviour.NEAR_TIMEOUT:
-                return max(0.0, expires_in_s + lane.choice((0, -1, 1)) * lane.steps_s(1, 1))
+                return max(0.0, expires_in_s + track.choice((0, -1, 1)) * track.steps_s(1, 1))
             case Behaviour.SLOW:
-                return self._scenario.limits.try_timeout_s + lane.duration_s(0.25, 4.0)
+                return self._scenario.limits.try_timeout_s + track.duration_s(0.25, 4.0)
             case Behaviour.LATE:
-                return expires_in_s + lane.duration_s(0.0, 1.5)
+                return expires_in_s + track.duration_s(0.0, 1.5)
             case Behaviour.EMPTY if world.is_quiet:
                 return 0.0  # who declines decides at once: the time is for those who do not
             case Behaviour.EMPTY | Behaviour.GARBLED | Behaviour.EXPIRED:
-                if not world.is_quiet and lane.chance(0.2):  # even these may come late
-                    return expires_in_s + lane.duration_s(0.0, 0.5)
+                if not world.is_quiet and track.chance(0.2):  # even these may come late
+                    return expires_in_s + track.duration_s(0.0, 0.5)
         return soon_s
 
     def outcome_of(self, behaviour: Behaviour) -> tuple[Outcome, int]:
@@ -224,7 +222,7 @@ class Process:
         took_s = None
         if task.wants_time:
             # Not every worker knows the question, or tells the truth.
-            took_s = self._lane.choice((None, 0.0, max(0.0, self.takes_s(task, behaviour))))
+            took_s = self._track.choice((None, 0.0, max(0.0, self.takes_s(task, behaviour))))
         event = ReplyArrived(self.worker, reply, took_s)
         if behaviour is Behaviour.DIES_AFTER:
             self.reply_and_die(task, event)
@@ -252,14 +250,14 @@ class Process:
         self._world.mail.append(event)
         if self.is_drawn(Fault.DOUBLED_REPLY, 0.3):
             again = partial(self._repeat, event)
-            self._world.later(self._lane.steps_s(0, 2), again)
+            self._world.later(self._track.steps_s(0, 2), again)
 
     def _repeat(self, event: Reply) -> None:
         if self.hears(event.worker):
             self._world.mail.append(event)
 
     def is_drawn(self, fault: Fault, probability: float) -> bool:
-        if fault not in self._scenario.faults or not self._lane.chance(probability):
+        if fault not in self._scenario.faults or not self._track.chance(probability):
             return False
         self._world.faults[fault] += 1
         return True

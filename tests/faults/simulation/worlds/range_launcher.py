@@ -41,7 +41,7 @@ class RangeLauncher(Launcher):
         self.ranges = dict(scenario.ranges)
         self.spares: dict[str, bool] = {}
         """For each spare slot, whether its last process has ended."""
-        self._dice = world.lane("scaling")
+        self._dice = world.track("scaling")
         self._limits = scenario.limits
         self._order = scenario.pools
         self._orders_arrive_at = world.now
@@ -54,7 +54,7 @@ class RangeLauncher(Launcher):
         """Tell of all slots, and then which of them are spare."""
         for slot, pool in self._scenario.slots:
             bounds = self.ranges.get(pool)
-            if bounds is None or len(self._members(pool)) < max(bounds.least, 1):
+            if bounds is None or len(self._active_slots(pool)) < max(bounds.least, 1):
                 self.add_slot(slot, pool)
             else:
                 self.tell(ev.SlotAdded(slot, pool))
@@ -92,7 +92,7 @@ class RangeLauncher(Launcher):
         self._orders_arrive_at = max(self._orders_arrive_at, now + delay_s)
         self._world.at(self._orders_arrive_at, order)
 
-    def _members(self, pool: str) -> list[str]:
+    def _active_slots(self, pool: str) -> list[str]:
         return [slot for slot in self.current if self.pool_of[slot] == pool]
 
     def _spares_of(self, pool: str) -> list[str]:
@@ -222,7 +222,7 @@ class RangeLauncher(Launcher):
         dice = self._dice
         self._world.faults[RangeFault.RESCALED] += 1
         pool = dice.choice([*self._scenario.ranges])
-        slots = sorted([*self._members(pool), *self._spares_of(pool)], key=number_of)
+        slots = sorted([*self._active_slots(pool), *self._spares_of(pool)], key=number_of)
         if len(slots) > 1 and dice.chance(0.3):
             self._drop(slots.pop())
         self.ranges.pop(pool, None)
@@ -248,7 +248,7 @@ class RangeLauncher(Launcher):
     # --- when no new faults begin -------------------------------------------------------------
 
     def _has_slots(self, pool: str) -> bool:
-        return bool(self._members(pool) or self._spares_of(pool))
+        return bool(self._active_slots(pool) or self._spares_of(pool))
 
     def _settle(self, slot: str, *, is_bad: bool) -> None:
         """No slot of a range is bad for ever: the good one of its pool might never be started."""

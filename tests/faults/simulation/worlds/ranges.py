@@ -8,7 +8,7 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.pool_settings import WorkerRange
 from tests.faults.simulation.simulator import Result, Simulation
 from tests.faults.simulation.situations.situations import names
-from tests.faults.simulation.tape import Lane, Tape
+from tests.faults.simulation.tape import Tape, Track
 from tests.faults.simulation.worlds.lanes import (
     LaneSimulation,
     draw_concurrency,
@@ -33,15 +33,15 @@ def simulation_with_ranges(
     tape: Tape, core: type[Dispatcher], *, has_lanes: bool, ignored: Set[str]
 ) -> Simulation:
     if not has_lanes:
-        scenario = with_later_faults(draw(tape.lane("scenario")), tape)
-        return Simulation(tape, core, _with_ranges(scenario, tape.lane("bounds"), {}), ignored)
+        scenario = with_later_faults(draw(tape.track("scenario")), tape)
+        return Simulation(tape, core, _with_ranges(scenario, tape.track("bounds"), {}), ignored)
     scenario = draw_lane_scenario(tape)
-    concurrency = draw_concurrency(tape.lane("lanes", scenario.grid_s), scenario.pools)
-    scenario = _with_ranges(scenario, tape.lane("bounds"), concurrency.lanes)
+    concurrency = draw_concurrency(tape.track("lanes", scenario.grid_s), scenario.pools)
+    scenario = _with_ranges(scenario, tape.track("bounds"), concurrency.lanes)
     return LaneSimulation(tape, core, scenario, concurrency)
 
 
-def _with_ranges(scenario: Scenario, dice: Lane, lanes: Mapping[str, int]) -> Scenario:
+def _with_ranges(scenario: Scenario, dice: Track, lanes: Mapping[str, int]) -> Scenario:
     """Give one pool a range, and perhaps others. These get new slots."""
     first = dice.choice(scenario.pools)
     pools = [pool for pool in scenario.pools if pool == first or dice.chance(0.5)]

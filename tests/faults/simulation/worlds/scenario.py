@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from balancer.core.default_limits import HEDGE_P95, Limits
 from balancer.core.events import Batching
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
-from tests.faults.simulation.tape import Lane, Tape
+from tests.faults.simulation.tape import Tape, Track
 
 ROUTES = ("img", "text", "none")
 """What requests may name. No pool has the last."""
@@ -85,7 +85,7 @@ class Fault(StrEnum):
     SLOW_STEP = "slow step of the loop"
     KEY = "key"
     OVERLOAD = "overload"
-    SPOILT = "spoilt process"
+    FAILING = "failing process"
     LOST_HOST = "lost host"
     EXCLUSIVE = "exclusive"
     KEPT = "slow workers are kept"
@@ -141,7 +141,7 @@ def number_of(slot: str) -> int:
 
 LATER_FAULTS = {
     Fault.OVERLOAD: 0.06,
-    Fault.SPOILT: 0.05,
+    Fault.FAILING: 0.05,
     Fault.LOST_HOST: 0.12,
     Fault.EXCLUSIVE: 0.15,
     Fault.KEPT: 0.15,
@@ -156,39 +156,39 @@ _BATCHING = (Batching.NONE, Batching.EACH, Batching.EACH, Batching.WHOLE, Batchi
 _BAD = tuple(behaviour for behaviour in Behaviour if behaviour is not Behaviour.QUICK)
 
 
-def draw(lane: Lane) -> Scenario:
-    is_lasting = lane.chance(0.4)
-    faults = frozenset(fault for fault, rate in _RATES.items() if lane.chance(rate))
-    behaviours = tuple(behaviour for behaviour in _BAD if lane.chance(0.4))
-    pools = tuple("abc"[: lane.between(1, 3)])
+def draw(track: Track) -> Scenario:
+    is_lasting = track.chance(0.4)
+    faults = frozenset(fault for fault, rate in _RATES.items() if track.chance(rate))
+    behaviours = tuple(behaviour for behaviour in _BAD if track.chance(0.4))
+    pools = tuple("abc"[: track.between(1, 3)])
     slots = [(f"{pool}{number}", pool) for number in range(1, 7) for pool in pools]
-    bursts = lane.choice(((1,), (1, 1, 2, 4, 8)))
+    bursts = track.choice(((1,), (1, 1, 2, 4, 8)))
     scenario = Scenario(
-        grid_s=lane.choice((0.25, 0.25, 0.25, 0.001)),
-        limits=draw_limits(lane, is_lasting=is_lasting),
+        grid_s=track.choice((0.25, 0.25, 0.25, 0.001)),
+        limits=draw_limits(track, is_lasting=is_lasting),
         pools=pools,
-        batching={pool: lane.choice(_BATCHING) for pool in pools},
-        slots=tuple(slots[: lane.between(1, 6)]),
+        batching={pool: track.choice(_BATCHING) for pool in pools},
+        slots=tuple(slots[: track.between(1, 6)]),
         faults=faults - {Fault.DRAIN, Fault.POISON} if is_lasting else faults,
         behaviours=behaviours,
-        quick_share=lane.choice((0.9, 0.5, 0.2)),
-        is_sorted=lane.chance(0.4),
-        mute_pools=frozenset(pool for pool in pools if lane.chance(0.15)),
-        slow_pool=pools[-1] if lane.chance(0.15) else None,
+        quick_share=track.choice((0.9, 0.5, 0.2)),
+        is_sorted=track.chance(0.4),
+        mute_pools=frozenset(pool for pool in pools if track.chance(0.15)),
+        slow_pool=pools[-1] if track.chance(0.15) else None,
         is_lasting=is_lasting,
-        clients=lane.between(1, 5),
+        clients=track.between(1, 5),
         bursts=(*bursts, 30) if Fault.LARGE_BURST in faults else bursts,
-        period_s=lane.choice((2.0, 5.0, 10.0)),
-        batch_limit=lane.choice((1, 2, 100)),
-        settings=_draw_settings(lane, pools) if lane.chance(0.25) else {},
+        period_s=track.choice((2.0, 5.0, 10.0)),
+        batch_limit=track.choice((1, 2, 100)),
+        settings=_draw_settings(track, pools) if track.chance(0.25) else {},
     )
-    scenario = replace(scenario, limits=draw_hedging(lane, scenario.limits))
-    return replace(scenario, settings=_draw_overflow(lane, scenario))
+    scenario = replace(scenario, limits=draw_hedging(track, scenario.limits))
+    return replace(scenario, settings=_draw_overflow(track, scenario))
 
 
 def with_later_faults(scenario: Scenario, tape: Tape) -> Scenario:
-    lane = tape.lane("later", is_apart=True)
-    later = {fault for fault, rate in LATER_FAULTS.items() if lane.chance(rate)}
+    track = tape.track("later", is_apart=True)
+    later = {fault for fault, rate in LATER_FAULTS.items() if track.chance(rate)}
     if scenario.is_lasting:  # a worker that hangs would hold its slot for the long deadline
         later -= {Fault.EXCLUSIVE, Fault.KEPT}
     limits = keeping_slow_workers(scenario.limits) if Fault.KEPT in later else scenario.limits
@@ -199,101 +199,101 @@ def keeping_slow_workers(limits: Limits) -> Limits:
     return replace(limits, keeps_slow_workers=True, overtime=True)
 
 
-def _draw_settings(lane: Lane, pools: tuple[str, ...]) -> dict[str, PoolSettings]:
+def _draw_settings(track: Track, pools: tuple[str, ...]) -> dict[str, PoolSettings]:
     """All routes fit a request equally well, so weights or else the order of the pools count."""
-    has_routes, has_weights = lane.chance(0.6), lane.chance(0.6)
+    has_routes, has_weights = track.chance(0.6), track.chance(0.6)
     routes, weights = ((), (ROUTES[0],), ROUTES[:2]), (None, 1, 3, 0, 2)
     return {
         pool: PoolSettings(
-            routes=lane.choice(routes) if has_routes else (),
-            weight=lane.choice(weights) if has_weights else None,
-            policy=lane.choice((Policy.RECENT, Policy.ROUND_ROBIN, Policy.FASTEST)),
+            routes=track.choice(routes) if has_routes else (),
+            weight=track.choice(weights) if has_weights else None,
+            policy=track.choice((Policy.RECENT, Policy.ROUND_ROBIN, Policy.FASTEST)),
         )
         for pool in pools
     }
 
 
-def _draw_overflow(lane: Lane, scenario: Scenario) -> Mapping[str, PoolSettings]:
+def _draw_overflow(track: Track, scenario: Scenario) -> Mapping[str, PoolSettings]:
     """Drawn last, so that older seeds without it are the same as ever."""
-    if len(scenario.pools) == 1 or not lane.chance(0.3):
+    if len(scenario.pools) == 1 or not track.chance(0.3):
         return scenario.settings
     return {
         pool: replace(
             scenario.settings.get(pool, PoolSettings()),
-            overflow=lane.choice((None, *[other for other in scenario.pools if other != pool])),
+            overflow=track.choice((None, *[other for other in scenario.pools if other != pool])),
         )
         for pool in scenario.pools
     }
 
 
-def draw_limits(lane: Lane, *, is_lasting: bool) -> Limits:
-    return _draw_patience(lane) if is_lasting else _draw_oddities(lane)
+def draw_limits(track: Track, *, is_lasting: bool) -> Limits:
+    return _draw_patience(track) if is_lasting else _draw_oddities(track)
 
 
-def _draw_oddities(lane: Lane) -> Limits:
+def _draw_oddities(track: Track) -> Limits:
     """Most of them generous in most seeds: a request refused at the door tells little more."""
     return Limits(
-        deadline_s=lane.choice((10.0, 5.0, 2.0, 1.0)),
-        deadline_max_s=lane.choice((12.0, 5.0)),
-        try_timeout_s=lane.choice((1.0, 2.0, 0.5, 0.25)),
-        try_start_min_s=lane.choice((0.001, 0.25)),
-        queue_limit=_rarely(lane, (5, 2, 1, 0), 1000),
-        queue_limit_bytes=_rarely(lane, (500, 100), 100_000),
-        queue_timeout_s=_rarely(lane, (1.0, 0.25), None),
-        client_limit=_rarely(lane, (3, 1), 1000),
+        deadline_s=track.choice((10.0, 5.0, 2.0, 1.0)),
+        deadline_max_s=track.choice((12.0, 5.0)),
+        try_timeout_s=track.choice((1.0, 2.0, 0.5, 0.25)),
+        try_start_min_s=track.choice((0.001, 0.25)),
+        queue_limit=_rarely(track, (5, 2, 1, 0), 1000),
+        queue_limit_bytes=_rarely(track, (500, 100), 100_000),
+        queue_timeout_s=_rarely(track, (1.0, 0.25), None),
+        client_limit=_rarely(track, (3, 1), 1000),
         max_body_bytes=100,
-        retry_budget=lane.choice((1.0, 0.2, 0.0)),
-        retry_budget_window_s=lane.choice((10, 1)),
-        retry_budget_per_worker=lane.choice((100, 2, 0)),
-        strikes=lane.choice((10, 3, 2, 1)),
-        revive_grace_s=lane.choice((1.0, 0.25, 0.0, None, None)),
-        hang_kill_after_s=lane.choice((1.0, 0.5, 0.25)),
-        ejection_tries=lane.choice((3, 1, 1000)),
-        ejection_s=lane.choice((1.0, 0.25, 5.0, 0.5, None)),
-        ejection_max_s=lane.choice((20.0, 2.0)),
-        on_empty_next_pool=lane.chance(0.3),
-        overtime=lane.chance(0.5),
-        sticky_wait_s=lane.choice((0.0, 0.25, 1.0, None)),
-        **_draw_batches(lane),
+        retry_budget=track.choice((1.0, 0.2, 0.0)),
+        retry_budget_window_s=track.choice((10, 1)),
+        retry_budget_per_worker=track.choice((100, 2, 0)),
+        strikes=track.choice((10, 3, 2, 1)),
+        revive_grace_s=track.choice((1.0, 0.25, 0.0, None, None)),
+        hang_kill_after_s=track.choice((1.0, 0.5, 0.25)),
+        ejection_tries=track.choice((3, 1, 1000)),
+        ejection_s=track.choice((1.0, 0.25, 5.0, 0.5, None)),
+        ejection_max_s=track.choice((20.0, 2.0)),
+        on_empty_next_pool=track.chance(0.3),
+        overtime=track.chance(0.5),
+        sticky_wait_s=track.choice((0.0, 0.25, 1.0, None)),
+        **_draw_batches(track),
     )
 
 
-def _draw_patience(lane: Lane) -> Limits:
+def _draw_patience(track: Track) -> Limits:
     """Limits that give nobody up who can still be helped."""
     return Limits(
         deadline_s=500.0,
         deadline_max_s=1000.0,
-        try_timeout_s=lane.choice((1.0, 2.0)),  # more than any good reply takes
+        try_timeout_s=track.choice((1.0, 2.0)),  # more than any good reply takes
         max_body_bytes=100,
         retry_budget_per_worker=1000,
         strikes=1000,
-        revive_grace_s=lane.choice((1.0, 0.25, 0.0, None, None)),
-        hang_kill_after_s=lane.choice((1.0, 0.5, 0.25)),
-        ejection_tries=lane.choice((3, 1, 1000)),
-        ejection_s=lane.choice((1.0, 0.25, 5.0, 0.5, None)),
-        ejection_max_s=lane.choice((20.0, 2.0)),
-        on_empty_next_pool=lane.chance(0.3),
-        overtime=lane.chance(0.5),
-        sticky_wait_s=lane.choice((0.0, 0.25, 1.0, None)),
-        **_draw_batches(lane),
+        revive_grace_s=track.choice((1.0, 0.25, 0.0, None, None)),
+        hang_kill_after_s=track.choice((1.0, 0.5, 0.25)),
+        ejection_tries=track.choice((3, 1, 1000)),
+        ejection_s=track.choice((1.0, 0.25, 5.0, 0.5, None)),
+        ejection_max_s=track.choice((20.0, 2.0)),
+        on_empty_next_pool=track.chance(0.3),
+        overtime=track.chance(0.5),
+        sticky_wait_s=track.choice((0.0, 0.25, 1.0, None)),
+        **_draw_batches(track),
     )
 
 
-def _draw_batches(lane: Lane) -> dict[str, Any]:
+def _draw_batches(track: Track) -> dict[str, Any]:
     return {
-        "batch_max": lane.choice((1, 1, 2, 3, 8)),
-        "batch_budget_s": lane.choice((100.0, 0.5, 0.001)),
-        "batch_wait_s": lane.choice((0.0, 0.0, 0.0, 0.25, 1.0)),
+        "batch_max": track.choice((1, 1, 2, 3, 8)),
+        "batch_budget_s": track.choice((100.0, 0.5, 0.001)),
+        "batch_wait_s": track.choice((0.0, 0.0, 0.0, 0.25, 1.0)),
     }
 
 
-def draw_hedging(lane: Lane, limits: Limits) -> Limits:
+def draw_hedging(track: Track, limits: Limits) -> Limits:
     """Some seeds are as short as a few requests: the usual share would allow no hedge in them."""
-    if not lane.chance(0.3):
+    if not track.chance(0.3):
         return limits
-    after = lane.choice((0.25, 0.5, 0.01, 0.75, HEDGE_P95))
-    return replace(limits, hedge_after=after, tries_per_hedge=lane.choice((1, 2, 3, 10, 50)))
+    after = track.choice((0.25, 0.5, 0.01, 0.75, HEDGE_P95))
+    return replace(limits, hedge_after=after, tries_per_hedge=track.choice((1, 2, 3, 10, 50)))
 
 
-def _rarely(lane: Lane, odd: tuple[T, ...], usual: U) -> T | U:
-    return lane.choice(odd) if lane.chance(0.2) else usual
+def _rarely(track: Track, odd: tuple[T, ...], usual: U) -> T | U:
+    return track.choice(odd) if track.chance(0.2) else usual

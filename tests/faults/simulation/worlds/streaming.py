@@ -35,10 +35,10 @@ from balancer.core.events import (
     WorkerReply,
 )
 from tests.faults.simulation.checks.checkers import Checkers, Rest
-from tests.faults.simulation.records.ledger import arrivals_of
+from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.simulator import Result, Simulation
-from tests.faults.simulation.tape import Lane, Tape
+from tests.faults.simulation.tape import Tape, Track
 from tests.faults.simulation.worlds.scenario import Fault, Scenario
 
 _STREAMS_MAX = 20
@@ -123,7 +123,7 @@ class StreamingSimulation(Simulation):
     ) -> None:
         super().__init__(tape, core, scenario)
         self._checkers = StreamChecks(self._scenario, self._world.executions)
-        self._lane: Lane = self._world.lane("streams")
+        self._track: Track = self._world.track("streams")
         self._sent = _FIRST_ID
         self._waiting: dict[RequestId, Stream] = {}
         """The streams whose clients wait for a chunk, by their open requests."""
@@ -138,11 +138,11 @@ class StreamingSimulation(Simulation):
         self._plan_streams()
 
     def _plan_streams(self) -> None:
-        lane = self._lane
-        for number in lane.repeat(1, _STREAMS_MAX):
-            client = ClientId(b"client-%d" % lane.below(self._scenario.clients))
-            stream = Stream(b"%d" % number, client, lane.below(_CHUNKS_MAX + 1))
-            delay_s = lane.duration_s(0.0, self._scenario.period_s)
+        track = self._track
+        for number in track.repeat(1, _STREAMS_MAX):
+            client = ClientId(b"client-%d" % track.below(self._scenario.clients))
+            stream = Stream(b"%d" % number, client, track.below(_CHUNKS_MAX + 1))
+            delay_s = track.duration_s(0.0, self._scenario.period_s)
             self._world.later(delay_s, partial(self._ask, stream, RequestArrived))
 
     # --- clients ----------------------------------------------------------------------------------
@@ -169,11 +169,11 @@ class StreamingSimulation(Simulation):
             raise Violation("stream", f"{stream} goes on with {answer}")
         stream.chunks += 1
         self._world.faults["chunks"] += 1
-        reaction = self._lane.below(8)
+        reaction = self._track.below(8)
         if reaction == 7:
             self._world.mail.append(StreamClosed(stream.client, stream.id))
         elif reaction < 6:  # else it does not read on
-            delay_s = self._lane.duration_s(0.0, 2.0) if reaction == 5 else 0.0
+            delay_s = self._track.duration_s(0.0, 2.0) if reaction == 5 else 0.0
             self._world.later(delay_s, partial(self._ask, stream, ChunkAsked))
             if reaction == 4:  # it closes the stream although it has asked
                 self._world.later(0.0, partial(self._close, stream))

@@ -16,7 +16,7 @@ Task = Forward | ForwardBatch
 Reply = ReplyArrived | BatchReplied
 
 
-def tries_of(task: Task) -> tuple[Forward, ...]:
+def forwards_of(task: Task) -> tuple[Forward, ...]:
     return task.forwards if isinstance(task, ForwardBatch) else (task,)
 
 
@@ -36,5 +36,5 @@ def replies_in(event: Reply) -> Sequence[WorkerReply]:
 
 def belongs_to(event: Reply, task: Task) -> bool:
     """Whether this is said in answer to that task, and not to one before it."""
-    first = tries_of(task)[0]
+    first = forwards_of(task)[0]
     return replies_in(event)[0].value == value_of(first.request, event.worker)

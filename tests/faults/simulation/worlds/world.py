@@ -5,7 +5,7 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 
 from balancer.core.events import Event, RequestId
-from tests.faults.simulation.tape import Lane, Tape
+from tests.faults.simulation.tape import Tape, Track
 
 START_AT = 1_000.0
 
@@ -29,8 +29,8 @@ class World:
         self._happenings: list[tuple[float, int, Callable[[], None]]] = []
         self._order = 0
 
-    def lane(self, name: str) -> Lane:
-        return self._tape.lane(name, self._grid_s)
+    def track(self, name: str) -> Track:
+        return self._tape.track(name, self._grid_s)
 
     def later(self, delay_s: float, happening: Callable[[], None]) -> None:
         self.at(self.now + delay_s, happening)

@@ -26,8 +26,8 @@ def replay(recording: Recording, core: type[Dispatcher] = Dispatcher) -> Result:
 
 def _simulation(tape: Tape, core: type[Dispatcher], ignored: Set[str]) -> Simulation:
     # These draws have their own dice, so any other seed is the same as in ``simulator.play``.
-    has_lanes = tape.lane("world", is_apart=True).chance(_SHARE_WITH_LANES)
-    if tape.lane("ranges", is_apart=True, salt="ranges").chance(_SHARE_WITH_RANGES):
+    has_lanes = tape.track("world", is_apart=True).chance(_SHARE_WITH_LANES)
+    if tape.track("ranges", is_apart=True, salt="ranges").chance(_SHARE_WITH_RANGES):
         return simulation_with_ranges(tape, core, has_lanes=has_lanes, ignored=ignored)
     if has_lanes:
         return LaneSimulation(tape, core)

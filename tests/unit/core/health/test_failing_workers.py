@@ -27,7 +27,7 @@ from tests.support.core.story import (
 from tests.support.core.traffic import Job, Traffic, arrivals
 
 
-def spoilt_from(since, *slots):
+def failing_from(since, *slots):
     return lambda worker, now: now > since and worker.slot in slots and worker.incarnation == 1
 
 
@@ -36,27 +36,27 @@ def spoilt_from(since, *slots):
     ("per_s", "takes_s", "failed_max"),
     [(20, 0.001, 9), (100, 0.02, 9), (195, 0.02, 9), (15, 0.2, 9), (6, 0.5, 10), (1.5, 2.0, 11)],
 )
-def test_few_requests_fail_before_a_spoilt_worker_is_replaced(per_s, takes_s, failed_max, policy):
+def test_few_requests_fail_before_a_failing_worker_is_replaced(per_s, takes_s, failed_max, policy):
     jobs = [Job(at, takes_s) for at in arrivals(Random(1), per_s, 0, 500 / per_s)]
-    spoilt = "w0"  # it is asked first
-    traffic = Traffic(4, jobs, spoilt_from(100 / per_s, spoilt), policy=policy, deadline_s=300)
-    assert traffic.spoilt == [worker_id(spoilt)]
+    failing = "w0"  # it is asked first
+    traffic = Traffic(4, jobs, failing_from(100 / per_s, failing), policy=policy, deadline_s=300)
+    assert traffic.failing == [worker_id(failing)]
     assert 9 <= sum(job.status != 200 for job in jobs) <= failed_max
 
 
 @pytest.mark.parametrize("sessions", [20, 1000])
-def test_a_spoilt_worker_is_found_among_sessions(sessions):
+def test_a_failing_worker_is_found_among_sessions(sessions):
     dice = Random(1)
     times = arrivals(dice, 100, 0, 10)
     jobs = [Job(at, 0.02, wishes={"key": str(dice.randrange(sessions))}) for at in times]
-    assert Traffic(4, jobs, spoilt_from(1, "w0")).spoilt == [worker_id("w0")]
+    assert Traffic(4, jobs, failing_from(1, "w0")).failing == [worker_id("w0")]
     assert sum(job.status != 200 for job in jobs) <= 10
 
 
 def test_replacing_stops_if_the_replacement_fails_in_the_same_way():
     jobs = [Job(at, 0.02) for at in arrivals(Random(1), 20, 0, 120)]
     traffic = Traffic(4, jobs, lambda worker, now: worker.slot == "w0")
-    assert traffic.spoilt == [worker_id("w0")]
+    assert traffic.failing == [worker_id("w0")]
     assert sum(job.status != 200 for job in jobs) <= 25
 
 
@@ -66,41 +66,41 @@ def test_a_replacement_that_has_succeeded_is_replaced_when_it_spoils():
 
     jobs = [Job(at, 0.02) for at in arrivals(Random(1), 20, 0, 70)]
     traffic = Traffic(4, jobs, fails, policy=Policy.ROUND_ROBIN)
-    assert traffic.spoilt == [worker_id("w0"), worker_id("w0#2")]
+    assert traffic.failing == [worker_id("w0"), worker_id("w0#2")]
 
 
 @pytest.mark.parametrize("slots", [("w0", "w1"), ("w0", "w1", "w2")])
-def test_several_spoilt_workers_are_replaced(slots):
+def test_several_failing_workers_are_replaced(slots):
     jobs = [Job(at, 0.02) for at in arrivals(Random(1), 100, 0, 60)]
-    traffic = Traffic(4, jobs, spoilt_from(1, *slots))
-    assert sorted(worker.slot for worker in traffic.spoilt) == [*slots]
+    traffic = Traffic(4, jobs, failing_from(1, *slots))
+    assert sorted(worker.slot for worker in traffic.failing) == [*slots]
     assert {job.status for job in jobs[-1000:]} == {200}
 
 
-def test_two_spoilt_workers_do_not_take_all_that_waits():
+def test_two_failing_workers_do_not_take_all_that_waits():
     jobs = [Job(0, 0.02) for _ in range(500)]
-    assert len(Traffic(4, jobs, spoilt_from(0.1, "w0", "w1")).spoilt) == 2
+    assert len(Traffic(4, jobs, failing_from(0.1, "w0", "w1")).failing) == 2
     assert sum(job.status != 200 for job in jobs) <= 40
 
 
 @pytest.mark.parametrize("period", range(2, 9))
-def test_a_spoilt_worker_is_found_among_bad_requests_in_a_rhythm(period):
+def test_a_failing_worker_is_found_among_bad_requests_in_a_rhythm(period):
     jobs = [Job(n / 50, 0.01, is_bad=n % period == 0) for n in range(1000)]
-    assert Traffic(4, jobs, spoilt_from(1, "w0")).spoilt == [worker_id("w0")]
+    assert Traffic(4, jobs, failing_from(1, "w0")).failing == [worker_id("w0")]
     assert sum(job.status != 200 and not job.is_bad for job in jobs) <= 25
 
 
 @pytest.mark.parametrize("period", [3, 5, 10])
-def test_a_spoilt_worker_is_found_among_bad_requests_that_wait(period):
+def test_a_failing_worker_is_found_among_bad_requests_that_wait(period):
     jobs = [Job(0, 0.02, is_bad=n % period == 0) for n in range(1000)]
-    assert Traffic(4, jobs, spoilt_from(0.1, "w0")).spoilt == [worker_id("w0")]
+    assert Traffic(4, jobs, failing_from(0.1, "w0")).failing == [worker_id("w0")]
     assert sum(job.status != 200 and not job.is_bad for job in jobs) <= 40
 
 
-def test_a_spoilt_worker_is_found_among_bad_requests():
+def test_a_failing_worker_is_found_among_bad_requests():
     dice = Random(1)
     jobs = [Job(at, 0.02, is_bad=dice.random() < 0.2) for at in arrivals(dice, 100, 0, 20)]
-    assert Traffic(4, jobs, spoilt_from(1, "w0")).spoilt == [worker_id("w0")]
+    assert Traffic(4, jobs, failing_from(1, "w0")).failing == [worker_id("w0")]
 
 
 @pytest.mark.parametrize("wishes", [{}, {"key": "session"}])
@@ -109,7 +109,7 @@ def test_a_spoilt_worker_is_found_among_bad_requests():
 def test_the_bad_requests_of_a_client_cost_no_worker(bad_per_s, good_per_s, wishes):
     bad = [Job(n / bad_per_s, 0, "bad", is_bad=True, wishes=wishes) for n in range(1000)]
     good = [Job(at, 0.02) for at in arrivals(Random(1), good_per_s, 0, 1000 / bad_per_s + 1)]
-    assert not Traffic(4, bad + good).spoilt
+    assert not Traffic(4, bad + good).failing
     assert {job.status for job in bad} == {500}
     assert all(job.status == 200 for job in good)
 
@@ -119,7 +119,7 @@ def test_bad_requests_among_good_ones_cost_no_worker(share):
     dice = Random(1)
     times = arrivals(dice, 100, 0, 40)
     jobs = [Job(at, 0.02, f"client {at}", is_bad=dice.random() < share) for at in times]
-    assert not Traffic(4, jobs).spoilt
+    assert not Traffic(4, jobs).failing
 
 
 @pytest.mark.parametrize("policy", Policy)
@@ -135,7 +135,7 @@ def test_bad_requests_in_a_steady_rhythm_cost_no_worker(workers, policy):
             for round in range(300 // len(rhythm))
             for place, sign in enumerate(rhythm)
         ]
-        assert not Traffic(workers, jobs, policy=policy).spoilt, rhythm
+        assert not Traffic(workers, jobs, policy=policy).failing, rhythm
 
 
 @pytest.mark.parametrize("workers", [4, 16])
@@ -146,7 +146,7 @@ def test_a_bad_session_beside_a_busy_one_costs_no_worker(workers, good):
         Job(number / 100, 0.05, is_bad=is_bad, wishes={"key": str(is_bad)})
         for number, is_bad in enumerate(are_bad)
     ]
-    assert not Traffic(workers, jobs).spoilt
+    assert not Traffic(workers, jobs).failing
 
 
 @pytest.mark.parametrize("workers", [2, 4])
@@ -162,7 +162,7 @@ def test_no_request_waits_longer_while_all_requests_fail(policy):
         Job(n / 30, 0.1, is_bad=60 <= n < 360, fails_after_s=0.1, wishes={"timeout_s": 1})
         for n in range(500)
     ]
-    assert not Traffic(4, jobs, policy=policy).spoilt
+    assert not Traffic(4, jobs, policy=policy).failing
     assert {job.status for job in jobs} == {200, 500}
     assert max(job.ended_at - job.sent_at for job in jobs) < 0.2
 
@@ -200,14 +200,14 @@ def test_any_number_of_bad_requests_beside_a_long_job_cost_one_worker():
     assert 8 < waits_beside_a_long_job(500) < 8.2
     bad = [Job(1, 0, is_bad=True) for _ in range(500)]
     limits = {"deadline_s": 300, "try_timeout_s": 300}
-    assert len(Traffic(2, [Job(0, 200), *bad], **limits).spoilt) == 1
+    assert len(Traffic(2, [Job(0, 200), *bad], **limits).failing) == 1
 
 
 @pytest.mark.parametrize("job_s", [9, 600])
-def test_a_spoilt_worker_costs_few_requests_beside_long_jobs(job_s):
+def test_a_failing_worker_costs_few_requests_beside_long_jobs(job_s):
     jobs = [Job(100, job_s) for _ in range(60)]
     limits = dict.fromkeys(("deadline_s", "deadline_max_s", "try_timeout_s"), 1e6)
-    assert Traffic(2, jobs, spoilt_from(99, "w0"), **limits).spoilt == [worker_id("w0")]
+    assert Traffic(2, jobs, failing_from(99, "w0"), **limits).failing == [worker_id("w0")]
     assert sum(job.status != 200 for job in jobs) == 9
 
 
@@ -216,7 +216,7 @@ def test_refused_requests_are_no_errors_and_ejection_can_be_off(status, limits):
     fail(Story("a", "b", **limits), "a", range(20), status)
 
 
-def test_a_spoilt_worker_that_is_not_ours_is_ejected_for_longer_each_time():
+def test_a_failing_worker_that_is_not_ours_is_ejected_for_longer_each_time():
     story, ejections = Story(pools={POOL: ""}), []
     for slot in "ab":
         story.at(START, SlotAdded(slot, POOL, is_ours=False), *comes_up(slot))
@@ -224,9 +224,9 @@ def test_a_spoilt_worker_that_is_not_ours_is_ejected_for_longer_each_time():
         story.at(START + number / 4)
         slot = forwarded_to(story.at(story.now, request(number)))
         said = story.at(story.now, answer(slot, 500 if slot == "a" else 200))
-        ejections += [line for line in said if "ejected" in line or "spoilt" in line]
+        ejections += [line for line in said if "ejected" in line or "failing" in line]
     assert ejections[6:10] == [
-        "a spoilt after 9 errors",
+        "a failing after 9 errors",
         "a ejected for 5 s",
         "a ejected for 10 s",
         "a ejected for 20 s",

@@ -32,7 +32,7 @@ def test_the_worker_of_a_running_request_is_killed_and_no_other_gets_the_request
     story = Story("a", "b")
     story.at(1000.0, request(1))
     assert story.at(1001.0, cancels(1)) == ["1 forgotten", "kill a for 1 without need"]
-    assert story.failed_tries() == []
+    assert story.failed_attempts() == []
     assert story.core.open_requests == 0
     assert story.at(1001.1, dies("a")) == []
     assert story.at(1002.0, *comes_up("a#2"), request(2)) == ["2 -> b (attempt 1)"]

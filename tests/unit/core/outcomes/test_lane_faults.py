@@ -167,7 +167,7 @@ def hang(story: Story, number: int, lane: int = 1, **wishes) -> list[str]:
 @pytest.mark.parametrize("overtime", [False, True])
 def test_a_process_is_replaced_when_three_attempts_in_a_row_reach_their_end(overtime) -> None:
     story = Story("a", lanes=4, overtime=overtime)
-    assert ["a spoilt after 3 errors" in hang(story, one) for one in range(4)] == [0, 0, 1, 0]
+    assert ["a failing after 3 errors" in hang(story, one) for one in range(4)] == [0, 0, 1, 0]
 
 
 def test_a_late_answer_shows_that_a_process_is_healthy() -> None:
@@ -175,7 +175,7 @@ def test_a_late_answer_shows_that_a_process_is_healthy() -> None:
     hang(story, 1), hang(story, 2)
     story.at(story.now, request(3))
     assert story.at(story.now + 20, answer_in("a", 1))[-1].startswith("3 <- 200")
-    assert not any("spoilt" in line for line in hang(story, 4) + hang(story, 5))
+    assert not any("failing" in line for line in hang(story, 4) + hang(story, 5))
 
 
 def test_cancels_and_short_attempts_do_not_count_against_a_process() -> None:
@@ -184,7 +184,7 @@ def test_cancels_and_short_attempts_do_not_count_against_a_process() -> None:
     for number in range(4, 8):
         said += story.at(story.now, request(number), RequestCancelled(number))
     assert len([line for line in said if line.startswith("cancel")]) == 8
-    assert not any("spoilt" in line for line in said)
+    assert not any("failing" in line for line in said)
 
 
 def test_an_old_stream_does_not_hide_that_all_new_requests_hang() -> None:
@@ -195,7 +195,7 @@ def test_an_old_stream_does_not_hide_that_all_new_requests_hang() -> None:
         sent = story.at(story.now, ChunkAsked(request(10 + number), "s"), chunk)
         assert sent[-1] == f"{10 + number} <- 206 from a"
         said = hang(story, number, lane=2)
-    assert "a spoilt after 3 errors" in said
+    assert "a failing after 3 errors" in said
 
 
 def test_the_reply_to_a_cancellation_does_not_make_a_process_the_first_choice() -> None:
@@ -211,7 +211,7 @@ def test_a_remote_process_that_hangs_is_killed_by_its_supervisor(is_killable, en
     story = Story(pools={POOL: ""}, overtime=True)
     connected = WorkerConnected(worker_id("a"), takes_kill_orders=is_killable)
     story.at(1000.0, SlotAdded("a", POOL, is_ours=False), connected, ready("a", lanes=4))
-    assert "a spoilt after 3 errors" in [hang(story, number) for number in range(3)][-1]
+    assert "a failing after 3 errors" in [hang(story, number) for number in range(3)][-1]
     assert story.at(story.now + 2) == end
 
 
@@ -256,7 +256,7 @@ def test_an_application_that_gives_up_at_the_deadline_has_hung(after_s, counts) 
     for number in range(3):
         story.at(story.now, request(number, stream=str(number), exclusive=True))
         said = story.at(story.now + after_s, StreamClosed(b"client", str(number)), end)
-    assert ("a spoilt after 3 errors" in said) is counts
+    assert ("a failing after 3 errors" in said) is counts
 
 
 def test_requests_that_hang_together_beside_an_answer_cost_no_process() -> None:

@@ -216,5 +216,5 @@ def test_a_worker_is_named_by_its_slot_in_what_the_client_reads() -> None:
     story.at(1000.25, empty("a#2"))
     (failed,) = story.refusal().tried
     assert (failed.worker, failed.why, failed.took_s) == ("a", AttemptFailure.EMPTY, 0.25)
-    (noted,) = story.failed_tries()
+    (noted,) = story.failed_attempts()
     assert (noted.worker, noted.attempt, noted.took_s) == (worker_id("a#2"), 1, 0.25)

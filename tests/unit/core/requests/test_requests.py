@@ -56,7 +56,7 @@ def test_an_answer_has_the_times_of_its_arrival_and_of_its_attempt() -> None:
     story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=9.0)
     story.at(1000.0, request(1))
     story.at(1001.0)
-    (failed,) = story.failed_tries()
+    (failed,) = story.failed_attempts()
     assert (failed.arrived_at, failed.took_s) == (1000.0, 1.0)
     assert story.at(1001.5, answer("a")) == ["1 <- 200 from a after 2 attempts; a timeout"]
     answered = story.answer()
@@ -123,7 +123,7 @@ def test_a_failed_try_moves_to_the_next_worker_at_once(why: str) -> None:
     story = Story("a", "b")
     story.at(1000.0, request(1))
     assert story.at(1000.25, FAILURES[why]) == ["1 -> b (attempt 2)"]
-    (failed,) = story.failed_tries()
+    (failed,) = story.failed_attempts()
     found = (failed.worker, failed.request, failed.attempt, failed.why, failed.took_s)
     assert found == (WorkerId("a", 1), 1, 1, AttemptFailure(why), 0.25)
     assert story.at(1000.5, answer("b")) == [f"1 <- 200 from b after 2 attempts; a {why}"]
@@ -211,7 +211,7 @@ def test_the_deadline_counts_as_a_failed_try_for_whoever_held_the_request() -> N
     assert story.at(1003.0) == [
         "1 <- 504 deadline after 2 attempts; a timeout, b timeout; may have run"
     ]
-    (failed,) = story.failed_tries()
+    (failed,) = story.failed_attempts()
     assert (failed.worker.slot, failed.attempt, failed.took_s) == ("b", 2, 1.0)
     assert [each.took_s for each in story.refusal().tried] == [2.0, 1.0]
 
@@ -228,7 +228,7 @@ def test_when_both_are_due_the_deadline_comes_before_the_timeout() -> None:
     story = Story("a", "b", deadline_s=1.0, try_timeout_s=1.0)
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["1 <- 504 deadline after 1 attempt; a timeout; may have run"]
-    assert len(story.failed_tries()) == 1
+    assert len(story.failed_attempts()) == 1
 
 
 def test_a_failed_try_with_no_time_left_for_another_ends_at_the_deadline() -> None:
@@ -254,7 +254,7 @@ def test_the_timer_of_an_earlier_attempt_does_not_end_the_next() -> None:
     story.at(1004.0, answer("a"), request(2))
     assert story.at(1013.5) == []
     story.at(1014.0)
-    assert [tried.took_s for tried in story.failed_tries()] == [10.0]
+    assert [tried.took_s for tried in story.failed_attempts()] == [10.0]
 
 
 def test_a_shorter_try_has_an_earlier_timer() -> None:
@@ -262,7 +262,7 @@ def test_a_shorter_try_has_an_earlier_timer() -> None:
     story.at(1000.0, request(1))
     story.at(1001.0, answer("a"), request(2), request(3, try_timeout_s=2.0))
     story.at(1003.0)
-    assert [tried.request for tried in story.failed_tries()] == [3]
+    assert [tried.request for tried in story.failed_attempts()] == [3]
 
 
 # --- the client leaves -------------------------------------------------------------------------

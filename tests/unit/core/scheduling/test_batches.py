@@ -236,7 +236,7 @@ def test_the_requests_of_a_failed_batch_get_no_strike_and_are_retried_alone(
     follows(story, *(request(number) for number in (1, 2, 3, 4)))
     follows(story, answer("a"))
     assert follows(story, end) == next_at_a
-    assert [(tried.request, tried.why) for tried in story.failed_tries()] == [(1, why), (2, why)]
+    assert [(tried.request, tried.why) for tried in story.failed_attempts()] == [(1, why), (2, why)]
     # The tried come before the untried, and the next failure is certainly theirs.
     assert follows(story, answer("b"))[1:] == ["1 -> b (attempt 2)"]
     assert follows(story, answer("b")) == [
@@ -265,7 +265,7 @@ def test_each_reply_of_a_batch_is_for_its_own_request() -> None:
         "4 <- 200 from a",
         "5, 6, 7 -> a together",
     ]
-    found = [(tried.request, tried.why) for tried in story.failed_tries()]
+    found = [(tried.request, tried.why) for tried in story.failed_attempts()]
     assert found == [(2, "empty"), (3, "undelivered")]
 
 
@@ -275,7 +275,7 @@ def test_a_batch_that_hangs_times_out_and_its_worker_is_killed() -> None:
     follows(story, answer("a"))
     begun_at = story.now
     assert story.at(begun_at + 1.0) == []
-    assert [tried.why for tried in story.failed_tries()] == ["timeout", "timeout"]
+    assert [tried.why for tried in story.failed_attempts()] == ["timeout", "timeout"]
     assert story.at(begun_at + 1.5) == ["kill a for 1, 2"]
     # In its new process even the only worker may have them again: one of them may be innocent.
     found = story.at(story.now, connects("a#2"), ready("a#2", Batching.EACH))

@@ -152,7 +152,7 @@ def test_if_one_attempt_of_a_hedged_request_fails_the_other_goes_on(
     story.at(1000.0, request(1))
     story.at(1000.01)
     assert story.at(1000.02, how(failed)) == []
-    [ended] = story.failed_tries()
+    [ended] = story.failed_attempts()
     assert (ended.worker.slot, ended.took_s) == (
         failed,
         pytest.approx(0.02 if failed == "a" else 0.01),
@@ -176,9 +176,9 @@ def test_both_attempts_of_a_hedged_request_get_their_whole_timeout() -> None:
     story.at(1000.0, request(1))
     story.at(1000.01)
     story.at(1001.0)
-    assert [failed.worker.slot for failed in story.failed_tries()] == ["a"]
+    assert [failed.worker.slot for failed in story.failed_attempts()] == ["a"]
     story.at(1001.01)
-    assert [failed.worker.slot for failed in story.failed_tries()] == ["b"]
+    assert [failed.worker.slot for failed in story.failed_attempts()] == ["b"]
     assert story.at(1001.5) == ["kill a for 1"]
     assert story.at(1001.52) == ["kill b for 1"]
 

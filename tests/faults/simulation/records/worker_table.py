@@ -7,8 +7,8 @@ from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.events import Outcome, RequestId, WorkerId, WorkerReply
 from tests.faults.simulation.records.overtime import LongMemory
-from tests.faults.simulation.records.records import NEVER, Attempt, Prospect, State, Worker
-from tests.faults.simulation.records.spare_book import SpareBook
+from tests.faults.simulation.records.records import NEVER, Attempt, Availability, State, Worker
+from tests.faults.simulation.records.spare_slots import SpareSlots
 from tests.faults.simulation.records.worker_replies import (
     note_record,
     replies_by_request,
@@ -21,10 +21,10 @@ Exclusion = tuple[frozenset[str], frozenset[str]]
 _LAST = 1_000_000_000
 
 
-class Roster:
+class WorkerTable:
     """The slots, and the workers that fill them or stand beside."""
 
-    def __init__(self, limits: Limits, pools: Iterable[str], spares: SpareBook) -> None:
+    def __init__(self, limits: Limits, pools: Iterable[str], spares: SpareSlots) -> None:
         self.limits = limits
         self.spares = spares
         self.slots: dict[str, dict[str, None]] = {pool: {} for pool in pools}
@@ -66,8 +66,8 @@ class Roster:
 
     def replaced(self, pool: str) -> int:
         """How many of the pool's workers finish beside another process in their slot."""
-        tries = (worker.attempt for worker in self.all() if worker.pool == pool)
-        return sum(attempt is not None and attempt.is_replaced for attempt in tries)
+        attempts = (worker.attempt for worker in self.all() if worker.pool == pool)
+        return sum(attempt is not None and attempt.is_replaced for attempt in attempts)
 
     def count_coming(self, pool: str) -> int:
         """How many of the pool's workers are down or connecting."""
@@ -77,7 +77,7 @@ class Roster:
     def slot_count(self) -> int:
         return sum(map(len, self.slots.values()))
 
-    def prospect(
+    def availability(
         self,
         exclusion: Exclusion,
         sweep: Iterable[tuple[str, Mapping[str, None]]],
@@ -94,18 +94,22 @@ class Roster:
                 if slot not in excluded_slots
             }
             if State.IDLE in states:
-                return Prospect.IDLE
+                return Availability.IDLE
             if State.BUSY in states or may_grow(pool):
-                return Prospect.BUSY  # the order of the pools is worth the wait
+                return Availability.BUSY  # the order of the pools is worth the wait
             seen |= states
         if State.EJECTED in seen:
-            return Prospect.EJECTED
+            return Availability.EJECTED
         if seen - {None}:
-            return Prospect.ALIVE
+            return Availability.ALIVE
         if not seen:
-            return Prospect.NOBODY
+            return Availability.NOBODY
         is_patient = self.limits.revive_grace_s is None
-        return Prospect.STARTING if is_patient and self._is_starting(exclusion) else Prospect.DOWN
+        return (
+            Availability.STARTING
+            if is_patient and self._is_starting(exclusion)
+            else Availability.DOWN
+        )
 
     def _is_starting(self, exclusion: Exclusion) -> bool:
         """Whether our launcher starts a worker in a slot that is left."""
@@ -287,7 +291,7 @@ class Roster:
             times_s = [2 * one.mean_s for one in others if one is not worker]
             slow_s = max(*times_s, elapsed_s / len(attempt.requests), worker.mean_s)
             worker.mean_s = min(slow_s, attempt.limits.try_timeout_s)
-        if elapsed_s > attempt.limits.try_timeout_s and not attempt.case.arrived.exclusive:
+        if elapsed_s > attempt.limits.try_timeout_s and not attempt.timed_request.arrived.exclusive:
             self.memories[worker.pool].note(elapsed_s, now)
         if worker.state is State.DRAINING:
             self._remove(worker)

@@ -10,7 +10,7 @@ _STARTING = "starting"
 _STOPPING = "stopping"
 
 
-class SpareBook:
+class SpareSlots:
     """A slot stays in this book until the worker that was started in it is ready."""
 
     def __init__(self, ranges: Mapping[str, WorkerRange]) -> None:

@@ -18,26 +18,26 @@ from balancer.core.events import (
 )
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from tests.faults.simulation.records import overtime, sessions
-from tests.faults.simulation.records.failures import note_try_failed
-from tests.faults.simulation.records.hedges import HedgeBook
+from tests.faults.simulation.records.failures import note_attempt_failed
+from tests.faults.simulation.records.hedges import HedgeHistory
 from tests.faults.simulation.records.records import (
     Attempt,
-    Case,
-    Prospect,
-    RetryBook,
+    Availability,
+    OpenRequest,
+    RetryCounts,
     State,
     grace_s,
 )
-from tests.faults.simulation.records.roster import Roster
-from tests.faults.simulation.records.spare_book import SpareBook
-from tests.faults.simulation.records.turns import TurnBook
+from tests.faults.simulation.records.spare_slots import SpareSlots
+from tests.faults.simulation.records.turns import TurnCounts
+from tests.faults.simulation.records.worker_table import WorkerTable
 
-_NOT_UP = {Prospect.ALIVE, Prospect.STARTING, Prospect.DOWN, Prospect.NOBODY}
+_NOT_UP = {Availability.ALIVE, Availability.STARTING, Availability.DOWN, Availability.NOBODY}
 _AT_THE_DOOR = {Reason.TOO_LARGE, Reason.DRAINING, Reason.DUPLICATE, Reason.CLIENT_LIMIT}
 _NEWCOMERS = {ev.RequestArrived, ev.RequestsArrived}
 
 
-class Ledger:
+class CoreModel:
     """Tell it each event before the actions, each action in order, and the end of the step."""
 
     def __init__(
@@ -53,15 +53,15 @@ class Ledger:
         self._has_weights = any(one.weight is not None for one in settings.values())
         self._turns: defaultdict[tuple[str, ...], Counter[str]] = defaultdict(Counter)
         """How many turns each pool has had among those that share requests by their weights."""
-        self._without_turn: list[Case] = []
+        self._without_turn: list[OpenRequest] = []
         """New requests. Those that are refused at the door take no turn."""
         self.limits = limits
         self.has_first_limits = True
-        self.roster = roster = Roster(limits, pools, SpareBook(ranges or {}))
+        self.worker_table = worker_table = WorkerTable(limits, pools, SpareSlots(ranges or {}))
         self.has_ranges = bool(ranges)
-        self.cases: dict[RequestId, Case] = {}
-        self.queued: dict[RequestId, Case] = {}
-        self.waiting: defaultdict[str, list[Case]] = defaultdict(list)
+        self.open_requests: dict[RequestId, OpenRequest] = {}
+        self.queued: dict[RequestId, OpenRequest] = {}
+        self.waiting: defaultdict[str, list[OpenRequest]] = defaultdict(list)
         """Who is queued at the end of the step, by what there is to hope for."""
         self.now = 0.0
         self._is_stale = False
@@ -69,9 +69,9 @@ class Ledger:
         self.has_keys = False
         """Some request came with a key, and may wait for one worker while others pass it by."""
         self.queued_bytes = 0
-        self.turns = TurnBook()
-        self._tries_before = 0
-        self.unplaced: dict[RequestId, Case] = {}
+        self.turns = TurnCounts()
+        self._attempts_before = 0
+        self.unplaced: dict[RequestId, OpenRequest] = {}
         """New or fresh from a failed try: this step says where they go."""
         self.unreadable: RequestId | None = None
         self.of_client: Counter[ClientId] = Counter()
@@ -79,133 +79,144 @@ class Ledger:
         """The requests marked ``once`` that were taken in, unless certainly not executed."""
         self.known_names: set[RequestId] = set()
         """The requests of this event that are marked ``once`` and were taken in before."""
-        self.retries = RetryBook(limits.retry_budget_window_s)
-        self.hedges = HedgeBook(limits)
+        self.retries = RetryCounts(limits.retry_budget_window_s)
+        self.hedges = HedgeHistory(limits)
         self.event: ev.Event | None = None
         self.is_draining = False
         self.drain_ends_at = 0.0
-        self._prospects: dict[tuple[object, ...], str] = {}
+        self._availabilities: dict[tuple[object, ...], str] = {}
         self._notes: dict[type, Callable[[float, Any], None]] = {
             ev.RequestArrived: self._note_request,
             ev.RequestsArrived: self._note_requests,
             ev.RequestUnreadable: self._note_unreadable,
-            ev.SlotAdded: roster.note_slot_added,
-            ev.SlotRemoved: roster.note_slot_removed,
-            ev.SlotRetired: roster.note_slot_retired,
-            ev.SlotSpare: roster.note_slot_spare,
-            ev.StartWorker: roster.note_start,
-            ev.AskIdle: roster.note_asked,
-            ev.IdleAnswered: roster.note_idle_answer,
-            ev.StopWorker: roster.note_stop,
+            ev.SlotAdded: worker_table.note_slot_added,
+            ev.SlotRemoved: worker_table.note_slot_removed,
+            ev.SlotRetired: worker_table.note_slot_retired,
+            ev.SlotSpare: worker_table.note_slot_spare,
+            ev.StartWorker: worker_table.note_start,
+            ev.AskIdle: worker_table.note_asked,
+            ev.IdleAnswered: worker_table.note_idle_answer,
+            ev.StopWorker: worker_table.note_stop,
             ev.Reconfigured: self._note_reconfigured,
-            ev.WorkerConnected: roster.note_connected,
-            ev.WorkerReady: roster.note_ready,
-            ev.WorkerLost: roster.note_lost,
+            ev.WorkerConnected: worker_table.note_connected,
+            ev.WorkerReady: worker_table.note_ready,
+            ev.WorkerLost: worker_table.note_lost,
             ev.ReplyArrived: self._note_reply,
             ev.BatchReplied: self._note_reply,
             ev.DrainStarted: self._note_drain,
             ev.Forward: self._note_forward,
             ev.ForwardBatch: self._note_batch,
             ev.Hedge: self._note_hedge,
-            ev.AttemptFailed: partial(note_try_failed, self),
+            ev.AttemptFailed: partial(note_attempt_failed, self),
             ev.Answer: self._note_end,
             ev.Refuse: self._note_refuse,
             ev.Forget: self._note_end,
-            ev.Kill: roster.note_kill,
-            ev.Replace: roster.note_replace,
-            ev.Released: roster.note_released,
-            ev.Ejected: roster.note_ejected,
-            ev.Readmitted: roster.note_readmitted,
+            ev.Kill: worker_table.note_kill,
+            ev.Replace: worker_table.note_replace,
+            ev.Released: worker_table.note_released,
+            ev.Ejected: worker_table.note_ejected,
+            ev.Readmitted: worker_table.note_readmitted,
         }
 
-    def prospect(self, case: Case) -> str:
+    def availability(self, request: OpenRequest) -> str:
         if self._without_turn:
             self._take_turns()
-        if case.overdue and (case.awaits_overdue or case.is_unsure):
-            return Prospect.OVERDUE
-        if case.is_final:
-            return Prospect.NOBODY
-        own_key = case.arrived.key if case.is_sticky else None
-        key = case.excluded_slots, case.closed_pools, case.declined_pools, case.first_pool, own_key
-        known = self._prospects.get(key)
+        if request.overdue and (request.awaits_overdue or request.is_unsure):
+            return Availability.OVERDUE
+        if request.is_final:
+            return Availability.NOBODY
+        own_key = request.arrived.key if request.is_sticky else None
+        key = (
+            request.excluded_slots,
+            request.closed_pools,
+            request.declined_pools,
+            request.first_pool,
+            own_key,
+        )
+        known = self._availabilities.get(key)
         if known is None:
-            known = self.prospect_in(case, self.sweep(case))
-            self._prospects[key] = known
+            known = self.availability_in(request, self.sweep(request))
+            self._availabilities[key] = known
         # Where nobody can tell whether it was allowed a second run, it may wait or give way.
-        if case.overdue if known in _NOT_UP else case.is_unsure:
-            return Prospect.OVERDUE
+        if request.overdue if known in _NOT_UP else request.is_unsure:
+            return Availability.OVERDUE
         # After work that is done only handlers are waited for that were not asked.
-        is_done = case.done_by is not None and known in (Prospect.ALIVE, Prospect.STARTING)
-        return Prospect.DOWN if is_done and not self._has_unasked_pool(case) else known
+        is_done = request.done_by is not None and known in (
+            Availability.ALIVE,
+            Availability.STARTING,
+        )
+        return Availability.DOWN if is_done and not self._has_unasked_pool(request) else known
 
-    def prospect_in(self, case: Case, pools: Iterable[tuple[str, Mapping[str, None]]]) -> str:
-        exclusion = case.excluded_slots, case.excluded_pools
-        return self.roster.prospect(exclusion, pools, partial(self.may_grow, case))
+    def availability_in(
+        self, request: OpenRequest, pools: Iterable[tuple[str, Mapping[str, None]]]
+    ) -> str:
+        exclusion = request.excluded_slots, request.excluded_pools
+        return self.worker_table.availability(exclusion, pools, partial(self.may_grow, request))
 
-    def may_grow(self, case: Case, pool: str) -> bool:
+    def may_grow(self, request: OpenRequest, pool: str) -> bool:
         """Whether the pool is waited for like a busy one, because it can start a worker for the
         request, or keep one that it was about to stop."""
         if not self.has_ranges:
             return False
-        workers = [one for one in self.roster.workers.values() if one.pool == pool]
+        workers = [one for one in self.worker_table.workers.values() if one.pool == pool]
         slots = {one.id.slot for one in workers if one.state is State.ASKED}
-        slots.update(self.roster.spares.slots_of(pool))
-        return not slots <= case.excluded_slots
+        slots.update(self.worker_table.spares.slots_of(pool))
+        return not slots <= request.excluded_slots
 
-    def extra_room(self, case: Case) -> int:
+    def extra_room(self, request: OpenRequest) -> int:
         """By how many requests the queue may exceed its limit, for workers that can be started."""
-        pools = self.roster.slots.keys() - case.closed_pools if self.has_ranges else ()
-        return sum(map(self.roster.spares.count_places, pools))
+        pools = self.worker_table.slots.keys() - request.closed_pools if self.has_ranges else ()
+        return sum(map(self.worker_table.spares.count_places, pools))
 
     def _all_slots(self, pool: str) -> set[str]:
-        return {*self.roster.slots[pool], *self.roster.spares.slots_of(pool)}
+        return {*self.worker_table.slots[pool], *self.worker_table.spares.slots_of(pool)}
 
-    def _has_unasked_pool(self, case: Case) -> bool:
-        asked = {one.worker for one in case.failed}
-        pools = [pool for pool, _ in self.pools_of(case) if pool not in case.excluded_pools]
+    def _has_unasked_pool(self, request: OpenRequest) -> bool:
+        asked = {one.worker for one in request.failed}
+        pools = [pool for pool, _ in self.pools_of(request) if pool not in request.excluded_pools]
         return any(slots and not asked & slots for slots in map(self._all_slots, pools))
 
-    def awaited(self, attempt: Attempt) -> list[Case]:
+    def awaited(self, attempt: Attempt) -> list[OpenRequest]:
         """The requests that still wait for this try."""
-        return overtime.awaited(self.cases, attempt)
+        return overtime.awaited(self.open_requests, attempt)
 
-    def times_out_at(self, case: Case, pool: str, now: float) -> float:
+    def times_out_at(self, request: OpenRequest, pool: str, now: float) -> float:
         """When a try that begins now is over."""
-        return overtime.times_out_at(case, self.limits, self.roster.memories[pool], now)
+        return overtime.times_out_at(request, self.limits, self.worker_table.memories[pool], now)
 
     def replace_at(self, attempt: Attempt, now: float) -> float:
         """When the slot of a late worker is wanted back, by what is known now."""
-        longest_s = self.roster.memories[attempt.pool].longest_s(now)
+        longest_s = self.worker_table.memories[attempt.pool].longest_s(now)
         return overtime.replace_at(attempt, longest_s, is_awaited=bool(self.awaited(attempt)))
 
     def retries_allowed(self, now: float) -> float:
         """How many tries on the budget there may have been in the window."""
         limits, first = self.limits, self.retries.within_window(self.retries.first, now)
         allowed = limits.retry_budget * first
-        return allowed + limits.retry_budget_per_worker * self.roster.slot_count()
+        return allowed + limits.retry_budget_per_worker * self.worker_table.slot_count()
 
     # --- what is told -------------------------------------------------------------------------
 
     def note_event(self, now: float, event: ev.Event | None) -> None:
         """Begin a step; None stands for the passing of time."""
         self.event, self.now = event, now
-        self.roster.killed_in.clear()
-        self.roster.readmitted.clear()
+        self.worker_table.killed_in.clear()
+        self.worker_table.readmitted.clear()
         if event is not None:
             self.note_action(now, event)
-        if self.roster.released is not None:
-            self._note_overdue_ended(self.roster.released, now)
+        if self.worker_table.released is not None:
+            self._note_overdue_ended(self.worker_table.released, now)
 
     def _note_overdue_ended(self, attempt: Attempt, now: float) -> None:
         """Its worker is gone, or has replied."""
         if attempt.host and isinstance(self.event, ev.WorkerLost):
-            for request in self.cases.keys() & attempt.requests:
-                self.cases[request].lost_hosts |= {attempt.host}
-        cases = [case for case in self.awaited(attempt) if attempt in case.overdue]
-        if overtime.note_end(cases, attempt, self.event, self.limits.strikes):
-            for case in cases:
-                is_queued = case.arrived.request in self.queued
-                case.is_poison = is_queued and case.strikes >= self.limits.strikes
+            for request_id in self.open_requests.keys() & attempt.requests:
+                self.open_requests[request_id].lost_hosts |= {attempt.host}
+        requests = [request for request in self.awaited(attempt) if attempt in request.overdue]
+        if overtime.note_end(requests, attempt, self.event, self.limits.strikes):
+            for request in requests:
+                is_queued = request.arrived.request in self.queued
+                request.is_poison = is_queued and request.strikes >= self.limits.strikes
 
     def note_action(self, now: float, item: ev.Event | ev.Action) -> None:
         if type(item) not in _NEWCOMERS:  # they change nothing for the others
@@ -215,71 +226,71 @@ class Ledger:
 
     def note_time(self, now: float) -> None:
         """All dates up to now have passed and been acted upon."""
-        if self.roster.note_time(now) | (self.has_keys and sessions.note_time(self, now)):
+        if self.worker_table.note_time(now) | (self.has_keys and sessions.note_time(self, now)):
             self._outdate()
 
     def _outdate(self) -> None:
         self._is_stale = True
-        self.forget_prospects()
+        self.forget_availabilities()
 
-    def forget_prospects(self) -> None:
+    def forget_availabilities(self) -> None:
         """Work them out anew when they are asked for."""
-        self._prospects.clear()
+        self._availabilities.clear()
 
     def note_end_of_step(self, now: float) -> None:
         """Who has found no worker waits in the queue from now on."""
         self._take_turns()
         newcomers = [*self.unplaced.values()]
-        for request, case in self.unplaced.items():
-            self.queued[request] = case
-            case.waits_since = self.turns.tries
-            self.queued_bytes += case.arrived.size_bytes
+        for request_id, request in self.unplaced.items():
+            self.queued[request_id] = request
+            request.waits_since = self.turns.attempts
+            self.queued_bytes += request.arrived.size_bytes
         self.unplaced.clear()
         # With several pools a request may change its line: nobody can tell whose turn it is.
-        if len(self.roster.slots) > 1 and self._tries_before != self.turns.tries:
-            self._tries_before = tries = self.turns.tries
-            for case in self.queued.values():
-                case.waits_since = tries
-        self.roster.released = self.unreadable = None
-        self.roster.replies = {}
+        if len(self.worker_table.slots) > 1 and self._attempts_before != self.turns.attempts:
+            self._attempts_before = attempts = self.turns.attempts
+            for request in self.queued.values():
+                request.waits_since = attempts
+        self.worker_table.released = self.unreadable = None
+        self.worker_table.replies = {}
         self.known_names.clear()
         if self._is_stale:
             self.waiting.clear()
-        cases = self.queued.values() if self._is_stale else newcomers
-        if cases:
-            self._note_waiting(cases, now + grace_s(self.limits))
+        requests = self.queued.values() if self._is_stale else newcomers
+        if requests:
+            self._note_waiting(requests, now + grace_s(self.limits))
         self._is_stale = False
         if self.limits.queue_timeout_s is not None:
             self._note_patience(now + self.limits.queue_timeout_s)
         if self.has_keys:
             sessions.note_waits(self, now)
 
-    def _note_waiting(self, cases: Iterable[Case], grace_ends_at: float) -> None:
-        down = Prospect.DOWN
-        for case in cases:
-            prospect = self.prospect(case)
-            self.waiting[prospect].append(case)
-            if prospect is not down:
-                case.grace_ends_at = None
-            elif case.grace_ends_at is None:
-                case.grace_ends_at = grace_ends_at
+    def _note_waiting(self, requests: Iterable[OpenRequest], grace_ends_at: float) -> None:
+        down = Availability.DOWN
+        for request in requests:
+            availability = self.availability(request)
+            self.waiting[availability].append(request)
+            if availability is not down:
+                request.grace_ends_at = None
+            elif request.grace_ends_at is None:
+                request.grace_ends_at = grace_ends_at
 
     def _note_patience(self, ends_at: float) -> None:
-        for case in self.queued.values():
-            if not case.attempts and case.patience_ends_at is None:
-                case.patience_ends_at = ends_at
+        for request in self.queued.values():
+            if not request.attempts and request.patience_ends_at is None:
+                request.patience_ends_at = ends_at
 
     def _note_request(self, now: float, event: ev.RequestArrived) -> None:
         limits = self.limits
         timeout_s = limits.deadline_s if event.timeout_s is None else event.timeout_s
         deadline = now + min(timeout_s, limits.deadline_max_s)
-        case = Case(event, now, deadline)
-        case.closed_pools = self._closed_to(event.route)
+        request = OpenRequest(event, now, deadline)
+        request.closed_pools = self._closed_to(event.route)
         self.has_keys |= event.key is not None
-        case.is_sticky = sessions.may_wait(case, limits)
+        request.is_sticky = sessions.may_wait(request, limits)
         if self._has_weights:
-            self._without_turn.append(case)
-        self.cases[event.request] = self.unplaced[event.request] = case
+            self._without_turn.append(request)
+        self.open_requests[event.request] = self.unplaced[event.request] = request
         self.of_client[event.client] += 1
         if event.once and event.id in self.once_names:
             self.known_names.add(event.request)
@@ -297,14 +308,14 @@ class Ledger:
         )
 
     def _take_turns(self) -> None:
-        for case in self._without_turn:
-            case.first_pool = self._take_turn(case.arrived.route, case.arrived.key)
+        for request in self._without_turn:
+            request.first_pool = self._take_turn(request.arrived.route, request.arrived.key)
         self._without_turn.clear()
 
     def _take_turn(self, route: str | None, key: str | None) -> str | None:
         """The pool that has had least of its share so far, or that of the key."""
         closed = self._closed_to(route)
-        names = [pool for pool in self.roster.slots if pool not in closed]
+        names = [pool for pool in self.worker_table.slots if pool not in closed]
         weights = {pool: self._settings[pool].weight for pool in names if pool in self._settings}
         known = [(pool, weight) for pool, weight in weights.items() if weight is not None]
         shares = dict(sorted(known, key=lambda one: -one[1]))
@@ -325,40 +336,40 @@ class Ledger:
         """The pool that helps out while this one is full."""
         return self._settings[pool].overflow if pool in self._settings else None
 
-    def _copies_of(self, pool: str, case: Case) -> set[str]:
+    def _copies_of(self, pool: str, request: OpenRequest) -> set[str]:
         """The pools that have the same work: they share it by their weights, or help out."""
-        serving = {*self.roster.slots} - case.closed_pools
+        serving = {*self.worker_table.slots} - request.closed_pools
         weighted = {name for name, one in self._settings.items() if one.weight is not None}
         helping = {one for one in serving if self.overflow_of(one) == pool}
         copies = helping | ({self.overflow_of(pool)} & serving)
         return copies | (serving & weighted if weighted & {pool, *copies} else set())
 
-    def sweep(self, case: Case) -> Iterable[tuple[str, Mapping[str, None]]]:
+    def sweep(self, request: OpenRequest) -> Iterable[tuple[str, Mapping[str, None]]]:
         """The pools that the request may go to, in the order of its sweep, with the slots that are
         open to it now."""
-        pools = self.pools_of(case)
-        if not case.is_sticky:
+        pools = self.pools_of(request)
+        if not request.is_sticky:
             return pools
-        return ((pool, sessions.open_slots(self, case, slots)) for pool, slots in pools)
+        return ((pool, sessions.open_slots(self, request, slots)) for pool, slots in pools)
 
-    def pools_of(self, case: Case) -> Iterable[tuple[str, dict[str, None]]]:
+    def pools_of(self, request: OpenRequest) -> Iterable[tuple[str, dict[str, None]]]:
         """The pools that the request may go to with all their slots, in the order of its sweep."""
         if self._without_turn:
             self._take_turns()
-        pools = self.roster.slots.items()
-        if case.first_pool is None:
+        pools = self.worker_table.slots.items()
+        if request.first_pool is None:
             return pools
-        return sorted(pools, key=lambda pair: self._rank(case, pair[0]))
+        return sorted(pools, key=lambda pair: self._rank(request, pair[0]))
 
-    def _rank(self, case: Case, pool: str) -> tuple[int, int]:
+    def _rank(self, request: OpenRequest, pool: str) -> tuple[int, int]:
         """The one whose turn it is, then others by their weights, then the rest in their order."""
         weight = self._settings[pool].weight
         if weight is None:
             return 2, 0
-        return (0, 0) if pool == case.first_pool else (1, -weight)
+        return (0, 0) if pool == request.first_pool else (1, -weight)
 
-    def has_route(self, case: Case) -> bool:
-        return self._closed_to(case.arrived.route) != frozenset(self.roster.slots)
+    def has_route(self, request: OpenRequest) -> bool:
+        return self._closed_to(request.arrived.route) != frozenset(self.worker_table.slots)
 
     def _note_requests(self, now: float, event: ev.RequestsArrived) -> None:
         for arrived in event.arrivals:
@@ -372,101 +383,112 @@ class Ledger:
         self.drain_ends_at = now + event.timeout_s
 
     def _note_reconfigured(self, now: float, event: ev.Reconfigured) -> None:
-        self.limits = self.roster.limits = event.limits
+        self.limits = self.worker_table.limits = event.limits
         self.has_first_limits = False
-        self.roster.arrange(event.pools)
-        self.roster.spares.note_reconfigured(event)
-        self.hedges = HedgeBook(event.limits)
+        self.worker_table.arrange(event.pools)
+        self.worker_table.spares.note_reconfigured(event)
+        self.hedges = HedgeHistory(event.limits)
 
     def _note_reply(self, now: float, event: ev.ReplyArrived | ev.BatchReplied) -> None:
         """Where a worker had no answer, the next process of its slot will not have one either."""
-        self.roster.note_reply(now, event)
-        released = self.roster.released
+        self.worker_table.note_reply(now, event)
+        released = self.worker_table.released
         if released is not None and not released.is_batch:
             self.hedges.note_end(released.pool, now - released.started_at)
-        for request, reply in self.roster.replies.items():
-            case = self.cases.get(request)
-            if case is not None and reply.outcome is not Outcome.ANSWER:
-                pool = self.roster.released.pool if self.roster.released is not None else ""
-                pools = {pool, *self._copies_of(pool, case)}
-                overtime.note_in_vain(case, event.worker, pools, reply.outcome)
+        for request_id, reply in self.worker_table.replies.items():
+            request = self.open_requests.get(request_id)
+            if request is not None and reply.outcome is not Outcome.ANSWER:
+                pool = (
+                    self.worker_table.released.pool
+                    if self.worker_table.released is not None
+                    else ""
+                )
+                pools = {pool, *self._copies_of(pool, request)}
+                overtime.note_in_vain(request, event.worker, pools, reply.outcome)
 
     # --- actions ------------------------------------------------------------------------------
 
     def _note_forward(self, now: float, action: ev.Forward) -> None:
-        self._begin_try(now, action.worker, (action.request,))
-        self.hedges.note_try(self.roster.workers[action.worker.slot].pool)
+        self._begin_attempt(now, action.worker, (action.request,))
+        self.hedges.note_attempt(self.worker_table.workers[action.worker.slot].pool)
 
     def _note_hedge(self, now: float, action: ev.Hedge) -> None:
-        case, worker = self.cases[action.forward.request], action.slow_worker
-        first = case.holder
-        self._begin_try(now, action.forward.worker, (action.forward.request,))
-        case.holder, case.beside = first, case.holder
-        case.failed.append(FailedAttempt(worker.slot, AttemptFailure.HEDGED, action.slow_s))
-        self.hedges.note_hedge(self.roster.workers[worker.slot].pool)
+        request, worker = self.open_requests[action.forward.request], action.slow_worker
+        first = request.current_attempt
+        self._begin_attempt(now, action.forward.worker, (action.forward.request,))
+        request.current_attempt, request.hedge = first, request.current_attempt
+        request.failed.append(FailedAttempt(worker.slot, AttemptFailure.HEDGED, action.slow_s))
+        self.hedges.note_hedge(self.worker_table.workers[worker.slot].pool)
 
     def _note_batch(self, now: float, action: ev.ForwardBatch) -> None:
-        self._begin_try(now, action.worker, tuple(one.request for one in action.forwards))
+        self._begin_attempt(now, action.worker, tuple(one.request for one in action.forwards))
 
-    def _begin_try(self, now: float, id: WorkerId, requests: tuple[RequestId, ...]) -> None:
-        worker, cases = self.roster.workers[id.slot], [self.cases[one] for one in requests]
-        ends_at = self.times_out_at(overtime.last_of(cases), worker.pool, now)
-        attempt = overtime.begin(cases, worker, self.limits, ends_at, now)
-        longest_s = self.roster.memories[worker.pool].longest_s(now)
+    def _begin_attempt(self, now: float, id: WorkerId, request_ids: tuple[RequestId, ...]) -> None:
+        worker, requests = (
+            self.worker_table.workers[id.slot],
+            [self.open_requests[one] for one in request_ids],
+        )
+        ends_at = self.times_out_at(overtime.last_of(requests), worker.pool, now)
+        attempt = overtime.begin(requests, worker, self.limits, ends_at, now)
+        longest_s = self.worker_table.memories[worker.pool].longest_s(now)
         attempt.kill_at = overtime.replace_at(attempt, longest_s, is_awaited=True)
-        self.roster.note_forward(worker, attempt)
-        for request, case in zip(requests, cases, strict=True):
-            self._leave_queue(request)
-            case.attempts.append(attempt)
-            case.holder = attempt
-            case.is_unsure = False
-            case.is_sticky, case.sticky_until = False, None
-            case.grace_ends_at = case.patience_ends_at = case.gives_way_until = None
-            if len(case.attempts) == 1:
+        self.worker_table.note_forward(worker, attempt)
+        for request_id, request in zip(request_ids, requests, strict=True):
+            self._leave_queue(request_id)
+            request.attempts.append(attempt)
+            request.current_attempt = attempt
+            request.is_unsure = False
+            request.is_sticky, request.sticky_until = False, None
+            request.grace_ends_at = request.patience_ends_at = request.gives_way_until = None
+            if len(request.attempts) == 1:
                 self.retries.first[int(now)] += 1
 
     def _note_refuse(self, now: float, action: ev.Refuse) -> None:
         if action.request == self.unreadable:
             self.unreadable = None
             return
-        case = self.cases[action.request]
+        request = self.open_requests[action.request]
         if action.request in self.queued:  # perhaps it had its turn, and too little time
-            self.turns.note_served(case, "", is_turn=False)
+            self.turns.note_served(request, "", is_turn=False)
         if action.reason not in _AT_THE_DOOR:
             self._take_turns()
-        elif case in self._without_turn:
-            self._without_turn.remove(case)
-        if action.request in self.unplaced and case.failed:
-            costs = case.has_cost
+        elif request in self._without_turn:
+            self._without_turn.remove(request)
+        if action.request in self.unplaced and request.failed:
+            costs = request.has_cost
             self.retries.again[int(now)] -= costs
             if action.reason not in (Reason.RETRY_BUDGET, Reason.POISONED):
                 self.retries.unused[int(now)] += costs
         self._note_end(now, action)
 
     def _note_end(self, now: float, action: ev.Answer | ev.Refuse | ev.Forget) -> None:
-        case = self.cases.pop(action.request)
+        request = self.open_requests.pop(action.request)
         self._leave_queue(action.request)
-        self.of_client[case.arrived.client] -= 1
-        has_run = isinstance(action, ev.Answer) or case.may_have_run or case.holder is not None
-        name = case.arrived.id
+        self.of_client[request.arrived.client] -= 1
+        has_run = (
+            isinstance(action, ev.Answer)
+            or request.may_have_run
+            or request.current_attempt is not None
+        )
+        name = request.arrived.id
         is_known = action.request in self.known_names
-        if case.arrived.once and name is not None and not has_run and not is_known:
+        if request.arrived.once and name is not None and not has_run and not is_known:
             self.once_names.pop(name, None)
             self._note_free_name(name)
 
     def _note_free_name(self, name: bytes | str) -> None:
         """Of those that came together with who had the name, the next has it now."""
-        known = (self.cases[one] for one in self.known_names & self.cases.keys())
-        heirs = [case.arrived.request for case in known if case.arrived.id == name]
+        known = (self.open_requests[one] for one in self.known_names & self.open_requests.keys())
+        heirs = [request.arrived.request for request in known if request.arrived.id == name]
         if heirs:
             self.known_names.remove(min(heirs))
             self.once_names[name] = None
 
-    def _leave_queue(self, request: RequestId) -> None:
-        self.unplaced.pop(request, None)
-        case = self.queued.pop(request, None)
-        if case is not None:
-            self.queued_bytes -= case.arrived.size_bytes
+    def _leave_queue(self, request_id: RequestId) -> None:
+        self.unplaced.pop(request_id, None)
+        request = self.queued.pop(request_id, None)
+        if request is not None:
+            self.queued_bytes -= request.arrived.size_bytes
 
 
 def arrivals_of(event: ev.Event | None) -> tuple[ev.RequestArrived, ...]:

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 
 from balancer.core import events as ev
 from balancer.core.events import AttemptFailure, Outcome, RequestId, WorkerId
-from tests.faults.simulation.records.ledger import arrivals_of
+from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.records.records import NEVER, TINY_S
-from tests.faults.simulation.records.spare_book import SpareBook
+from tests.faults.simulation.records.spare_slots import SpareSlots
 from tests.faults.simulation.worlds.scenario import Scenario
 from tests.faults.simulation.worlds.tasks import process_of, replies_in
 
@@ -110,7 +110,7 @@ class Worker:
 
 
 @dataclass(slots=True, eq=False)
-class Case:
+class OpenRequest:
     """A request that has no outcome yet."""
 
     arrived: ev.RequestArrived
@@ -148,21 +148,21 @@ class Case:
         return self.strikes_max > 0 or self.has_blocked
 
 
-class LaneBooks:
+class LaneModel:
     """Tell it each event before the actions, each action in order, and the end of the step."""
 
     def __init__(self, scenario: Scenario) -> None:
         self.limits = scenario.limits
         self.slots: dict[str, str] = {}
         """The pool of each slot."""
-        self.spares = SpareBook(scenario.ranges)
+        self.spares = SpareSlots(scenario.ranges)
         self.reconfigured_at = -NEVER
         self.workers: dict[WorkerId, Worker] = {}
         self.lost: dict[WorkerId, Worker] = {}
         """The processes that were lost in this step."""
         self.replied: Run | None = None
         """What the event of this step is the reply to."""
-        self.cases: dict[RequestId, Case] = {}
+        self.open_requests: dict[RequestId, OpenRequest] = {}
         self.used_lanes: set[WorkerId] = set()
         self.event: ev.Event | None = None
         self.has_streams = False
@@ -197,7 +197,9 @@ class LaneBooks:
     def may_be_needed(self, pool: str, now: float) -> bool:
         """Whether the pool may have no process to spare for suspects."""
         serving = [one for one in self.in_rotation(pool) if not one.ignored_runs(now)]
-        waiting = [one for one in self.cases.values() if not (one.current or one.is_suspect)]
+        waiting = [
+            one for one in self.open_requests.values() if not (one.current or one.is_suspect)
+        ]
         has_queue_timeout = self.limits.queue_timeout_s is not None or not self.has_first_limits
         is_overdue = any(has_queue_timeout or one.waits_until <= now + TINY_S for one in waiting)
         return is_overdue or len(serving) < min(2, len(self.slots_of(pool)))
@@ -214,15 +216,19 @@ class LaneBooks:
         run = self.run(id)
         return run is not None and run.cancelled_at < NEVER
 
-    def cases_of(self, run: Run) -> list[Case]:
-        return [self.cases[request] for request in run.requests if request in self.cases]
+    def requests_of(self, run: Run) -> list[OpenRequest]:
+        return [
+            self.open_requests[request_id]
+            for request_id in run.requests
+            if request_id in self.open_requests
+        ]
 
     def in_rotation(self, pool: str) -> list[Worker]:
         return [one for one in self.workers.values() if one.pool == pool and one.is_in_rotation]
 
-    def pools_for(self, case: Case) -> Iterator[str]:
+    def pools_for(self, request: OpenRequest) -> Iterator[str]:
         """The pools that serve its route. Without any routes, all serve all."""
-        settings, route = self._scenario.settings, case.arrived.route
+        settings, route = self._scenario.settings, request.arrived.route
         has_routes = any(one.routes for one in settings.values())
         for pool in self._scenario.pools:
             if not has_routes or route in (settings[pool].routes or (None,)):
@@ -239,7 +245,9 @@ class LaneBooks:
             self.has_streams |= is_next_chunk or arrived.stream is not None
             deadline = self.limits.deadline(now, arrived.timeout_s)
             quarter_at = now + (deadline - now) / 4
-            self.cases[arrived.request] = Case(arrived, deadline, quarter_at, is_next_chunk)
+            self.open_requests[arrived.request] = OpenRequest(
+                arrived, deadline, quarter_at, is_next_chunk
+            )
         match event:
             case ev.Reconfigured():
                 self.limits = event.limits
@@ -261,11 +269,11 @@ class LaneBooks:
                 self._note_reply(now, event)
             case _ if (worker := self.workers.get(getattr(event, "worker", None))) is not None:
                 self._note_news(now, worker, event)
-        for case in self.cases.values():
-            is_unlucky = case.deaths_min == 2 and not (
-                case.strikes_min or case.is_suspected_of_block
+        for request in self.open_requests.values():
+            is_unlucky = request.deaths_min == 2 and not (
+                request.strikes_min or request.is_suspected_of_block
             )
-            case.is_suspect &= not is_unlucky or now < case.alone_until - TINY_S
+            request.is_suspect &= not is_unlucky or now < request.alone_until - TINY_S
 
     def _in_slot(self, slot: str) -> list[Worker]:
         """Its process, and those that are to succeed it."""
@@ -333,8 +341,8 @@ class LaneBooks:
         worker.lanes = event.lanes
         if event.lanes == 1:
             self._has_only_lanes = False
-            for case in self.cases.values():
-                case.is_suspect = False
+            for request in self.open_requests.values():
+                request.is_suspect = False
         self.spares.forget(worker.id.slot)
         worker.task_timeout_s = (event.task_timeouts_s or {}).get("", NEVER)
 
@@ -347,10 +355,10 @@ class LaneBooks:
             self._owners[worker.id.slot] = successors[-1]
 
     def _end_overdue(self, run: Run, *, may_be_strike: bool) -> None:
-        for case in self.cases_of(run):
-            if run.worker in case.overdue:
-                case.overdue.remove(run.worker)
-                case.strikes_max += 1 if may_be_strike else 0
+        for request in self.requests_of(run):
+            if run.worker in request.overdue:
+                request.overdue.remove(run.worker)
+                request.strikes_max += 1 if may_be_strike else 0
 
     def _note_reply(
         self, now: float, event: ev.ReplyArrived | ev.BatchReplied | ev.ChunkArrived
@@ -377,15 +385,17 @@ class LaneBooks:
         replies = replies_in(event)
         worker.errors += [reply.status for reply in replies].count(500)
         is_expired = replies[0].outcome is Outcome.EXPIRED
-        for case in (
-            self.cases_of(run) if is_expired and (run.is_doubtful(now) or worker.is_closing) else ()
+        for request in (
+            self.requests_of(run)
+            if is_expired and (run.is_doubtful(now) or worker.is_closing)
+            else ()
         ):
-            case.is_suspect &= case.deaths_min >= 2  # it has not blocked the loop
-            case.has_blocked = case.is_suspected_of_block = False
+            request.is_suspect &= request.deaths_min >= 2  # it has not blocked the loop
+            request.has_blocked = request.is_suspected_of_block = False
         is_turned_away = worker.is_closing and is_expired
-        for case in self.cases_of(run) if not is_turned_away else ():
-            case.avoided.add(worker.id.slot)
-            case.is_usual &= all(reply.outcome is Outcome.EXPIRED for reply in replies)
+        for request in self.requests_of(run) if not is_turned_away else ():
+            request.avoided.add(worker.id.slot)
+            request.is_usual &= all(reply.outcome is Outcome.EXPIRED for reply in replies)
 
     def _note_health(
         self, now: float, worker: Worker, run: Run, event: ev.ReplyArrived | ev.ChunkArrived
@@ -396,7 +406,7 @@ class LaneBooks:
         if is_chunk and event.reply.status == ev.CHUNK_STATUS:
             if not run.is_streaming:
                 worker.bad_attempts, worker.replied_at = 0, now
-        elif is_chunk and not self.cases_of(run):
+        elif is_chunk and not self.requests_of(run):
             is_hang = now >= run.hangs_from and not run.is_streaming
             is_ours = worker.id.slot not in self._static
             worker.bad_attempts += is_hang and is_ours and self._shows_hang(worker, run)
@@ -427,7 +437,7 @@ class LaneBooks:
             case ev.AttemptFailed():
                 self._note_failure(now, action)
             case ev.Answer() | ev.Refuse() | ev.Forget():
-                self.cases.pop(action.request, None)
+                self.open_requests.pop(action.request, None)
             case ev.Cancel():
                 run, worker = self.run(action.worker), self.process(action.worker)
                 worker.bad_attempts += self.counts_as_hang(action)
@@ -466,22 +476,24 @@ class LaneBooks:
             case ev.Ejected() | ev.Readmitted():
                 self.workers[action.worker].is_ejected = isinstance(action, ev.Ejected)
 
-    def _begin(self, now: float, id: WorkerId, tries: tuple[ev.Forward, ...]) -> None:
+    def _begin(self, now: float, id: WorkerId, forwards: tuple[ev.Forward, ...]) -> None:
         worker = self.process(id)
-        run = Run(id, tuple(one.request for one in tries), max(one.expires_at for one in tries))
+        run = Run(
+            id, tuple(one.request for one in forwards), max(one.expires_at for one in forwards)
+        )
         worker.answered_at = -NEVER
         run.began_at = now
         run.is_last_resort = worker.is_ejected
         run.task_ends_at = now + worker.task_timeout_s
         run.ends_at = min(run.expires_at + self.limits.hang_kill_after_s, run.task_ends_at)
-        for case in self.cases_of(run):
-            case.attempts += 1
-            case.current.add(id)
-            run.is_streaming = case.is_next_chunk
-            run.is_isolated = case.is_suspect
-            run.hangs_from = max(case.deadline, now + self.limits.try_timeout_s)
+        for request in self.requests_of(run):
+            request.attempts += 1
+            request.current.add(id)
+            run.is_streaming = request.is_next_chunk
+            run.is_isolated = request.is_suspect
+            run.hangs_from = max(request.deadline, now + self.limits.try_timeout_s)
             usual_s = min(self.limits.try_timeout_s, worker.task_timeout_s)
-            run.has_full_time = (case.arrived.try_timeout_s or NEVER) >= usual_s
+            run.has_full_time = (request.arrived.try_timeout_s or NEVER) >= usual_s
         if worker.blocker is not None and worker.blocker.worker == id:
             worker.blocker = run  # it is asked for its next chunk
         worker.runs[id] = run
@@ -490,73 +502,84 @@ class LaneBooks:
         self.used_lanes.add(id)
 
     def _note_failure(self, now: float, action: ev.AttemptFailed) -> None:
-        case, worker, why = self.cases[action.request], self.process(action.worker), action.why
-        case.current.remove(action.worker)
-        case.was_shared = False
-        case.alone_until = now + min(self.limits.try_timeout_s, (case.deadline - now) / 2)
+        request, worker, why = (
+            self.open_requests[action.request],
+            self.process(action.worker),
+            action.why,
+        )
+        request.current.remove(action.worker)
+        request.was_shared = False
+        request.alone_until = now + min(self.limits.try_timeout_s, (request.deadline - now) / 2)
         if action.is_overdue:
-            case.overdue.add(action.worker)
+            request.overdue.add(action.worker)
         if why in (AttemptFailure.EMPTY, AttemptFailure.GARBLED):
-            case.refused_slots.add(worker.id.slot)
+            request.refused_slots.add(worker.id.slot)
         if why is AttemptFailure.TIMEOUT:
-            case.avoided.add(worker.id.slot)
+            request.avoided.add(worker.id.slot)
             if isinstance(self.event, ev.WorkerBlocked):
                 worker.runs[action.worker].is_late = True
         if not action.worker.lane:
-            case.is_usual = False  # it may have to let others go first
+            request.is_usual = False  # it may have to let others go first
         if why not in (AttemptFailure.TIMEOUT, AttemptFailure.DIED):
             return
         is_silent = isinstance(self.event, ev.WorkerLost) and self.event.is_silent
         has_ended = why is AttemptFailure.DIED and not is_silent
-        if case.arrived.once or (case.arrived.exclusive and not has_ended):
-            case.is_usual = False  # it may get no further attempt
+        if request.arrived.once or (request.arrived.exclusive and not has_ended):
+            request.is_usual = False  # it may get no further attempt
         if is_silent:
             return
         if action.worker.lane:
-            self._note_lane_failure(now, case, worker, action)
+            self._note_lane_failure(now, request, worker, action)
         else:
-            case.strikes_max += 1
-            case.deaths_max += why is AttemptFailure.DIED
-            case.may_be_suspect |= case.deaths_max >= 2
+            request.strikes_max += 1
+            request.deaths_max += why is AttemptFailure.DIED
+            request.may_be_suspect |= request.deaths_max >= 2
 
     def _note_lane_failure(
-        self, now: float, case: Case, worker: Worker, action: ev.AttemptFailed
+        self, now: float, request: OpenRequest, worker: Worker, action: ev.AttemptFailed
     ) -> None:
         """A death concerns all lanes, and so does a timeout while the loop is blocked."""
         concerns_all = action.why is AttemptFailure.DIED or worker.is_blocked
         is_blocker = worker.blocker is not None and worker.blocker.worker == action.worker
-        case.was_shared = concerns_all and len(worker.runs) > 1 and not is_blocker
-        if concerns_all and not case.was_shared and case.may_be_suspect and not case.strikes_min:
+        request.was_shared = concerns_all and len(worker.runs) > 1 and not is_blocker
+        if (
+            concerns_all
+            and not request.was_shared
+            and request.may_be_suspect
+            and not request.strikes_min
+        ):
             # An attempt that only ends with its request, as at the deadline, explains nothing.
-            is_in_time = case.is_suspect and now < min(case.deadline, self.drain_ends_at)
-            self._note_culprit(case, is_certain=is_in_time and not case.strikes_max)
-        if not case.was_shared and not action.is_overdue:
-            case.strikes_min += 1
-            case.strikes_max += 1
-        if not case.was_shared and (action.why is AttemptFailure.TIMEOUT or case.strikes_max > 1):
-            case.is_usual = False  # second runs get only a quarter of the lanes
+            is_in_time = request.is_suspect and now < min(request.deadline, self.drain_ends_at)
+            self._note_culprit(request, is_certain=is_in_time and not request.strikes_max)
+        if not request.was_shared and not action.is_overdue:
+            request.strikes_min += 1
+            request.strikes_max += 1
+        if not request.was_shared and (
+            action.why is AttemptFailure.TIMEOUT or request.strikes_max > 1
+        ):
+            request.is_usual = False  # second runs get only a quarter of the lanes
         if action.why is AttemptFailure.DIED:
-            self._note_death(case)
+            self._note_death(request)
         elif worker.is_blocked and (is_blocker or worker.blocker is None):
-            case.has_blocked |= not case.was_shared
-            case.is_usual = False  # it does not get a pool's only process
-            case.is_suspect = case.is_suspected_of_block = self._has_only_lanes
-            case.may_be_suspect = True
+            request.has_blocked |= not request.was_shared
+            request.is_usual = False  # it does not get a pool's only process
+            request.is_suspect = request.is_suspected_of_block = self._has_only_lanes
+            request.may_be_suspect = True
 
-    def _note_death(self, case: Case) -> None:
-        case.deaths_max += 1
-        case.deaths_min += 1
-        case.is_suspect |= case.deaths_min >= 2 and self._has_only_lanes
-        case.may_be_suspect |= case.deaths_max >= 2
+    def _note_death(self, request: OpenRequest) -> None:
+        request.deaths_max += 1
+        request.deaths_min += 1
+        request.is_suspect |= request.deaths_min >= 2 and self._has_only_lanes
+        request.may_be_suspect |= request.deaths_max >= 2
 
-    def _note_culprit(self, culprit: Case, *, is_certain: bool) -> None:
+    def _note_culprit(self, culprit: OpenRequest, *, is_certain: bool) -> None:
         """A suspect has failed alone, so those share again against which nothing is known."""
-        for case in self.cases.values():
-            if case is not culprit and not case.strikes_min and not case.has_blocked:
-                case.is_suspect = case.is_suspected_of_block = False
-                case.deaths_min = min(1, case.deaths_min)
-                if is_certain and not (case.strikes_max or case.current) and case.is_usual:
-                    case.may_be_suspect = False
+        for request in self.open_requests.values():
+            if request is not culprit and not request.strikes_min and not request.has_blocked:
+                request.is_suspect = request.is_suspected_of_block = False
+                request.deaths_min = min(1, request.deaths_min)
+                if is_certain and not (request.strikes_max or request.current) and request.is_usual:
+                    request.may_be_suspect = False
 
     def note_needs(self, now: float) -> None:
         """Where other requests may need the process of a suspect, they may join it."""

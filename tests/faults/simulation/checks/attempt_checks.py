@@ -1,0 +1,236 @@
+"""Checks of what the balancer does with workers: Forward, AttemptFailed, ReplyDropped."""
+
+from collections.abc import Collection
+
+from balancer.core import events as ev
+from balancer.core.events import AttemptFailure, Outcome, RequestId
+from tests.faults.simulation.checks.order_checks import (
+    check_last_resort,
+    check_sweep,
+    check_turn,
+    check_way,
+)
+from tests.faults.simulation.checks.overflow_checks import (
+    check_has_grown,
+    check_overflow,
+    is_overflow,
+)
+from tests.faults.simulation.checks.session_checks import check_keeper
+from tests.faults.simulation.records.core_model import CoreModel
+from tests.faults.simulation.records.overtime import last_of, own_timeout_s
+from tests.faults.simulation.records.records import (
+    TINY_S,
+    Attempt,
+    OpenRequest,
+    State,
+    Violation,
+    Worker,
+)
+
+_MAY_GET_AN_ATTEMPT = {State.IDLE, State.EJECTED}
+
+
+def check_forward(
+    model: CoreModel,
+    now: float,
+    action: ev.Forward,
+    earlier: Collection[RequestId] = (),
+    batch: Collection[RequestId] = (),
+) -> None:
+    """With the requests of its batch and those before it there, if it is in one."""
+    request = model.open_requests.get(action.request)
+    if request is None:
+        raise Violation("P1 one answer", f"{action.request} is over and goes to {action.worker}")
+    if request.current_attempt is not None:
+        raise Violation(
+            "P4 failover", f"{action.request} is still held by {request.current_attempt.worker}"
+        )
+    worker = model.worker_table.workers.get(action.worker.slot)
+    if worker is None or worker.id != action.worker or worker.state not in _MAY_GET_AN_ATTEMPT:
+        raise Violation("P3 one at a time", f"{action.worker} gets an attempt and is {worker}")
+    if request.awaits_overdue:
+        raise Violation("overtime", f"{action}, and {request.overdue} are busy with it")
+    check_untried(model, request, worker)
+    check_times(model, now, request, worker, action, batch)
+    check_keeper(model, now, request, worker)
+    has_overflowed = is_overflow(model, now, request, worker)
+    if not has_overflowed:
+        check_sweep(model, now, request, worker)
+    elif model.event is not None:
+        check_has_grown(model, request)
+    if worker.state is State.EJECTED and worker.ejected_until > now:
+        check_last_resort(model, now, request, worker)
+    # In the midst of passing dates nobody can tell from outside which of them are behind us.
+    if action.request in model.queued and model.event is not None:
+        if has_overflowed:
+            check_overflow(model, now, request, worker)
+        else:
+            check_turn(model, now, request, worker, earlier)
+    elif request.is_suspect and model.event is not None:
+        check_way(model, request, worker)
+    if action.request in model.queued:
+        # Who must go alone passes by those that wait for company, and may take no turn by that.
+        passes_by = request.must_go_alone and model.limits.batch_wait_s > 0
+        model.turns.note_served(request, worker.pool, is_turn=not (passes_by or request.is_suspect))
+    is_usual = worker.state is State.IDLE and isinstance(
+        model.event, ev.ReplyArrived | ev.BatchReplied
+    )
+    if action.request in model.queued:
+        model.turns.note_waited(request, worker.pool, is_turn=not earlier, is_usual=is_usual)
+    model.turns.attempts += 1
+
+
+def check_untried(model: CoreModel, request: OpenRequest, worker: Worker) -> None:
+    request_id = request.arrived.request
+    if request.arrived.exclusive:
+        _check_runs_nowhere(model, request)
+    if any(attempt.worker == worker.id for attempt in request.attempts):
+        raise Violation("P4 untried", f"{request_id} goes to {worker.id} once more")
+    if worker.id.slot in request.excluded_slots or worker.pool in request.declined_pools:
+        raise Violation("P4 untried", f"{request_id} goes to {worker.id}, which would do the same")
+    if request.is_final:
+        raise Violation("P6 once", f"{request_id} may have run and goes to {worker.id}")
+    if request.is_poison:
+        raise Violation("P7 poison", f"{request_id} has {request.strikes} strikes already")
+
+
+def _check_runs_nowhere(model: CoreModel, request: OpenRequest) -> None:
+    for worker in model.worker_table.all():
+        if worker.attempt in request.attempts:
+            raise Violation("exclusive", f"{worker.id} still runs {request.arrived.request}")
+
+
+def check_times(
+    model: CoreModel,
+    now: float,
+    request: OpenRequest,
+    worker: Worker,
+    action: ev.Forward,
+    batch: Collection[RequestId] = (),
+) -> None:
+    if action.attempt != len(request.attempts) + 1:
+        raise Violation(
+            "P4 failover", f"attempt {len(request.attempts) + 1} is called {action.attempt}"
+        )
+    remaining_s = request.deadline - now
+    if remaining_s < model.limits.try_start_min_s - TINY_S:
+        raise Violation("P1 deadline", f"an attempt starts with {remaining_s} s left")
+    last = last_of([request, *filter(None, map(model.open_requests.get, batch))])
+    expires_at = min(request.deadline, model.times_out_at(last, worker.pool, now))
+    if worker.is_ours and not (
+        model.limits.overtime and own_timeout_s(request, model.limits) is None
+    ):
+        remaining_s = expires_at - now
+    if abs(action.remaining_s - remaining_s) > TINY_S:
+        raise Violation("P1 deadline", f"{action.remaining_s} s are left by the action")
+    if abs(action.expires_at - expires_at) > TINY_S:
+        raise Violation(
+            "P1 deadline", f"an attempt expires at {action.expires_at}, not {expires_at}"
+        )
+
+
+def check_attempt_failed(model: CoreModel, now: float, action: ev.AttemptFailed) -> None:
+    request = model.open_requests.get(action.request)
+    attempt = request.attempt_at(action.worker) if request is not None else None
+    if request is None or attempt is None:
+        raise Violation("P4 failover", f"{action} ends an attempt that is not the current one")
+    if action.attempt != len(request.attempts):
+        raise Violation(
+            "P4 failover", f"attempt {len(request.attempts)} is called {action.attempt}"
+        )
+    if abs(action.took_s - (now - attempt.started_at)) > TINY_S:
+        raise Violation("P5 list of attempts", f"{action} began at {attempt.started_at}")
+    if not _is_true(model, now, request, attempt, action):
+        raise Violation("P5 list of attempts", f"{action} because of {model.event}")
+    if action.is_overdue != _may_still_answer(model, now, attempt, action):
+        raise Violation("overtime", f"{action} of {request}")
+    if action.has_other_attempt != (request.hedge is not None):
+        raise Violation("hedge", f"{action} of {request}")
+    if attempt is model.worker_table.released:
+        _check_batch_order(model, action)
+
+
+def _may_still_answer(
+    model: CoreModel, now: float, attempt: Attempt, action: ev.AttemptFailed
+) -> bool:
+    """Whether the worker goes on for a client that waits."""
+    if model.is_draining and now >= model.drain_ends_at:
+        return action.is_overdue  # which of the dates came first cannot be told
+    is_over = action.why is AttemptFailure.TIMEOUT and now >= attempt.times_out_at
+    return is_over and attempt.may_run_over and now < model.open_requests[action.request].deadline
+
+
+def _check_batch_order(model: CoreModel, action: ev.AttemptFailed) -> None:
+    """The tries of a batch that is over end in its order: nobody before this one waits for it."""
+    released = model.worker_table.released
+    for request_id in released.requests if released is not None else ():
+        if request_id == action.request:
+            return
+        request = model.open_requests.get(request_id)
+        if request is not None and request.current_attempt is released:
+            raise Violation("turn", f"{action}, and {request_id} was before it in the batch")
+
+
+def _is_true(
+    model: CoreModel, now: float, request: OpenRequest, attempt: Attempt, action: ev.AttemptFailed
+) -> bool:
+    """Whether the try ended for the reason that is given."""
+    event = model.event
+    if action.why is AttemptFailure.TIMEOUT:
+        # Its time may also be cut short by the end of the request: the refusal follows then.
+        is_cut = now >= request.deadline or (model.is_draining and now >= model.drain_ends_at)
+        return event is None and (is_cut or now >= attempt.times_out_at)
+    if attempt is not model.worker_table.released:
+        return False
+    match event:
+        case ev.WorkerConnected() | ev.SlotRemoved():
+            return action.why is AttemptFailure.DIED
+        case ev.WorkerLost(undelivered=undelivered):
+            return action.why is (
+                AttemptFailure.UNDELIVERED if undelivered else AttemptFailure.DIED
+            )
+        case ev.ReplyArrived() | ev.BatchReplied():
+            return action.why is _FAILURE_BY_OUTCOME.get(
+                model.worker_table.replies[action.request].outcome
+            )
+    return False
+
+
+_FAILURE_BY_OUTCOME = {
+    Outcome.EMPTY: AttemptFailure.EMPTY,
+    Outcome.NOTHING: AttemptFailure.EMPTY,
+    Outcome.DONE: AttemptFailure.EMPTY,
+    Outcome.GARBLED: AttemptFailure.GARBLED,
+    Outcome.EXPIRED: AttemptFailure.UNDELIVERED,
+}
+
+
+def check_released(model: CoreModel, now: float, action: ev.Released) -> None:
+    if action.worker not in model.worker_table.to_release:
+        raise Violation("retired", f"{action} because of {model.event}")
+
+
+def check_ejected(model: CoreModel, now: float, action: ev.Ejected) -> None:
+    if action.after_errors:
+        return  # see ``failing_worker_checks``
+    duration_s = model.worker_table.to_eject.get(action.worker)
+    if duration_s is None or abs(action.duration_s - duration_s) > TINY_S:
+        raise Violation("ejection", f"{action} because of {model.event}, not for {duration_s} s")
+
+
+def check_readmitted(model: CoreModel, now: float, action: ev.Readmitted) -> None:
+    worker = model.worker_table.find(action.worker)
+    is_early = worker is not None and worker.ejected_until > now
+    is_pause = action.after_errors and worker is not None and not worker.bad_attempts
+    if worker is None or worker.state is not State.EJECTED or (is_early and not is_pause):
+        raise Violation("ejection", f"{action}, but it was not to be")
+
+
+def check_reply_dropped(model: CoreModel, now: float, action: ev.ReplyDropped) -> None:
+    released, reply = model.worker_table.released, model.worker_table.replies.get(action.request)
+    if reply is None or released is None or released.worker != action.worker:
+        raise Violation("P2 its own answer", f"{action} because of {model.event}")
+    request = model.open_requests.get(action.request)
+    is_awaited = request is not None and released in (request.current_attempt, request.hedge)
+    if is_awaited or (request is not None and reply.outcome is Outcome.ANSWER):
+        raise Violation("P1 one answer", f"{action}, and the request still waits for it")
