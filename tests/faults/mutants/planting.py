@@ -32,20 +32,21 @@ _SEEDS = Path(__file__).with_name("seeds.txt")
 
 
 class DoesNotApply(ValueError):
-    """The core has changed: the old text of the mutant must be looked up anew."""
+    """The mutant cannot be planted, usually because the core has changed and lacks its old text."""
 
 
 class NoVerdict(RuntimeError):
-    """A seed ran out of time or memory. That depends on the machine, so it catches nothing."""
+    """A seed ran out of time or memory. That depends on the machine, so it is no catch."""
 
 
 @dataclass(frozen=True, slots=True)
 class Catch:
-    """How a mutant was found out; without a checker it survived."""
+    """The result of a hunt. ``checker`` names the broken promise, and is None if the mutant
+    survived."""
 
     checker: str | None
     seed: int
-    """The one that gave it away, or how many did not."""
+    """The seed that caught the mutant, or the number of seeds that it survived."""
 
 
 def changed_source(mutant: Mutant) -> str:
@@ -115,13 +116,14 @@ def planted(mutant: Mutant) -> type[Dispatcher]:
 
 
 def prepare_process() -> None:
-    """Prepare a process for hunts. A bug may make the core allocate without end."""
+    """Limit the memory of a process that hunts, because a bug may make the core allocate without
+    end."""
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_MAX_BYTES, _MEMORY_MAX_BYTES))
     collect_garbage_rarely()
 
 
 def hunt(mutant: Mutant, seeds: int) -> Catch:
-    """Play the known seed and then so many others, until a checker objects."""
+    """Play the mutant's known seed and then up to ``seeds`` others, until a check fails."""
     core = planted(mutant)
     known = known_seeds().get(mutant.name)
     play_seed = play_lanes if mutant.needs_lanes else partial(play, ignored=set(names()))
@@ -138,7 +140,8 @@ def hunt(mutant: Mutant, seeds: int) -> Catch:
 
 
 def remember(catches: Mapping[str, Catch], mutants: Sequence[Mutant]) -> None:
-    """Note which seeds have caught the mutants of these names. Forget all but ``mutants``."""
+    """Write the seeds of these catches to ``seeds.txt``. Drop the lines of names not in
+    ``mutants``."""
     seeds = known_seeds() | {name: catch.seed for name, catch in catches.items()}
     kept = sorted(seeds.keys() & {mutant.name for mutant in mutants})
     _SEEDS.write_text("".join(f"{seeds[name]:4} {name}\n" for name in kept), encoding="utf-8")

@@ -1,4 +1,4 @@
-"""The planted bugs: each a small slip, as a person might make it."""
+"""The list of all planted bugs. Each is a small mistake, such as a programmer might make."""
 
 from dataclasses import dataclass
 
@@ -21,9 +21,9 @@ from tests.faults.mutants.table_of_workers import WORKERS
 class Mutant:
     name: str
     file: str
-    """Below ``balancer/core``."""
+    """The file to change, relative to ``balancer/core``."""
     old: str
-    """Must occur in the file exactly once."""
+    """The text to replace. It must occur in the file exactly once."""
     new: str
     needs_lanes: bool = False
     """True if only a world with concurrency can show it."""

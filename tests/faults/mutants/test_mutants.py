@@ -1,4 +1,4 @@
-"""A planted bug is caught, and nothing else counts as one. The command plants them all."""
+"""A planted bug is caught, and nothing else counts as a catch. Only the command plants all bugs."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""``python -m tests.faults.simulation``: play many seeds, or show all of one, or replay a tape."""
+"""Play many seeds of the simulation, show what happens in one seed, or replay a tape."""
 
 import argparse
 import math
@@ -17,7 +17,7 @@ from tests.faults.simulation.watchdog import Stuck
 from tests.faults.simulation.worlds.worlds import play, replay
 
 _ALL_SITUATIONS_FROM = 20_000
-"""So many seeds must have reached every rare situation."""
+"""A run of at least this many seeds fails unless it has reached every rare situation."""
 _REPORT_EVERY_S = 5.0
 
 
@@ -76,7 +76,7 @@ def _tape(text: str) -> Recording:
 
 
 class Progress:
-    """A line on stderr now and then."""
+    """Prints the number of seeds played so far to stderr, every few seconds."""
 
     def __init__(self, began_at: float) -> None:
         self._began_at = began_at
@@ -113,7 +113,7 @@ def show_seed(seed: int, *, is_shrunk: bool = True) -> int:
         result = play(seed)
         if is_shrunk and result.error is not None:
             short = shortest(result)
-            result = short if short.error is not None else result  # else its tape does not replay
+            result = short if short.error is not None else result  # the replay may not fail
     except Stuck as error:
         print(f"FAILED: seed {seed}: {error}")
         return 1

@@ -1,6 +1,7 @@
-"""Cores with one mistake each, and the promise that each of them breaks.
+"""Cores with one mistake each, and the promise that each mistake breaks.
 
-These are mistakes at the core's interface that no mutant (``tests/faults/mutants``) repeats.
+They test the checks. Each is the real core with its events or actions altered. These are mistakes
+that no planted bug of ``tests/faults/mutants`` repeats.
 """
 
 from collections.abc import Callable
@@ -24,7 +25,7 @@ from balancer.core.events import (
 
 
 def deaf_to(*events: type[Event]) -> type[Dispatcher]:
-    """A core that is never told of these events."""
+    """Return a core that ignores these kinds of event."""
 
     class Deaf(Dispatcher):
         def step(self, event: Event, now: float) -> list[Action]:
@@ -34,7 +35,7 @@ def deaf_to(*events: type[Event]) -> type[Dispatcher]:
 
 
 def distorted(distort: Callable[[Action], list[Action]]) -> type[Dispatcher]:
-    """A core whose every action is replaced by what ``distort`` makes of it."""
+    """Return a core that replaces each of its actions by the list that ``distort`` returns."""
 
     class Distorted(Dispatcher):
         def step(self, event: Event, now: float) -> list[Action]:
@@ -57,7 +58,7 @@ class NeverDone(Dispatcher):
         return False
 
 
-class SeesDatesLate(Dispatcher):
+class FiresTimersLate(Dispatcher):
     def __init__(self, *arguments) -> None:
         super().__init__(*arguments)
         soonest = self.next_deadline
@@ -89,7 +90,7 @@ def loses_the_last(action: Action) -> list[Action]:
 
 
 class TakesWorkForNone(Dispatcher):
-    """What a handler that never returns a value has done counts as declined."""
+    """Treats the reply DONE (the handler has run, and never returns a value) as an empty reply."""
 
     def step(self, event: Event, now: float) -> list[Action]:
         if isinstance(event, ReplyArrived) and event.reply.outcome is Outcome.DONE:
@@ -108,8 +109,8 @@ BROKEN: dict[str, tuple[str, type[Dispatcher]]] = {
     "no answer": ("P1 one answer", without(Answer)),
     "no refusal": ("P1 one answer", without(Refuse)),
     "a reply is not heard": ("P1 one answer", deaf_to(ReplyArrived)),
-    "no date is ever looked at": ("P1 deadline", Sleepy),
-    "dates are seen too late": ("P1 deadline", SeesDatesLate),
+    "timers never fire": ("P1 deadline", Sleepy),
+    "timers fire too late": ("P1 deadline", FiresTimersLate),
     "somebody else's answer": ("P2 its own answer", distorted(with_value)),
     "everything is sent twice": ("P4 failover", twice(Forward)),
     "batches are sent twice": ("P4 failover", twice(ForwardBatch)),

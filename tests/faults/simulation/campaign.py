@@ -1,4 +1,4 @@
-"""Many seeds on all cores: what came of them, added up, until one of them breaks a promise."""
+"""Play many seeds on all processor cores and add up the results, until a seed breaks a promise."""
 
 import gc
 import os
@@ -16,12 +16,12 @@ from tests.faults.simulation.worlds.worlds import play
 
 BATCH = 50
 OFTEN = 100
-"""A situation that so many seeds have reached is not looked for any more: that saves time."""
+"""To save time, a rare situation is ignored once this many seeds have reached it."""
 
 
 @dataclass(slots=True)
 class Tally:
-    """What came of some seeds."""
+    """The summed results of some seeds."""
 
     seeds: int = 0
     requests: int = 0
@@ -30,7 +30,7 @@ class Tally:
     faults: Counter[str] = field(default_factory=Counter)
     outcomes: Counter[str] = field(default_factory=Counter)
     situations: Counter[str] = field(default_factory=Counter)
-    """How many seeds reached each. The count is exact up to ``OFTEN``."""
+    """How many seeds reached each rare situation. The count is exact up to ``OFTEN``."""
     failures: dict[int, str] = field(default_factory=dict)
     """The error of each seed that broke a promise."""
     stuck: dict[int, str] = field(default_factory=dict)
@@ -99,7 +99,8 @@ def run(seeds: range, ends_at: float, cores: int, report: Callable[[Tally], None
 
 
 def collect_garbage_rarely() -> None:
-    """Nearly all that a seed allocates lives until its end, so most collections find nothing."""
+    """Make the garbage collector run rarely. Nearly all that a seed allocates lives until the seed
+    ends, so most collections find nothing."""
     gc.freeze()
     gc.set_threshold(50_000, 2, 2)
 

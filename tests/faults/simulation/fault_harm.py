@@ -1,5 +1,7 @@
-"""Checks that slow and bad requests, and broken workers, do no harm to other requests. Each plays
-the load of a seed, and returns the requests that were harmed."""
+"""Checks that slow or bad requests and broken workers do no harm to other requests.
+
+Each check plays the load of a seed, and returns the requests that were harmed.
+"""
 
 from dataclasses import replace
 from random import Random
@@ -15,8 +17,11 @@ _NEVER_S = 1e7
 
 
 def lost_to_memory(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """Whatever jobs a pool has seen, a request whose worker hangs reaches an idle one in time, if
-    it would in a new pool. In time means with half of what the longest job leaves of its time."""
+    """Check that a pool's memory of long jobs loses no request that a new pool would answer.
+
+    The request's first worker hangs. Its job needs at most half of the time that the longest
+    remembered job leaves of its timeout.
+    """
     dice = Random(f"memory {seed}")
     setup = Setup(dice.choice((2, 4, 8)), dice.choice((1, 1, 4)), dice.random() < 0.5)
     jobs_s = [dice.uniform(1, dice.choice((15, 28, 100))) for _ in range(dice.randint(1, 4))]
@@ -31,8 +36,11 @@ def lost_to_memory(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]
 
 
 def lost_to_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """At a light load with slow and hanging requests, W workers of N lanes answer the harmless
-    requests that W x N plain workers answer. Light means that one lane is enough for those."""
+    """Check that W workers of N lanes answer the harmless requests that W x N plain workers answer.
+
+    Slow and hanging requests run, too. The harmless load is so light that one lane is enough for
+    it.
+    """
     dice = Random(f"lanes {seed}")
     setup = Setup(dice.choice((1, 2, 3)), dice.choice((2, 4, 8)), dice.random() < 0.5)
     setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
@@ -55,7 +63,8 @@ def lost_to_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
 
 
 def lost_to_search(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """In a pool with room, a request that never shared a process with a bad one is answered."""
+    """Check that the search for a bad request costs no request that never shared a process with it,
+    if the pool has room."""
     dice = Random(f"search {seed}")
     setup = Setup(dice.choice((1, 1, 2, 4)), dice.choice((4, 8, 32)), dice.random() < 0.5)
     setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
@@ -73,8 +82,11 @@ def lost_to_search(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]
 
 
 def lost_to_stuck_process(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """A process in whose lanes all requests hang gets none that is sent after the end of the third
-    and the start of its replacement. The requests are marked ``once``, so each hang costs one."""
+    """Check that a process in whose lanes all requests hang is replaced after the third hang.
+
+    No request may fail that is sent after the third hang has ended and the replacement has had time
+    to start. The requests are marked ``once``, so each hang costs one request.
+    """
     dice = Random(f"stuck {seed}")
     setup = Setup(dice.choice((1, 2, 2, 4)), dice.choice((4, 32, 128)))
     setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
@@ -89,8 +101,11 @@ def lost_to_stuck_process(seed: int, core: type[Dispatcher] = Dispatcher) -> lis
 
 
 def lost_to_failing_worker(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Job]:
-    """A worker that raises at once costs at most 16 requests, beside jobs of 10 ms to 10 minutes.
-    The jobs arrive at once, or keep the healthy workers more or less busy."""
+    """Check that a worker that always raises at once costs at most ``FAILED_MAX`` requests.
+
+    The jobs take 10 ms to 10 minutes. They arrive at once, or keep the healthy workers more or less
+    busy.
+    """
     dice = Random(f"failing {seed}")
     workers, usual_s = dice.randint(2, 8), 0.01 * 60_000 ** dice.random()
     per_s = dice.choice((0.2, 0.7, 1, 1000)) * workers / usual_s
@@ -105,8 +120,8 @@ def lost_to_failing_worker(seed: int, core: type[Dispatcher] = Dispatcher) -> li
 
 
 def lost_to_block(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """Beside a worker with room, the neighbours of a request that blocks the loop are answered, if
-    they have the time for two runs and for noticing the block."""
+    """Check that the requests that share a process with one that blocks the loop are answered.
+    Another worker has room, and they have the time for two runs and for noticing the block."""
     dice = Random(f"block {seed}")
     setup = Setup(dice.choice((2, 3, 4)), 64, overtime=dice.random() < 0.7)
     job_s = dice.choice((0.2, 1, 3))
@@ -117,8 +132,8 @@ def lost_to_block(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
 
 
 def lost_to_kills(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """Harmless calls that lose two processes to kills from outside are answered, if there are
-    enough lanes and the calls take at most a quarter of their time."""
+    """Check that harmless calls are answered although two of their processes are killed from
+    outside. There are enough lanes, and the calls take at most a quarter of their timeout."""
     dice = Random(f"kills {seed}")
     job_s, timeout_s = dice.uniform(1, 5), dice.choice((20, 30, 120))
     kills = ((dice.uniform(0.1, 0.4), "w0"), (dice.uniform(0.5, 0.9), "w1"))

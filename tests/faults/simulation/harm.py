@@ -1,6 +1,6 @@
 """Play random loads with and without the protections, and compare what they cost.
 
-The protections are load shedding and the replacement of spoilt workers. Every worker here is
+The protections are load shedding and the replacement of failing workers. Every worker here is
 healthy, and every pool can keep up with its load on average. So the protections may cost at most
 one worker, and the requests of one queue. Some loads miss deadlines again and again, also without
 the protections. These may cost one queue each time. The one worker is the price for finding a
@@ -31,7 +31,7 @@ from tests.faults.simulation import fault_harm, item_harm
 from tests.support.core.traffic import Job, Traffic, arrivals
 
 _JOBS = 1200
-"""About so many good requests make a load."""
+"""The approximate number of good requests in a load."""
 _LENGTHS = ((1,), (0.5, 1, 1.5), (0.1, 0.2, 0.5, 1, 3), (0.1,) * 19 + (5,))
 """The lengths of a client's jobs, as multiples of its usual one."""
 _NEVER_S = 10_000.0
@@ -55,7 +55,7 @@ class Load:
 @dataclass(frozen=True)
 class Harm:
     lost: int
-    """Good requests that were answered only without the protections, less the reverse."""
+    """How many fewer good requests were answered with the protections than without them."""
     queue: int
     """The longest queue without the protections."""
     upsets: int
@@ -70,7 +70,7 @@ class Harm:
 @dataclass(frozen=True)
 class HarmOfRange:
     lost: int
-    """Requests that had time for a start, and got no reply from a worker."""
+    """How many requests were refused, although they had time for a worker's start."""
     starts: int
 
 

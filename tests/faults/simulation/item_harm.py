@@ -32,7 +32,7 @@ def healthy_items_lost_or_repeated(seed: int, core: type[Dispatcher] = Dispatche
 
 
 def items_harmed_by_bad_ones(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """Healthy items are answered. A bad one fails, and costs at most ``strikes`` workers."""
+    """Check that healthy items are answered, and a bad one fails after at most ``strikes`` runs."""
     dice = Random(f"bad batch {seed}")
     setup, items = _random_batch(dice)
     setup = replace(setup, overtime=dice.random() < 0.7)
@@ -51,8 +51,9 @@ def items_harmed_by_bad_ones(seed: int, core: type[Dispatcher] = Dispatcher) -> 
 
 
 def calls_delayed_by_items(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """A call waits no longer beside items than beside the same jobs as ordinary requests. These
-    have so much time that none is lost, which would leave the workers idle."""
+    """Check that a call waits no longer behind items than behind the same jobs sent as ordinary
+    requests. Those requests get so much time that none is lost, which would leave the workers idle.
+    """
     dice = Random(f"calls beside a batch {seed}")
     setup, items = _random_batch(dice)
     lasts_s = sum(one.takes_s for one in items) / setup.workers

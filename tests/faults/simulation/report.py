@@ -1,4 +1,4 @@
-"""A played tape as a report for people: the scenario where it differs, then what happened."""
+"""Describe a played world for a reader: its unusual settings, its events, and the verdict."""
 
 from collections.abc import Iterator
 from dataclasses import fields
@@ -18,14 +18,16 @@ _LINES_MAX = 80
 
 
 def kind_of(error: Exception | None) -> str | None:
-    """What a finding is about: two tapes with the same kind fail in the same way."""
+    """Return the broken promise, or else the error's type. Two errors of the same kind count as the
+    same failure."""
     return getattr(error, "promise", None) or (type(error).__name__ if error else None)
 
 
 def shortest(
     result: Result, core: type[Dispatcher] = Dispatcher, runs_max: int = RUNS_MAX
 ) -> Result:
-    """The simplest tape that so many replays find to fail like this result, played."""
+    """Shrink the result's tape with at most ``runs_max`` replays. Return the result of the simplest
+    tape that fails in the same way."""
     kind = kind_of(result.error)
 
     def retry(recording: Recording) -> tuple[Cost, Recording] | None:
@@ -41,7 +43,8 @@ def _cost(result: Result) -> Cost:
 
 
 def tell(result: Result) -> Iterator[str]:
-    """The setting, what happened, and the verdict, with the command that plays it again."""
+    """Yield the lines of the report: the settings, the events, the verdict, and the command that
+    replays the tape."""
     yield from _setting(result.scenario)
     lines = list(_happenings(result))
     if len(lines) > _LINES_MAX:

@@ -1,4 +1,8 @@
-"""From a failing tape to the shortest that fails in the same way: leave out, then lower."""
+"""Shrink a failing tape to a simpler one that fails in the same way, so that it is easy to read.
+
+A tape is the list of a world's random decisions (see ``tape.py``). The shrinker first removes parts
+of it or sets them to 0, and then lowers single values.
+"""
 
 from collections.abc import Callable, Iterator
 
@@ -6,9 +10,8 @@ from tests.faults.simulation.tape import Recording, to_text, without_last_zeros
 
 Cost = tuple[int, ...]
 Retry = Callable[[Recording], tuple[Cost, Recording] | None]
-"""Plays a recording. If it fails in the same way: what its story costs the reader, and what was
-really taken of it; else None.
-"""
+"""Plays a recording. If it fails in the same way, returns how complex the world was, and the
+decisions that the world really used. Otherwise returns None."""
 Variants = Callable[[list[int], int, int], Iterator[list[int]]]
 """Yields the lists that could replace a track's values. Only ``values[begin:end]`` may change."""
 
@@ -16,7 +19,7 @@ RUNS_MAX = 2_000
 
 
 class Shrinker:
-    """Greedy: whatever fails in the same way and is simpler is what we go on with."""
+    """A greedy search: it goes on from every simpler tape that fails in the same way."""
 
     def __init__(
         self, cost: Cost, recording: Recording, retry: Retry, runs_max: int = RUNS_MAX
@@ -29,7 +32,7 @@ class Shrinker:
         self._known: set[str] = {to_text(recording)}
 
     def run(self) -> Recording:
-        """Until nothing makes it simpler any more, or the runs are used up."""
+        """Shrink until no change helps or the replays are used up. Return the simplest tape."""
         before: Recording = {}
         while before != self.best and not self._is_over():
             before = self.best
@@ -46,7 +49,8 @@ class Shrinker:
         return self.runs >= self._runs_max
 
     def _pass(self, parts: int | None, variants: Variants) -> None:
-        """Change every one of so many parts of every track, or with None every single value."""
+        """Split each track into ``parts`` parts, and try the variants of each part. With None, each
+        value is a part."""
         for name in sorted(self.best, key=lambda name: -len(self.best[name])):
             length = len(self.best.get(name, ()))
             size = length // parts if parts is not None else 1
@@ -81,7 +85,8 @@ class Shrinker:
 
 
 def _weight(recording: Recording) -> tuple[int, int, int]:
-    """The lighter the simpler: few decisions that differ from 0, then few at all, then low."""
+    """Return a key that sorts simpler tapes first: by the number of decisions other than 0, then by
+    the number of all decisions, then by their sum."""
     tracks = recording.values()
     return (
         sum(len(values) - values.count(0) for values in tracks),
@@ -101,7 +106,7 @@ def _flatten(values: list[int], begin: int, end: int) -> Iterator[list[int]]:
 
 
 def _lower(values: list[int], begin: int, end: int) -> Iterator[list[int]]:
-    """One value at a time: half of it, or one less."""
+    """Yield the track with the value at ``begin`` lowered: to 1, to its half, or by one."""
     if end - begin == 1 and begin < len(values):
         value = values[begin]
         for lower in dict.fromkeys((1, value // 2, value - 1)):

@@ -1,6 +1,13 @@
-"""One world played to its end: the real core in it, stepped as the balancer's own loop would.
+"""The main loop of the simulation: it plays one world to its end, with the real core in it.
 
-Everything is decided by one tape: the same seed, or the same tape, gives the same trace, always.
+The loop passes the world's events to the core, as the balancer's own loop would. It shows each step
+to the checks, and then lets the simulated workers and launcher carry out the core's actions.
+
+A world has three phases. First requests arrive and faults begin. Then the world *calms down*: no
+new faults begin, and a few *probes* test that requests are answered again. Finally it is *at rest*:
+no event and no timer is left, and the last checks run.
+
+One tape makes all random decisions, so the same seed or the same tape always gives the same trace.
 """
 
 from collections import Counter
@@ -36,15 +43,17 @@ from tests.faults.simulation.worlds.tasks import Task
 from tests.faults.simulation.worlds.world import START_AT, World
 
 STEPS_MAX = 200_000
-"""A world that needs more does not come to rest. Most seeds need some hundred. Seed 6638 needs
-40,683: its limits allow 1,000 strikes, and each of six requests kills so many workers."""
+"""A world that needs more steps counts as never coming to rest. Most seeds need some hundred. Seed
+6638 needs 40,683: its limits allow 1,000 strikes, and each of six requests kills so many workers.
+"""
 _SETTLES_IN_S = 20.0
-"""Frozen workers have thawed by then, hanging ones were killed, and restarts are done."""
+"""The time from the last new fault to the first probe, and between probes. Frozen workers have
+thawed by then, hanging ones were killed, and restarts are done."""
 
 
 @dataclass(slots=True, repr=False)
 class Result:
-    """What came of one tape."""
+    """What happened in one world. ``error`` is the first broken promise or exception, if any."""
 
     scenario: Scenario
     recording: Recording = field(default_factory=dict)
@@ -52,7 +61,7 @@ class Result:
     faults: Counter[str] = field(default_factory=Counter)
     outcomes: Counter[str] = field(default_factory=Counter)
     situations: set[str] = field(default_factory=set)
-    """The rare ones that it reached."""
+    """The names of the rare situations that the world has reached."""
     requests: int = 0
     virtual_s: float = 0.0
     error: Exception | None = None
@@ -61,7 +70,7 @@ class Result:
         return f"<{self.error or 'no promise broken'}>"
 
     def lines(self) -> Iterator[str]:
-        """The whole trace; the passing of time is shown where it has led to something."""
+        """Yield the trace as text. A step that handles timers is shown only if it had actions."""
         for now, event, actions in self.trace:
             if event is not None or actions:
                 yield f"{now - START_AT:9.3f}  {event or 'time passes'}"
@@ -83,7 +92,7 @@ def replay(recording: Recording, core: type[Dispatcher] = Dispatcher) -> Result:
 
 
 class Simulation:
-    """The loop of the balancer, with a world around it that can be played only once."""
+    """The balancer's loop with a simulated world around it. An instance can be played only once."""
 
     def __init__(
         self,
@@ -106,7 +115,8 @@ class Simulation:
         self._checkers = Checkers(scenario, world.executions, ignored)
         self._pauses: list[tuple[float, float]] = []
         self._slow_step_s = 0.0
-        # Everything that the one is told, a second core is told too: it must do the same.
+        # In some worlds a second core gets the same events. It must return the same actions, which
+        # tests that the core is deterministic.
         is_doubled = tape.track("twin").chance(0.25)
         self._twin = core(scenario.limits, scenario.pools, settings) if is_doubled else None
         self.result = Result(scenario)
@@ -117,7 +127,7 @@ class Simulation:
             with watchdog(self.result.trace.__len__):
                 self.run()
         except MemoryError:
-            raise  # it depends on the machine
+            raise  # a lack of memory depends on the machine, so it is no finding
         # A core that crashes is as much a finding as one that breaks a promise.
         except Exception as error:
             self.result.error = error
@@ -137,8 +147,11 @@ class Simulation:
         raise Violation("liveness", f"the world has not come to rest after {STEPS_MAX} steps")
 
     def _has_ended_with_streams(self) -> bool:
-        """A real balancer exits when it has drained. Here a range would wait for ever for workers
-        whose streams were open then."""
+        """Return True if the core has drained, and only streams keep workers busy.
+
+        A real balancer exits when it has drained. Without this test, a simulated pool with a range
+        would wait for ever for the workers whose streams were open then.
+        """
         core = self._dispatcher
         is_over = bool(self._scenario.ranges) and core.drained and self._world.next_at() is None
         busy = (
@@ -177,7 +190,7 @@ class Simulation:
         world, track = self._world, self._world.track("loop")
         world.faults[Fault.DRAIN] += 1
         world.mail.append(DrainStarted(track.duration_s(0.0, 5.0)))
-        if track.chance(0.3):  # a second signal is less patient
+        if track.chance(0.3):  # a second signal sets a new time for the drain
             world.later(track.duration_s(0.0, 2.0), self._drain)
 
     def _calm_down(self) -> None:
@@ -187,7 +200,8 @@ class Simulation:
             self._world.later(_SETTLES_IN_S, lambda: self._clients.probe(_SETTLES_IN_S))
 
     def _next_wake(self) -> float | None:
-        """When the loop has something to do, were it not pausing; None if never again."""
+        """Return when the loop next has something to do, or None if never. A time that falls into a
+        pause of the loop is moved to the end of the pause."""
         world = self._world
         if world.mail:
             return world.now
@@ -203,7 +217,7 @@ class Simulation:
         return wake_at
 
     def _turn(self) -> None:
-        """Once round the balancer's loop: the events that came, then the time."""
+        """Run one round of the balancer's loop: handle the waiting events, then the timers."""
         mail = self._world.mail
         for _ in range(self._scenario.batch_limit):
             if not mail:
@@ -214,7 +228,7 @@ class Simulation:
         self._step(None)
 
     def _together(self, event: Event) -> Event:
-        """Requests that lie one after the other in the mail are told of at once, or are not."""
+        """Join a new request with those that follow it in the mail into one event, by chance."""
         mail, arrivals = self._world.mail, arrivals_of(event)
         while arrivals and mail and isinstance(mail[0], RequestArrived) and self._is_together():
             arrivals += arrivals_of(mail.popleft())
@@ -259,8 +273,9 @@ class Simulation:
         scenario = self._scenario
         if self._range_watch is not None:
             self._range_watch.check_at_rest()
-        # Where pools have routes, there may be none for a request that names no route.
-        # Requests with long deadlines may still kill workers, and a short grace ends others then.
+        # The probes must be answered, with two exceptions. A probe names no route, and if pools
+        # have routes, none may serve it. And where faults last, requests with long deadlines may
+        # still kill workers, so that a probe is refused after a short ``revive_grace_s``.
         may_be_refused = scenario.is_lasting and scenario.limits.revive_grace_s is not None
         probes = [] if scenario.settings or may_be_refused else self._clients.probes
         if scenario.ranges:
@@ -279,8 +294,12 @@ class Simulation:
 
 
 def _had_no_time_for_starts(action: Action) -> bool:
-    """One start may take longer than ``queue_timeout_s``. A request that workers decline may need
-    one start after another, and these may take longer than ``deadline_max_s``."""
+    """Return True if the action refuses a request that may have waited too long for workers to
+    start.
+
+    One start may take longer than ``queue_timeout_s``. A request that workers decline may need one
+    start after another, and these may take longer than ``deadline_max_s``.
+    """
     if not isinstance(action, Refuse):
         return False
     was_declined = any(one.why is AttemptFailure.EMPTY for one in action.tried)

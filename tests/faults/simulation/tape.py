@@ -1,8 +1,11 @@
-"""Every decision of a world, written down: a tape plays it again, a shorter one a simpler one.
+"""The tape makes and records every random decision of a world, so that it can be replayed.
 
-A tape has a track for each part of the world, so that one decision less in one part does not shift
-those of another. 0 is always the simplest choice: no fault, the shortest time, the fewest; a track
-that is at its end gives 0 for ever. So a tape shrinks by leaving decisions out and lowering others.
+A tape has a *track* for each part of the world, such as the clients or one slot. So removing a
+decision of one part does not shift the decisions of another.
+
+Each decision is a number, and 0 is always the simplest choice: no fault, the shortest time, the
+fewest requests. A track that is used up gives 0 for ever. So removing or lowering decisions makes a
+world simpler, which ``shrinking.py`` relies on.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -16,7 +19,8 @@ Recording = dict[str, list[int]]
 
 
 class Track:
-    """The decisions of one part of the world: as recorded, or thrown by dice."""
+    """The decisions of one part of the world. They are random if the track has ``dice``, and
+    otherwise come from a recording."""
 
     __slots__ = ("_dice", "_grid_s", "_recorded", "taken")
 
@@ -40,12 +44,15 @@ class Track:
         return low + self.below(high - low + 1)
 
     def choice(self, options: Sequence[T]) -> T:
-        """The first option is the simplest; to make one likelier, name it twice."""
+        """Return one of the options. Put the simplest first, and repeat one to make it likelier."""
         return options[self.below(len(options))]
 
     def repeat(self, low: int, high: int) -> Iterator[int]:
-        """Count, ``low`` to ``high`` times. Every time beyond ``low`` is a 1 before what belongs
-        to it, so that leaving out this part of the track leaves out this time and no other."""
+        """Yield 0, 1, 2 and so on, between ``low`` and ``high`` numbers in all.
+
+        The track does not record the count. Instead, each round beyond ``low`` records a 1 before
+        its own decisions. So the shrinker can remove one round without changing the others.
+        """
         planned = int(self._dice.random() * (high - low + 1)) if self._dice is not None else 0
         for number in range(high):
             if number >= low and not self._goes_on(number < low + planned):
@@ -57,11 +64,12 @@ class Track:
         return bool(self._take(value))
 
     def duration_s(self, low_s: float, high_s: float) -> float:
-        """Some duration on the grid. The grid is coarse so that much happens at the same time."""
+        """Return a multiple of the grid's step in this range. The grid is coarse, so that many
+        things happen at the same instant."""
         return self.steps_s(round(low_s / self._grid_s), round(high_s / self._grid_s))
 
     def steps_s(self, low: int, high: int) -> float:
-        """Some steps of the grid."""
+        """Return a duration of ``low`` to ``high`` steps of the grid."""
         return self.between(low, high) * self._grid_s
 
     def _next_recorded(self) -> int:
@@ -74,7 +82,8 @@ class Track:
 
 
 class Tape:
-    """The tracks of one world: ``Tape(dice=Random(seed))`` is that of a seed."""
+    """The tracks of one world. ``Tape(dice=Random(seed))`` is the tape of a seed, and
+    ``Tape(recording)`` replays a recording."""
 
     def __init__(
         self, recording: Mapping[str, Sequence[int]] | None = None, *, dice: Random | None = None
@@ -86,9 +95,12 @@ class Tape:
     def track(
         self, name: str, grid_s: float = 1.0, *, is_apart: bool = False, salt: str = ""
     ) -> Track:
-        """The track of this name, which must be letters and digits; its grid is set but once.
-        With ``is_apart`` it has its own dice, so that it changes no other track. Two such
-        tracks may throw the same numbers, unless their ``salt`` differs."""
+        """Return the track of this name, which must be letters and digits. Only the first call for
+        a name sets the grid.
+
+        With ``is_apart`` the track has its own random generator, so that its draws change no other
+        track. Two such tracks may draw the same numbers, unless their ``salt`` differs.
+        """
         if name not in self._tracks:
             dice = self._dice
             if is_apart and dice is not None:
@@ -97,7 +109,7 @@ class Tape:
         return self._tracks[name]
 
     def taken(self) -> Recording:
-        """What was decided so far."""
+        """Return the recording of all decisions so far."""
         stripped = {name: without_last_zeros(track.taken) for name, track in self._tracks.items()}
         return {name: values for name, values in stripped.items() if values}
 
@@ -113,7 +125,8 @@ def without_last_zeros(values: Sequence[int]) -> list[int]:
 
 
 def to_text(recording: Recording) -> str:
-    """``clients:1.0x3.2/a1:4`` has the tracks clients (1, 0, 0, 0, 2) and a1 (4)."""
+    """Return a recording as text. ``clients:1.0x3.2/a1:4`` has the tracks clients (1, 0, 0, 0, 2)
+    and a1 (4)."""
     return "/".join(f"{name}:{'.'.join(_runs(values))}" for name, values in recording.items())
 
 
@@ -127,7 +140,7 @@ def _runs(values: Sequence[int]) -> Iterator[str]:
 
 
 def from_text(text: str) -> Recording:
-    """ValueError if the text is no tape."""
+    """Parse the output of ``to_text``. Raise ValueError if the text is no tape."""
     recording: Recording = {}
     for track in text.split("/") if text else []:
         name, colon, runs = track.partition(":")

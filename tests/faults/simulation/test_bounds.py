@@ -1,4 +1,4 @@
-"""Steps and replays bound a simulation, and a run that has not done its work fails."""
+"""Steps and replays limit the length of a simulation, and a run that plays too few seeds fails."""
 
 import signal
 from functools import partial
@@ -15,7 +15,7 @@ from tests.support.compiled import needs_plain_python
 
 
 class Slow(Dispatcher):
-    """The watchdog's time passes once in each of its steps."""
+    """A core in each of whose steps the watchdog's timer fires once."""
 
     def step(self, event, now):
         signal.raise_signal(signal.SIGVTALRM)

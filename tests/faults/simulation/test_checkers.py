@@ -12,7 +12,7 @@ FIRST_SEEDS = {
     "work that is done is done again": 20,
     "a drain that does not end": 20,
 }
-"""For the mistakes that few seeds show."""
+"""The first seed to play, for the mistakes that few seeds show."""
 
 
 @needs_plain_python

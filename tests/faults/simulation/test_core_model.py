@@ -1,4 +1,4 @@
-"""The checkers' books skip what cannot have changed: they must never be out of date for it."""
+"""The model caches the availabilities of queued requests. That cache must never be out of date."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.simulator import play
 
 
-# In the first four somebody's try runs out of time when its request is over: no action tells of it.
+# In the first four seeds, an attempt times out after its request has ended. No action shows that.
 @pytest.mark.parametrize("seed", [72, 138, 145, 421, *range(3000, 3006)])
 def test_the_cached_view_of_the_queue_equals_a_fresh_one(
     seed: int, monkeypatch: pytest.MonkeyPatch

@@ -1,4 +1,4 @@
-"""So many seeds of the simulated world that every fault and every outcome occurs."""
+"""Play enough seeds of the simulation that every fault and every outcome occurs."""
 
 import os
 import subprocess

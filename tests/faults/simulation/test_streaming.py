@@ -38,7 +38,7 @@ def count(results: list[Result], kind: type[Action]) -> int:
 
 
 class FreesTheWorker(Dispatcher):
-    """It takes a chunk for the whole answer."""
+    """A core that treats a chunk as the whole answer."""
 
     def step(self, event: Event, now: float) -> list[Action]:
         if isinstance(event, ChunkArrived):
@@ -47,7 +47,7 @@ class FreesTheWorker(Dispatcher):
 
 
 class WaitsForever(Dispatcher):
-    """It never ends the stream of a client that does not read on."""
+    """A core that never ends the stream of a client that does not read on."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -55,7 +55,7 @@ class WaitsForever(Dispatcher):
 
 
 class RepeatsChunks(Dispatcher):
-    """It sends the first chunk that a worker has sent again and again."""
+    """A core that sends a worker's first chunk in place of all later ones."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)

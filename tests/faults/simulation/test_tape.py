@@ -1,4 +1,4 @@
-"""A tape replays its world, survives being written down, and shrinks to a story."""
+"""A tape replays its world, can be written as text and read back, and shrinks to a few steps."""
 
 from random import Random
 
@@ -14,7 +14,7 @@ from tests.support.compiled import needs_plain_python
 
 
 class ForgetsAnswersOfSecondAttempts(Dispatcher):
-    """Breaks P1, but only for a request whose first try has failed."""
+    """Breaks P1, but only for a request whose first attempt has failed."""
 
     def step(self, event: Event, now: float) -> list[Action]:
         actions = super().step(event, now)
@@ -33,7 +33,7 @@ def test_an_empty_tape_is_the_simplest_world() -> None:
     result = replay({})
     assert result.error is None
     assert not result.faults.total()
-    assert result.outcomes == {"answer": 5}  # one request, and four to see that all is well
+    assert result.outcomes == {"answer": 5}  # one request and four probes
 
 
 def test_a_track_takes_what_it_is_given_within_bounds_and_then_zeros() -> None:

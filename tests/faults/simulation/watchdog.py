@@ -1,15 +1,19 @@
-"""A guard against a core that never returns from one step. Steps bound everything else."""
+"""A guard against a core that never returns from one step.
+
+Everything else in the simulation is limited by a number of steps, and needs no real clock.
+"""
 
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 STEP_CPU_S_MAX = 120.0
-"""A step takes milliseconds at most."""
+"""The processor time after which a step counts as endless. A step takes milliseconds at most."""
 
 
 class Stuck(BaseException):
-    """One step did not end. This is a verdict of the clock, so it never counts as a finding."""
+    """One step did not end in time. That depends on a real clock, so it never counts as a broken
+    promise."""
 
 
 @contextmanager

@@ -1,0 +1,1 @@
+"""Helpers that drive the real core in virtual time: with single events, or with whole loads."""

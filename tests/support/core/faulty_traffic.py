@@ -32,7 +32,7 @@ class Kind(StrEnum):
 
 @dataclass(eq=False)
 class Call:
-    """One request, and what became of it. A bad one does its harm after ``takes_s``."""
+    """One request, and what became of it. A bad request does its harm after ``takes_s``."""
 
     sent_at: float
     takes_s: float
@@ -58,14 +58,16 @@ class Setup:
     workers: int
     lanes: int = 1
     has_threads: bool = False
-    """A thread cannot be cancelled, and the worker cannot name the one that holds the GIL."""
+    """True if the lanes are threads. A thread cannot be cancelled, and the worker cannot name the
+    thread that holds the GIL."""
     start_s: float = 0.3
     overtime: bool = True
     try_timeout_s: float = 10.0
     kills: tuple[tuple[float, str], ...] = ()
-    """When the process of which slot is killed from outside."""
+    """The kills from outside, each as its time and its slot."""
     declining: int = 0
-    """The workers of an earlier pool, which declines every request after a millisecond."""
+    """The number of workers in an earlier pool, which declines every request after a millisecond.
+    """
 
 
 @dataclass(eq=False)
@@ -78,7 +80,8 @@ class Process:
 
 
 class FaultyTraffic:
-    """Plays copies of the calls. Each process that is lost or replaced gets a successor."""
+    """Plays copies of the calls when it is created; ``calls`` then has their outcomes. Each process
+    that is lost or replaced gets a successor."""
 
     def __init__(
         self, setup: Setup, calls: Iterable[Call], core: type[Dispatcher] = Dispatcher

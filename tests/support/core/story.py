@@ -1,4 +1,4 @@
-"""Send events with dates to the real core, and read its actions as short sentences."""
+"""Send events at chosen times to the real core, and read its actions as short sentences."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -70,7 +70,7 @@ class Story:
         pools = pools or {POOL: " ".join(workers)}
         self.core = Dispatcher(Limits(**limits), pools, settings)
         self.actions: list[Action] = []
-        """Everything that the latest ``at`` brought, unabridged."""
+        """All actions of the latest call of ``at``, as objects."""
         self.now = START
         for pool, slots in pools.items():
             for slot in slots.split():
@@ -79,13 +79,14 @@ class Story:
                     self.at(START, connects(slot), ready(slot, batching, lanes))
 
     def know(self, service_s: float) -> None:
-        """All requests took so long lately."""
+        """Make every pool believe that its recent requests took ``service_s`` each."""
         for pool in self.core.pools:
             for _ in range(600):
                 pool.service.record(service_s, 1)
 
     def at(self, now: float, *events: Event) -> list[str]:
-        """Let the time pass until ``now``, then let the events happen; what the core does."""
+        """Fire the timers up to ``now``, and send the events. Return the core's actions as
+        sentences, except for AttemptFailed."""
         self.actions = []
         self.now = now
         while (due := self.core.next_deadline()) is not None and due < now:
@@ -96,22 +97,22 @@ class Story:
         return [say(action) for action in self.actions if not isinstance(action, AttemptFailed)]
 
     def failed_attempts(self) -> list[AttemptFailed]:
-        """The tries that failed in the latest ``at``."""
+        """Return the AttemptFailed actions of the latest call of ``at``."""
         return [action for action in self.actions if isinstance(action, AttemptFailed)]
 
     def refusal(self) -> Refuse:
-        """The one refusal of the latest ``at``."""
+        """Return the only refusal of the latest call of ``at``."""
         (refusal,) = (action for action in self.actions if isinstance(action, Refuse))
         return refusal
 
     def answer(self) -> Answer:
-        """The one answer of the latest ``at``."""
+        """Return the only answer of the latest call of ``at``."""
         (answer,) = (action for action in self.actions if isinstance(action, Answer))
         return answer
 
 
 def say(action: Action) -> str:
-    """An action as a sentence. A worker's number is left out as long as it is 1."""
+    """Return an action as a sentence. A worker's incarnation is left out if it is 1."""
     match action:
         case Forward(worker, request, attempt):
             return f"{request} -> {_name(worker)} (attempt {attempt})"
@@ -161,7 +162,7 @@ def say(action: Action) -> str:
 
 
 def forwarded_to(sentences: list[str]) -> str:
-    """The worker that gets the one request of these sentences."""
+    """Return the worker to which these sentences forward their only request."""
     [sentence] = (one for one in sentences if " -> " in one)
     return sentence.split()[2]
 
@@ -177,7 +178,7 @@ def _after(attempts: int, tried: tuple[FailedAttempt, ...]) -> str:
     return f" after {count}; " + ", ".join(f"{t.worker} {t.why}" for t in tried)
 
 
-# --- what can happen; a worker is "a", or "a#2" for its second incarnation ---------------------
+# --- events; a worker is "a", or "a#2" for the second process in the slot a --------------------
 
 
 def request(number: int, client: str = "client", **wishes: Any) -> RequestArrived:
@@ -199,12 +200,13 @@ def empty(worker: str) -> ReplyArrived:
 
 
 def nothing(worker: str) -> ReplyArrived:
-    """The handler returned None, though it returns values for others."""
+    """Return the reply of a handler that returned None, although it has values for other
+    requests."""
     return ReplyArrived(worker_id(worker), WorkerReply(Outcome.NOTHING))
 
 
 def done(worker: str) -> ReplyArrived:
-    """The handler, which never returns a value, has done its work."""
+    """Return the reply of a handler that has done its work, and never returns a value."""
     return ReplyArrived(worker_id(worker), WorkerReply(Outcome.DONE))
 
 

@@ -1,4 +1,4 @@
-"""Steady traffic through the core in virtual time, with workers that only take their time."""
+"""Play a load through the real core in virtual time. The workers answer or raise, but never die."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
@@ -35,9 +35,12 @@ def arrivals(dice: Random, per_s: float, begin: float, end: float) -> Iterator[f
 
 
 class Traffic:
-    """Plays the jobs. A worker fails every job while ``fails`` says so, and its first job takes
-    ``warm_up_s`` longer. With ``least`` the pool has a range, and a worker takes ``start_s`` to
-    start and as long to exit."""
+    """Plays the jobs when it is created, and writes the outcome into each job.
+
+    A worker fails every job while ``fails`` says so, and its first job takes ``warm_up_s`` longer.
+    With ``least``, the pool has a range with that lower bound, and a worker takes ``start_s`` to
+    start and as long to exit.
+    """
 
     def __init__(
         self,
@@ -54,7 +57,7 @@ class Traffic:
     ) -> None:
         self.jobs = sorted(jobs, key=lambda job: job.sent_at)
         self.failing: list[ev.WorkerId] = []
-        """The workers that were replaced."""
+        """The workers that were reported as failing, and replaced."""
         self.longest_queue = self.upsets = 0
         """An upset is a time without an idle worker in which a deadline was missed."""
         self._is_upset = False
@@ -63,7 +66,7 @@ class Traffic:
         self._warm: set[ev.WorkerId] = set()
         self._start_s = start_s
         self.starts: Counter[str] = Counter()
-        """How many workers were started in each slot after the first."""
+        """For each slot, how many workers were started after the load began."""
         bounds = None if least is None else WorkerRange(least)
         settings = {POOL: PoolSettings(policy=policy, range=bounds)}
         self._core = core(Limits(overtime=True, **limits), [POOL], settings)

@@ -1,4 +1,4 @@
-"""Checks of what the balancer does with workers: Forward, AttemptFailed, ReplyDropped."""
+"""Checks of the actions that begin and end attempts, and that release, eject or readmit workers."""
 
 from collections.abc import Collection
 
@@ -37,7 +37,11 @@ def check_forward(
     earlier: Collection[RequestId] = (),
     batch: Collection[RequestId] = (),
 ) -> None:
-    """With the requests of its batch and those before it there, if it is in one."""
+    """Check that this request may go to this worker now, and count the attempt as a turn.
+
+    If the request is part of a batch, ``batch`` has all requests of that batch, and ``earlier``
+    those that stand before this one.
+    """
     request = model.open_requests.get(action.request)
     if request is None:
         raise Violation("P1 one answer", f"{action.request} is over and goes to {action.worker}")
@@ -60,7 +64,8 @@ def check_forward(
         check_has_grown(model, request)
     if worker.state is State.EJECTED and worker.ejected_until > now:
         check_last_resort(model, now, request, worker)
-    # In the midst of passing dates nobody can tell from outside which of them are behind us.
+    # The order of the queue is checked only in steps with an event. While timers are handled, the
+    # model cannot tell which of them have fired already, and so which requests were free to go.
     if action.request in model.queued and model.event is not None:
         if has_overflowed:
             check_overflow(model, now, request, worker)
@@ -69,7 +74,8 @@ def check_forward(
     elif request.is_suspect and model.event is not None:
         check_way(model, request, worker)
     if action.request in model.queued:
-        # Who must go alone passes by those that wait for company, and may take no turn by that.
+        # A request that cannot join a batch passes those that wait for one to fill. That need not
+        # use up its client's turn.
         passes_by = request.must_go_alone and model.limits.batch_wait_s > 0
         model.turns.note_served(request, worker.pool, is_turn=not (passes_by or request.is_suspect))
     is_usual = worker.state is State.IDLE and isinstance(
@@ -153,15 +159,15 @@ def check_attempt_failed(model: CoreModel, now: float, action: ev.AttemptFailed)
 def _may_still_answer(
     model: CoreModel, now: float, attempt: Attempt, action: ev.AttemptFailed
 ) -> bool:
-    """Whether the worker goes on for a client that waits."""
+    """Whether the attempt becomes overdue: its worker goes on, and the client waits for it."""
     if model.is_draining and now >= model.drain_ends_at:
-        return action.is_overdue  # which of the dates came first cannot be told
+        return action.is_overdue  # the timeout or the end of the drain may have come first
     is_over = action.why is AttemptFailure.TIMEOUT and now >= attempt.times_out_at
     return is_over and attempt.may_run_over and now < model.open_requests[action.request].deadline
 
 
 def _check_batch_order(model: CoreModel, action: ev.AttemptFailed) -> None:
-    """The tries of a batch that is over end in its order: nobody before this one waits for it."""
+    """Check that the requests of a batch fail in the batch's order."""
     released = model.worker_table.released
     for request_id in released.requests if released is not None else ():
         if request_id == action.request:
@@ -174,10 +180,11 @@ def _check_batch_order(model: CoreModel, action: ev.AttemptFailed) -> None:
 def _is_true(
     model: CoreModel, now: float, request: OpenRequest, attempt: Attempt, action: ev.AttemptFailed
 ) -> bool:
-    """Whether the try ended for the reason that is given."""
+    """Whether the attempt ended for the reason that is given."""
     event = model.event
     if action.why is AttemptFailure.TIMEOUT:
-        # Its time may also be cut short by the end of the request: the refusal follows then.
+        # An attempt also times out when its request's deadline or the drain ends. The request is
+        # then refused in the same step.
         is_cut = now >= request.deadline or (model.is_draining and now >= model.drain_ends_at)
         return event is None and (is_cut or now >= attempt.times_out_at)
     if attempt is not model.worker_table.released:

@@ -1,4 +1,4 @@
-"""Checks of ForwardBatch: who may travel together, how many, and to whom."""
+"""Checks of ForwardBatch: which requests may share a batch, how many, and which worker gets it."""
 
 from itertools import combinations
 
@@ -16,7 +16,7 @@ ASK_EVERY = 37
 
 
 def check_forward_batch(model: CoreModel, now: float, action: ev.ForwardBatch) -> None:
-    """Each try in it must be right by itself, and all of them together."""
+    """Check each attempt of the batch by itself, and then the batch as a whole."""
     request_ids = [one.request for one in action.forwards]
     if len(request_ids) < 2 or len(set(request_ids)) < len(request_ids):
         raise Violation("batch", f"{action} is no batch")
@@ -32,14 +32,15 @@ def check_forward_batch(model: CoreModel, now: float, action: ev.ForwardBatch) -
     for request in requests:
         _check_company(request, requests[0], model.limits)
     _check_size(model, now, action, worker)
-    if not model.has_routes:  # with these, one may have waited for another pool meanwhile
+    if not model.has_routes:  # with routes, a request may have waited for another pool
         _check_order(model, requests)
 
 
 def check_lone_forward(model: CoreModel, now: float, action: ev.Forward) -> None:
-    """It is right by itself, and so is what its worker is asked.
+    """Check a Forward that is not part of a batch, including its ``wants_time``.
 
-    How long it takes is asked now and then, and only where there may be batches.
+    The core must ask a worker now and then how long a request took, but only a worker that may get
+    batches.
     """
     check_forward(model, now, action)
     worker = model.worker_table.workers[action.worker.slot]
@@ -81,7 +82,7 @@ def _check_size(model: CoreModel, now: float, action: ev.ForwardBatch, worker: W
 
 
 def _check_order(model: CoreModel, requests: list[OpenRequest]) -> None:
-    """Those of one client who had waited keep their order, whatever else happens at the time."""
+    """Check that the queued requests of one client keep their order within the batch."""
     waited = [request for request in requests if request.arrived.request in model.queued]
     for one, other in combinations(waited, 2):
         if is_of_same(one, other) and other.arrived.request < one.arrived.request:

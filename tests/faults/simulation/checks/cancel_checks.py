@@ -1,5 +1,5 @@
-"""Checks of cancelled requests: they end without a reply, and so do the workers that have only
-them."""
+"""Checks of cancelled requests: they end without a reply, and a worker that holds only such a
+request is killed."""
 
 from balancer.core import events as ev
 from tests.faults.simulation.checks.end_checks import check_forget
@@ -17,7 +17,7 @@ def check_forget_or_cancel(model: CoreModel, now: float, action: ev.Forget) -> N
 
 
 def check_kill_or_cancel(model: CoreModel, now: float, action: ev.Kill) -> None:
-    """Cancelling kills nobody but the workers that are busy with this request alone."""
+    """Check a Kill. A cancellation may kill only a worker that holds just the cancelled request."""
     event, worker = model.event, model.worker_table.find(action.worker)
     if not isinstance(event, ev.RequestCancelled):
         check_kill(model, now, action)
@@ -30,7 +30,7 @@ def check_kill_or_cancel(model: CoreModel, now: float, action: ev.Kill) -> None:
 
 
 def check_stopped(model: CoreModel, event: ev.RequestCancelled) -> None:
-    """Called after the step: nothing goes on for the request alone."""
+    """Check after a cancellation that the request is gone, and no worker of ours runs it alone."""
     if event.request in model.open_requests:
         raise Violation("cancel", f"{event}, and the request is kept")
     for worker in model.worker_table.workers.values():

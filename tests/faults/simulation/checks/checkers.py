@@ -1,4 +1,8 @@
-"""The promises, checked after every event by books that are kept without the core's help."""
+"""Apply all checks after each step of a world without lanes, and once more when it is at rest.
+
+``_CHECKS`` has the check of each kind of action. ``state_checks`` then looks for the actions that
+the core should have taken and has not.
+"""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
@@ -38,7 +42,7 @@ _CHECKS: dict[type, Callable[[CoreModel, float, Any], None]] = {
     ev.AttemptFailed: check_attempt_failed,
     ev.Kill: check_kill_or_cancel,
     ev.Replace: check_replace,
-    ev.WorkerFailing: lambda *_: None,  # see ``SpoiltWatch``
+    ev.WorkerFailing: lambda *_: None,  # see ``FailingWorkerWatch``
     ev.StartWorker: check_start,
     ev.AskIdle: lambda *_: None,  # see ``RangeWatch``
     ev.StopWorker: check_stop,
@@ -52,27 +56,28 @@ _CHECKS: dict[type, Callable[[CoreModel, float, Any], None]] = {
 }
 
 _PROBE_ANSWERED_IN_S = 600.0
-"""Where the faults are lasting, one good worker may have to work off what had piled up; or its slot
-is held by one that hangs, until the last client that waits for it gives up."""
+"""How long a probe may take. It is long, because where faults last, one good worker may have to
+work off a backlog. Or a hanging worker may hold its slot until the last client that waits for it
+gives up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rest:
-    """What there is when nothing happens any more."""
+    """The facts for the last checks, when no event and no timer is left."""
 
     next_deadline: float | None
     once: Iterable[RequestId]
-    """All requests marked so."""
+    """All requests that were marked ``once``."""
     runs_in: Mapping[tuple[RequestId, str], int]
     """How often a handler of each pool began with each request."""
     probes: Mapping[RequestId, float]
-    """The requests that somebody healthy could serve, and when they were sent."""
+    """When each probe was sent. A probe is a request that a healthy worker can serve."""
     is_full: bool
-    """Every slot should have its worker, idle."""
+    """True if every slot should have an idle worker by now."""
 
 
 class Checkers:
-    """Show them every step: the event, or None for the passing of time, and the actions."""
+    """The model and all checks of one world. Call ``observe`` after each step of the core."""
 
     def __init__(
         self, scenario: Scenario, executions: Counter[RequestId], ignored: Set[str] = frozenset()
@@ -83,7 +88,7 @@ class Checkers:
         self._overload = OverloadWatch(self._model)
         self._failing_workers = FailingWorkerWatch(self._model)
         self._executions = executions
-        """The truth: how often a handler began with each request."""
+        """How often a simulated handler has really begun each request."""
         self.outcomes: Counter[str] = Counter()
         self._answered_at: dict[RequestId, float] = {}
 
@@ -97,7 +102,8 @@ class Checkers:
         next_deadline: float | None,
         is_drained: bool,
     ) -> None:
-        """Violation if a promise is broken by this step."""
+        """Check one step, and update the model. Raise Violation if the step breaks a promise. The
+        event is None if the step has handled timers."""
         model = self._model
         slots_before = model.worker_table.slot_count()
         if event is not None:
@@ -129,7 +135,7 @@ class Checkers:
         self._check_counts(open_requests, is_drained)
 
     def _goes_on(self, action: Action) -> bool:
-        """Whether it failed a try that has been, or will be, followed by one on the budget."""
+        """Whether the action fails an attempt whose retry is charged to the retry budget."""
         if not isinstance(action, ev.AttemptFailed):
             return False
         request = self._model.open_requests.get(action.request)
@@ -156,12 +162,13 @@ class Checkers:
             )
 
     def check_at_rest(self, rest: Rest) -> None:
-        """No new faults begin and nothing happens any more: nothing may be left."""
+        """Check the end of a world: no request or timer is left, no ``once`` request has run twice
+        in a pool, the probes were answered, and the workers are back."""
         model = self._model
         if model.open_requests:
             raise Violation("P1 one answer", f"{list(model.open_requests.values())} at the end")
         if rest.next_deadline is not None:
-            raise Violation("P8 bounded", f"there is a date at {rest.next_deadline}, and nobody's")
+            raise Violation("P8 bounded", f"a timer for {rest.next_deadline} is left at the end")
         once = set(rest.once)
         for (request_id, pool), runs in rest.runs_in.items():
             if request_id in once and runs > 1:

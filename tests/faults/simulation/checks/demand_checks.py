@@ -1,5 +1,9 @@
-"""Which requests a pool with a range starts and keeps workers for. The ledger knows the pool that
-each request waits for, so these checks also cover weights, fallback pools and overflow."""
+"""Checks that a pool with a range starts workers for waiting requests, and stops only unneeded
+ones.
+
+``CoreModel`` knows the pool that each request waits for. So unlike ``range_checks.py``, these
+checks also cover weights, fallback pools and overflow. They run only in worlds without lanes.
+"""
 
 from collections.abc import Iterator
 
@@ -25,7 +29,7 @@ def check_start(model: CoreModel, now: float, action: ev.StartWorker) -> None:
 def _may_need_start(model: CoreModel, now: float, request: OpenRequest, pool: str) -> bool:
     if pool in request.declined_pools:
         return False
-    if model.event is not None:  # while dates pass, nobody can tell which of these waits are over
+    if model.event is not None:  # while timers are handled, a sticky wait may be over
         up_in, workers = up_for(model, request)
         if request.is_sticky and (up_in != pool or workers):
             return False
@@ -34,7 +38,7 @@ def _may_need_start(model: CoreModel, now: float, request: OpenRequest, pool: st
 
 
 def check_stop(model: CoreModel, now: float, action: ev.StopWorker) -> None:
-    """No request waits that the worker could take."""
+    """Check that no waiting request could have used the worker that is stopped."""
     worker = model.worker_table.find(action.worker)
     worker.state = State.ASKED
     model.forget_availabilities()
@@ -48,7 +52,8 @@ def check_stop(model: CoreModel, now: float, action: ev.StopWorker) -> None:
 
 
 def check_growing(model: CoreModel) -> None:
-    """Each request that waits for busy workers has a worker to come, if a slot is free."""
+    """Check that a worker is coming for each request that waits for busy ones, if a slot is
+    free."""
     for pool in model.worker_table.spares.ranges if model.queued else ():
         free = model.worker_table.spares.free(pool)
         waiting = [*_certainly_waiting(model, pool, free)] if free else []
@@ -68,7 +73,7 @@ def _certainly_waiting(model: CoreModel, pool: str, free: list[str]) -> Iterator
 
 
 def _count_waiters(requests: list[OpenRequest]) -> int:
-    """Those that wait for the worker of the same key count as one."""
+    """Count the requests. Those that wait for the worker of the same key count as one."""
     return len({request.arrived.key if request.is_sticky else request for request in requests})
 
 

@@ -1,4 +1,4 @@
-"""Checks of how requests end: Answer, Refuse and Forget."""
+"""Checks of the actions that end a request: Answer, Refuse and Forget."""
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome, Reason, WorkerReply
@@ -39,7 +39,8 @@ def check_answer(model: CoreModel, now: float, action: ev.Answer) -> None:
 
 
 def _check_nil(model: CoreModel, now: float, request: OpenRequest, action: ev.Answer) -> None:
-    """The work is done and has no value: other handlers are asked first, if there are any."""
+    """Check the answer nil, which follows a handler that never returns a value. The request must
+    first have asked all other handlers."""
     if (
         request.current_attempt is not None
         and request.current_attempt.pool not in request.declined_pools
@@ -53,7 +54,8 @@ def _check_nil(model: CoreModel, now: float, request: OpenRequest, action: ev.An
 
 
 def _is_unsettled(model: CoreModel, now: float) -> bool:
-    """Whether somebody may be overdue by now: the balancer knows, and no action tells of it."""
+    """Whether a worker may have become overdue in this step. No action shows that, so the core can
+    know it before the model does."""
     attempts = (worker.attempt for worker in model.worker_table.all())
     late = (one for one in attempts if one is not None and not one.is_over)
     return model.event is None and any(attempt.times_out_at <= now for attempt in late)
@@ -88,7 +90,7 @@ def check_refuse(model: CoreModel, now: float, action: ev.Refuse) -> None:
 
 
 def _is_honest(model: CoreModel, now: float, request: OpenRequest, reason: Reason) -> bool:
-    """Whether that is why the request cannot be answered, at this moment."""
+    """Whether the reason for the refusal is true at this moment."""
     limits, arrived = model.limits, request.arrived
     is_new = any(arrived is one for one in arrivals_of(model.event))
     match reason:
@@ -149,7 +151,7 @@ def _is_budget_spent(model: CoreModel, now: float, request: OpenRequest) -> bool
     if model.availability(request) is Availability.NOBODY:
         return False
     retries, allowed = model.retries, model.retries_allowed(now)
-    # The failed try of this very request is counted already, as if it were followed by another.
+    # The model has already charged a retry for the failure of this very request.
     spent = retries.within_window(retries.again, now)
     return spent + retries.within_window(retries.unused, now) > allowed
 
@@ -160,7 +162,8 @@ def _is_nobody_left(model: CoreModel, now: float, request: OpenRequest) -> bool:
         return True
     if availability is not Availability.DOWN:
         return False
-    # In the very step in which the last one went, there is no grace if it is 0.
+    # In the step in which the last worker goes down, ``grace_ends_at`` is not set yet. A grace of 0
+    # ends in that same step.
     ends_at = (
         request.grace_ends_at if request.grace_ends_at is not None else now + grace_s(model.limits)
     )

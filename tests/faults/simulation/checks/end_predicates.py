@@ -1,4 +1,4 @@
-"""Predicates like those of ``situation_predicates``: of how requests end, and of ejections."""
+"""Predicates for the rare situations in which requests end or workers are ejected."""
 
 from collections.abc import Callable
 
@@ -35,7 +35,7 @@ def was_tried(model: CoreModel, now: float, request: OpenRequest) -> bool:
 
 
 def last_in_hand(model: CoreModel, now: float, request: OpenRequest) -> bool:
-    """Its last try was cut short by this refusal."""
+    """Whether the request's latest attempt has failed in the step of this refusal."""
     return request.arrived.request in model.unplaced and bool(request.failed)
 
 

@@ -1,4 +1,11 @@
-"""P12: a worker that keeps failing where others succeed is replaced, and no other."""
+"""Checks of promise P12: a worker that keeps failing where others succeed is replaced, and no
+other.
+
+After a few errors of its handler in a row, a worker is on *probation*. It is then tested in
+*rounds*: other workers take some requests, and then it gets one. If it fails that test while the
+others have succeeded, it gets points. With enough points it must be reported as failing. A *pause*
+is a short ejection during a round.
+"""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -21,7 +28,7 @@ class Probation:
     rounds: int = 0
     points: int = 0
     passed: int = 0
-    """Requests that others took in this round, while it was free."""
+    """How many requests other workers have taken in this round, while this worker was free."""
     ends: list[bool] = field(default_factory=list)
     """For each reply of the others in this round, whether it was a success."""
     was_paused: bool = False
@@ -33,8 +40,11 @@ class Probation:
 
 
 class FailingWorkerWatch:
-    """Counts the errors of each worker's handler, and judges what follows from them. Where requests
-    have keys, it cannot tell which of them pass a worker, and checks less."""
+    """Counts the errors of each worker's handler, and checks the pauses and reports that follow.
+
+    If requests have keys, the model cannot tell which of them have passed a worker, and checks
+    less.
+    """
 
     def __init__(self, model: CoreModel) -> None:
         self._model = model
@@ -47,7 +57,7 @@ class FailingWorkerWatch:
         """The worker whose handler has failed in the latest reply."""
 
     def on_replies(self, id: ev.WorkerId, actions: Sequence[ev.Action]) -> None:
-        """Call it before the ledger takes note of the actions."""
+        """Count a worker's successes and errors. Call it before the model notes the actions."""
         worker_table, self._failed = self._model.worker_table, None
         worker = worker_table.find(id)
         ends = {(one.outcome, one.status) for one in worker_table.replies.values()}
@@ -86,7 +96,7 @@ class FailingWorkerWatch:
             raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")
 
     def on_action(self, action: ev.Action) -> None:
-        """Call it before the ledger takes note of the action."""
+        """Count or check the action. Call it before the model notes the action."""
         match action:
             case ev.Forward() | ev.ForwardBatch() if self._probations:
                 self._note_attempt(self._model.worker_table.find(action.worker), action)
@@ -98,7 +108,7 @@ class FailingWorkerWatch:
                 self._check_report(action)
 
     def on_end_of_step(self) -> None:
-        """A pause ends with its round."""
+        """Check that no worker is still paused when its round is over."""
         model = self._model
         for id, own in self._probations.items():
             worker = model.worker_table.find(id)
@@ -115,7 +125,8 @@ class FailingWorkerWatch:
                 self._probations[other.id].passed += 1
 
     def _check_order(self, chosen: Worker, action: ev.Forward) -> None:
-        """A new request goes to a worker whose test is due, and last to others on probation."""
+        """Check that a new request goes first to a worker whose test is due, and last to other
+        workers on probation."""
         model = self._model
         is_new = model.event is model.open_requests[action.request].arrived
         if is_new and not model.has_keys and not model.limits.batch_wait_s:

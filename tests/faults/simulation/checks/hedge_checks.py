@@ -1,4 +1,7 @@
-"""Checks of Hedge: a second try beside a slow one, and only where it costs nobody anything."""
+"""Checks of hedges. A hedge is a second attempt that runs at the same time as a slow one.
+
+It may use only an idle worker that no waiting request needs.
+"""
 
 from collections.abc import Iterator
 
@@ -38,7 +41,8 @@ def check_hedge(model: CoreModel, now: float, action: ev.Hedge) -> None:
     if waiting and not _has_timeout_now(model, now):
         raise Violation("hedge", f"{action}, and {waiting} wait")
     worker = model.worker_table.workers.get(forward.worker.slot)
-    # Whose ejection ends at this very moment is idle, and no event has told of it.
+    # A worker whose ejection ends at this very moment is idle, although the model does not show
+    # that yet.
     is_idle = worker is not None and (worker.state is State.IDLE or worker.ejected_until <= now)
     if worker is None or worker.id != forward.worker or not is_idle:
         raise Violation("P3 one at a time", f"{action} goes to {worker}")
@@ -52,7 +56,8 @@ def check_hedge(model: CoreModel, now: float, action: ev.Hedge) -> None:
 
 
 def _may_have_another(request: OpenRequest) -> bool:
-    """Nobody else has or had it during this try, it may run twice, and did no harm so far."""
+    """Whether the request may be hedged. It may not if it was hedged before, has an overdue worker,
+    has harmed a worker, has a key, or must not run twice."""
     is_alone = not request.overdue and AttemptFailure.HEDGED not in {
         one.why for one in request.failed
     }
@@ -67,8 +72,8 @@ def _waiting_for(model: CoreModel, now: float, pool: str) -> Iterator[RequestId]
 
 
 def _has_timeout_now(model: CoreModel, now: float) -> bool:
-    """Another attempt times out at this very moment. If the balancer comes to that later, requests
-    still wait for that worker's pool."""
+    """Whether some attempt times out at this very moment. Until the core has handled that timer,
+    requests still wait for that worker's pool."""
     attempts = (worker.attempt for worker in model.worker_table.all())
     return any(one is not None and abs(one.times_out_at - now) <= TINY_S for one in attempts)
 
@@ -87,12 +92,12 @@ class HedgeWatch:
     def __init__(self, model: CoreModel) -> None:
         self._model = model
         self._soon: set[tuple[RequestId, WorkerId]] = set()
-        """The tries that were not slow yet when the balancer last looked at the clock, and could
-        have had another one beside them ever since."""
+        """The attempts that were not slow yet when the core last handled timers, and that could
+        have been hedged ever since."""
 
     def check(self, now: float) -> None:
-        """At the end of each step. Whoever could have had another worker before and after the
-        moment from which it was slow must have got one."""
+        """Check at the end of a step that no hedge was missed. An attempt must be hedged if a hedge
+        was possible both before and after the moment at which it became slow."""
         model = self._model
         if model.hedges.after_s is None:
             self._soon.clear()
@@ -117,7 +122,7 @@ class HedgeWatch:
         model, worker = self._model, self._model.worker_table.workers.get(attempt.worker.slot)
         return (
             worker is not None
-            and worker.attempt is attempt  # else it was retired
+            and worker.attempt is attempt  # else the attempt's worker was retired
             and not attempt.is_batch
             and attempt.pool not in request.declined_pools
             and request.deadline - now >= model.limits.try_start_min_s

@@ -1,7 +1,8 @@
-"""The rules for workers with lanes, checked after every event.
+"""Checks for worlds in which a process takes several requests at once, each in a *lane*.
 
-Whose turn it is, batches, ejection, overload and the retry budget are checked only in worlds
-without lanes: those checks predict the core from one attempt for each process.
+The order of the queue, batches, ejection, overload and the retry budget are checked only in worlds
+without lanes, because those checks assume one attempt for each process. ``lane_model.py`` explains
+suspects and strikes.
 """
 
 from collections import Counter
@@ -22,7 +23,7 @@ from tests.faults.simulation.worlds.tasks import process_of, replies_in
 
 
 class LaneCheckers(StreamChecks):
-    """Show them every step: the event, or None for the passing of time, and the actions."""
+    """The model and all checks of a world with lanes. Call ``observe`` after each step."""
 
     def __init__(self, scenario: Scenario, executions: Counter[RequestId]) -> None:
         super().__init__(scenario, executions)
@@ -31,7 +32,7 @@ class LaneCheckers(StreamChecks):
     def observe(
         self, now: float, event: ev.Event | None, actions: Sequence[ev.Action], **core
     ) -> None:
-        """Violation if a promise is broken by this step."""
+        """Check one step, and update the model. Raise Violation if the step breaks a promise."""
         super().observe(now, event, actions, **core)
         model = self.lane_model
         model.note_event(now, event)
@@ -49,7 +50,8 @@ class LaneCheckers(StreamChecks):
         _check_waiting(model, now)
 
     def check_at_rest(self, rest: Rest) -> None:
-        """Nothing may be left, no ``once`` request has run twice, and the probes were answered."""
+        """Check that nothing is left, no ``once`` request ran twice, and the probes were
+        answered."""
         super().check_at_rest(rest)
         # A stream whose client does not read on may hold the only worker for longer than a probe.
         # So may late requests in all lanes, and a reload may have set a short grace for their kill.
@@ -99,9 +101,12 @@ def _check_room(model: LaneModel, worker: Worker | None, action: ev.Forward) -> 
 
 
 def _check_alone(model: LaneModel, now: float, request: OpenRequest, worker: Worker) -> None:
-    """A suspect begins in an empty process, and nothing joins it until others need that. Late
-    requests do not count, unless it is known to do harm. Nor do other suspects that begin with it,
-    if nothing is known against any of them."""
+    """Check that a suspect begins in an empty process, and that no request joins it before other
+    requests need that process.
+
+    A suspect may share with requests that have timed out, unless it is known to do harm. Suspects
+    that begin together may share, too, if nothing is known against any of them.
+    """
     for run in worker.runs.values():
         group = [request, *model.requests_of(run)]
         is_known = any(one.strikes_min or one.has_blocked for one in group)
@@ -116,8 +121,8 @@ def _check_alone(model: LaneModel, now: float, request: OpenRequest, worker: Wor
 
 
 def _check_choice(model: LaneModel, now: float, request: OpenRequest, chosen: Worker) -> None:
-    """A new request goes to the process of its key, or else to one with the fewest requests. Above
-    the lower bound of a range, it goes to the lowest number."""
+    """Check that a new request goes to the process of its key, or else to one with the fewest
+    requests. Above the lower bound of a range, the slot with the lowest number comes first."""
     pool = model.in_rotation(chosen.pool)
     if _may_be_reserved(model) or model.may_wait_for_batch:
         return
@@ -184,7 +189,7 @@ def _check_answer(model: LaneModel, now: float, action: ev.Answer) -> None:
 
 def _check_refuse(model: LaneModel, now: float, action: ev.Refuse) -> None:
     request = model.open_requests.get(action.request)
-    if request is None:  # it could not be read
+    if request is None:  # the request could not be decoded
         return
     if action.reason is Reason.POISONED and request.strikes_max < model.limits.strikes:
         raise Violation("P7 poison", f"{action} for what others may have done: {request}")
@@ -204,7 +209,8 @@ def _check_refuse(model: LaneModel, now: float, action: ev.Refuse) -> None:
 
 
 def _check_cancel(model: LaneModel, now: float, action: ev.Cancel) -> None:
-    """Only what no client waits for is cancelled, or what exceeds the limit of its task."""
+    """Check that an attempt is cancelled only if no client waits for it, or its task's time is
+    over. The process must be reported as hung exactly when it reaches the limit of bad attempts."""
     run = model.run(action.worker)
     if run is None or not action.worker.lane or run.cancelled_at < NEVER:
         raise Violation("cancel", f"{action} of {run}")
@@ -221,12 +227,13 @@ def _check_cancel(model: LaneModel, now: float, action: ev.Cancel) -> None:
 
 
 def _check_kill(model: LaneModel, now: float, action: ev.Kill) -> None:
-    """A process with lanes is killed only if it ignores a cancellation and has no other work,
-    or if its loop stays blocked without an attempt. Streams get as long as a request."""
+    """Check that a process with lanes is killed only for one of two reasons. Either it ignores a
+    cancellation and has no other work, or its loop stays blocked while it has no attempt. Its
+    streams first get as much time as a request has."""
     worker = model.workers.get(action.worker)
     if worker is None or not worker.can_be_killed:
         raise Violation("P9 hang", f"{action} of {worker}")
-    if worker.lanes <= 1 or worker.is_asked:  # for the latter, see ``range_checks``
+    if worker.lanes <= 1 or worker.is_asked:  # ``range_checks`` covers a worker that was asked
         return
     if worker.is_blocked and all(run.is_paused for run in worker.runs.values()):
         if now < worker.blocked_until - TINY_S:
@@ -272,7 +279,7 @@ _CHECKS = {
 }
 
 
-# --- what nobody did ---------------------------------------------------------------------------
+# --- actions that are missing ------------------------------------------------------------------
 
 
 def _check_dates(model: LaneModel, now: float) -> None:
@@ -288,7 +295,8 @@ def _check_dates(model: LaneModel, now: float) -> None:
 
 
 def _check_settled(model: LaneModel, now: float) -> None:
-    """What the event was about has been dealt with."""
+    """Check that no request waits for an attempt that has ended, and that each retired process
+    without work was released."""
     for request in model.open_requests.values():
         for id in request.current:
             if model.run(id) is None or model.is_cancelled(id):
@@ -299,7 +307,8 @@ def _check_settled(model: LaneModel, now: float) -> None:
 
 
 def _check_waiting(model: LaneModel, now: float) -> None:
-    """No request waits beside a worker with room, and no suspect beside an empty process."""
+    """Check that no request waits while a worker has room, and no suspect while a process is
+    empty."""
     waiting = [request for request in model.open_requests.values() if not request.current]
     for request in waiting:
         if request.overdue:
@@ -318,7 +327,8 @@ def _untried(model: LaneModel, request: OpenRequest, pool: str) -> list[Worker]:
 
 
 def _pools_to_wait_for(model: LaneModel, request: OpenRequest) -> list[str]:
-    """The pools for which it may wait. Without any, the books cannot tell why it waits."""
+    """Return the pools that the request may wait for, or none if the model cannot tell why it
+    waits."""
     waits_for_key = request.arrived.key is not None and not request.attempts
     if not request.is_usual or request.is_next_chunk or waits_for_key or model.may_wait_for_batch:
         return []
@@ -335,8 +345,8 @@ def _may_be_reserved(model: LaneModel) -> bool:
 
 
 def _has_worker(model: LaneModel, now: float, request: OpenRequest) -> bool:
-    """Whether each pool that it may wait for has room. A process may be kept for suspects, unless
-    it is the last, or the request has waited for long."""
+    """Whether each pool that the request may wait for has room. One process may be reserved for
+    suspects, unless it is the pool's last, or the request has waited for long."""
     pools = [] if request.may_be_suspect else _pools_to_wait_for(model, request)
     counts = [[one.has_room(now) for one in _untried(model, request, p)].count(True) for p in pools]
     fewest = min(counts, default=0)
@@ -346,7 +356,8 @@ def _has_worker(model: LaneModel, now: float, request: OpenRequest) -> bool:
 
 
 def _has_empty_process(model: LaneModel, request: OpenRequest) -> bool:
-    """Whether each pool that it may wait for has one, and no other suspect has its turn."""
+    """Whether each pool that the suspect may wait for has an empty process, and no other suspect
+    has its turn."""
     others = [
         one for one in model.open_requests.values() if one.may_be_suspect and one is not request
     ]
@@ -359,7 +370,8 @@ def _has_empty_process(model: LaneModel, request: OpenRequest) -> bool:
 
 
 def _is_one_empty(workers: list[Worker], request: OpenRequest) -> bool:
-    """A process with only late requests will do, if there is no other."""
+    """Whether one of the processes is empty. If there is only one, and nothing is known against the
+    suspect, that process may still hold requests that have timed out."""
     if len(workers) != 1 or request.may_be_proven:
         return any(not worker.runs for worker in workers)
     runs = workers[0].runs.values()
@@ -368,8 +380,8 @@ def _is_one_empty(workers: list[Worker], request: OpenRequest) -> bool:
 
 
 def check_core_at_rest(model: LaneModel, core: Dispatcher, scenario: Scenario) -> None:
-    """No lane outlives its process or stays cancelled. Unless the faults last, all workers are idle
-    and empty."""
+    """Check at the end that no lane has outlived its process or stays cancelled. Unless the faults
+    last, all workers must be idle and empty."""
     left: list[WorkerId] = [
         id for id in model.used_lanes if core.pools.find(id) and model.process(id) is None
     ]
@@ -380,6 +392,6 @@ def check_core_at_rest(model: LaneModel, core: Dispatcher, scenario: Scenario) -
             raise Violation("ignored cancel", f"{worker} is never killed")
     is_calm = not scenario.is_lasting and Fault.DRAIN not in scenario.faults
     for worker in core.pools.workers() if is_calm else ():
-        # A core with a planted bug has its own copy of the states.
+        # Compare with ``!=``, because a core with a planted bug has its own copy of the states.
         if worker.state != State.IDLE or worker.at_work():
             raise Violation("P9 self-healing", f"{worker} at the end")

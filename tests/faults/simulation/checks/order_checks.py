@@ -22,9 +22,10 @@ from tests.faults.simulation.records.turns import Rank, rank_of
 
 
 def check_sweep(model: CoreModel, now: float, request: OpenRequest, chosen: Worker) -> None:
-    """Pools in their order, a busy one is waited for; within a pool who became free last."""
+    """Check the choice of the worker. Pools are asked in their order, and a busy pool is waited
+    for. Within a pool, ``is_preferred`` decides."""
     workers = model.worker_table.workers
-    # Who was made to wait for company goes to whoever takes it first.
+    # A request that has waited for a batch to fill may go to any idle worker of the pool.
     has_waited = fill_until(model.limits, request) > 0 and any(
         worker.pool == chosen.pool and worker.batching is Batching.WHOLE
         for worker in workers.values()
@@ -51,7 +52,8 @@ def check_sweep(model: CoreModel, now: float, request: OpenRequest, chosen: Work
 
 
 def is_preferred(model: CoreModel, request: OpenRequest, other: Worker, chosen: Worker) -> bool:
-    """Only workers of the same pool are compared by this."""
+    """Whether ``other`` should get the request before ``chosen``. It is False if they are in
+    different pools."""
     if other.pool != chosen.pool:
         return False
     if request.arrived.key is not None and not request.attempts:
@@ -75,7 +77,7 @@ def is_preferred(model: CoreModel, request: OpenRequest, other: Worker, chosen: 
 
 
 def check_last_resort(model: CoreModel, now: float, request: OpenRequest, chosen: Worker) -> None:
-    """An ejected worker is asked only if nobody in rotation is left."""
+    """Check that an ejected worker is asked only if no untried worker is in rotation."""
     for pool, slots in model.worker_table.slots.items():
         for slot in slots:
             other = model.worker_table.workers.get(slot)
@@ -86,7 +88,8 @@ def check_last_resort(model: CoreModel, now: float, request: OpenRequest, chosen
 
 
 def _is_busy(worker: Worker, now: float) -> bool:
-    """Certainly: at the very date of its timeout it may be overdue already."""
+    """Whether the worker is certainly busy. At the instant of its timeout it may be overdue
+    already."""
     attempt = worker.attempt
     return worker.state is State.BUSY and attempt is not None and attempt.times_out_at > now
 
@@ -98,12 +101,18 @@ def check_turn(
     worker: Worker,
     earlier: Collection[RequestId],
 ) -> None:
-    """The most urgent first, but now and then a lower priority; of these who comes back from a
-    failed try, then the clients in turn."""
+    """Check that no other queued request should have gone to the worker first.
+
+    The most urgent priority goes first, but now and then a lower one. Within a priority, retries go
+    first, and then the clients take turns. ``earlier`` are the requests before this one in its
+    batch.
+    """
     if request.is_suspect:
-        return  # it has its turn outside the queue
+        return  # suspects do not wait in the order of the queue
     is_lower, rank = False, rank_of(request)
-    # With these, a client's next request may be for another pool or worker, or wait for others.
+    # Turns within one rank are not checked for retries. Nor are they with routes, keys or a wait
+    # for batches: a client's next request may then be for another pool or worker, or wait for
+    # others.
     has_no_turn = request.failed or model.has_routes or model.has_keys or model.limits.batch_wait_s
     for request_id, other in chain(model.queued.items(), _came_with_it(model, request)):
         others = rank_of(other)
@@ -124,7 +133,8 @@ def check_turn(
             if wrong != _LOWER:
                 raise Violation("turn", f"{request.arrived} {wrong} {other.arrived}")
             is_lower = True
-    # A batch has one turn. With several slots a request may change its line.
+    # A batch counts as one turn. With several pools, a request may move to another pool's queue, so
+    # the turns cannot be counted.
     if is_lower and not earlier and len(model.worker_table.slots) == 1:
         model.turns.take_lower_turn(request, worker.pool)
 
@@ -135,19 +145,19 @@ _LOWER = "has a lower priority than"
 def _wrong_between(
     model: CoreModel, request: OpenRequest, other: OpenRequest, pool: str, rank: Rank, others: Rank
 ) -> str:
-    """What is wrong if the request goes while the other one could, or an empty text."""
+    """Return what is wrong if ``request`` goes although ``other`` could, or "" if nothing is."""
     if rank == others:
         return "overtakes" if model.turns.has_had_its_turn(request, other, pool) else ""
     if rank < others:
         return "starves" if model.turns.is_starved(other, pool) else ""
-    is_lower = others[0] < rank[0] == request.arrived.priority  # or else it must wait behind all
+    is_lower = others[0] < rank[0] == request.arrived.priority
     return _LOWER if is_lower else "overtakes"
 
 
 def _came_with_it(
     model: CoreModel, request: OpenRequest
 ) -> Iterator[tuple[RequestId, OpenRequest]]:
-    """Those that came with the request and before it, and were not placed yet."""
+    """Yield the earlier requests of the same event that have no worker yet."""
     for arrived in arrivals_of(model.event):
         other = model.unplaced.get(arrived.request)
         if other is not None and arrived.request < request.arrived.request:
@@ -163,7 +173,8 @@ def _may_be_overtaken(
     *,
     is_alone: bool,
 ) -> bool:
-    """It waits elsewhere, or here but for company, and the one that goes has no use for that."""
+    """Whether ``request`` may pass ``other``. It may if ``other`` waits for another pool, or if
+    ``other`` waits for a batch to fill and ``request`` goes without such a batch."""
     pool, _ = up_for(model, other)
     if pool and pool != worker.pool:
         return True
@@ -172,10 +183,14 @@ def _may_be_overtaken(
 
 
 def check_way(model: CoreModel, request: OpenRequest, worker: Worker) -> None:
-    """A suspect that goes at once keeps to the quarter of its pool, and leaves an idle worker if
-    others are busy. Of one that has waited, nobody can tell since when it was in the queue."""
+    """Check a suspect that is forwarded without having been queued. Suspects may use a quarter of a
+    pool, and may not take its last idle worker while others are busy.
+
+    A suspect that has waited is not checked, because the model cannot tell since when it was
+    queued.
+    """
     if request.gives_way_until <= model.now:
-        return  # it has no time to wait
+        return  # the suspect has no time left to give way
     slots = model.worker_table.slots[worker.pool]
     workers = [one for one in map(model.worker_table.workers.get, slots) if one is not None]
     running = [

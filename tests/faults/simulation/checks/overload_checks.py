@@ -1,4 +1,9 @@
-"""P11: a request is shed only while its pool is behind, and only if it waits for too long."""
+"""Checks of promise P11: a request is shed only while its pool is behind, and only if it has waited
+too long.
+
+To *shed* a request is to refuse it before it runs. A pool is *behind* from the time when it began a
+request too late to meet the deadline, until one of its workers is idle.
+"""
 
 from balancer.core import events as ev
 from tests.faults.simulation.records.core_model import CoreModel
@@ -27,14 +32,15 @@ class OverloadWatch:
     def __init__(self, model: CoreModel) -> None:
         self._model = model
         self._missed_s: dict[str, float] = {}
-        """The longest one, for the pools that may be behind."""
+        """For each pool that may be behind, the longest timeout that it has missed."""
         self._shares: dict[str, float] = {}
-        """How much of its timeout a request may wait there, at least."""
+        """For each such pool, the share of its timeout that a request may wait, at least."""
         self._surely_missed_s = 0.0
-        """Of an only pool that is certainly behind: the latest missed timeout."""
+        """The latest missed timeout, if there is only one pool and it is certainly behind. Else 0.
+        """
 
     def on_action(self, now: float, action: ev.Action) -> None:
-        """Call it before the ledger takes note of the action."""
+        """Note or check the action. Call it before the model notes the action."""
         match action:
             case ev.AttemptFailed(why=ev.AttemptFailure.TIMEOUT):
                 request = self._model.open_requests[action.request]
@@ -45,7 +51,7 @@ class OverloadWatch:
             case ev.Refuse(reason=ev.Reason.EXHAUSTED) if self._is_open_at_deadline(
                 action.request, now
             ):
-                self._surely_missed_s = 0.0  # the same
+                self._surely_missed_s = 0.0  # as above, an earlier timer has ended the request
             case ev.Refuse() if is_shed(action):
                 self._check_shed(self._model.open_requests[action.request], action, now)
             case ev.Forward() if self._missed_s:
@@ -87,8 +93,8 @@ class OverloadWatch:
                 self._surely_missed_s = timeout_s
 
     def _check_start(self, request: OpenRequest, action: ev.Forward, now: float) -> None:
-        """A pool that is behind begins no late request while another of its priority waits. A
-        worker that waits for a batch counts as idle."""
+        """Check that a pool that is behind begins no late request while another of the same
+        priority waits. A worker that waits for a batch counts as idle."""
         if self._model.limits.batch_wait_s:
             self._surely_missed_s = 0.0
         if _timeout_s(request) > 2 * self._surely_missed_s - TINY_S:

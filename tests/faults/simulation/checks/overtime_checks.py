@@ -1,4 +1,4 @@
-"""Checks of workers that take longer than a try should: Replace, Kill, and the dates of both."""
+"""Checks that a worker whose attempt has timed out is replaced or killed at the right time."""
 
 from balancer.core import events as ev
 from tests.faults.simulation.records.core_model import CoreModel
@@ -26,7 +26,7 @@ def check_kill(model: CoreModel, now: float, action: ev.Kill) -> None:
 
 
 def _kill_at(worker: Worker) -> float:
-    """When to lose patience with the worker at the latest, if it stays as it is."""
+    """Return the latest time for killing or replacing the worker, if nothing else happens to it."""
     if not worker.is_ours:
         return NEVER
     if worker.attempt is not None:
@@ -56,7 +56,8 @@ def _may_be_replaced(worker: Worker) -> bool:
 
 
 def note_late_workers(model: CoreModel, now: float) -> None:
-    """The dates of a late worker move when its client leaves, and when its pool learns."""
+    """Update when each overdue worker is to be replaced. That time moves when the worker's client
+    leaves, and when its pool learns of a longer job."""
     for worker in model.worker_table.all():
         attempt = worker.attempt
         if attempt is not None and attempt.is_over:
@@ -67,14 +68,15 @@ def note_late_workers(model: CoreModel, now: float) -> None:
 
 
 def check_replaced(model: CoreModel, now: float) -> None:
-    """After all dates up to now: each worker whose slot is wanted back is replaced, if that may be.
-    Whoever is not is looked at again later."""
+    """Check after the timers that each worker whose replacement is due was replaced, if its pool
+    has room for that. The core must consider the other workers again a second later."""
     for worker in model.worker_table.all():
         attempt = worker.attempt
         if attempt is None or not attempt.is_over or attempt.look_at > now:
             continue
         is_due = _is_to_be_looked_at(worker, attempt) and model.awaited(attempt)
-        # Where a worker was killed at the same time, the other may have been looked at before.
+        # If a worker was killed in this step, the core may have considered this one before the kill
+        # made room.
         if (
             is_due
             and _has_room(model, worker.pool)
@@ -89,7 +91,8 @@ def _has_room(model: CoreModel, pool: str) -> bool:
 
 
 def _beside(model: CoreModel, pool: str) -> int:
-    """How many finish beside their slot, those included that were retired for another reason."""
+    """Count the pool's overdue workers that finish their attempt after losing their slot, including
+    those that were retired for another reason."""
     retired = [
         worker.attempt
         for worker in model.worker_table.aside.values()
@@ -104,7 +107,7 @@ def _is_to_be_looked_at(worker: Worker, attempt: Attempt) -> bool:
 
 
 def next_date(model: CoreModel, worker: Worker) -> float:
-    """When something is due for it, if it stays as it is."""
+    """Return when the core must next act for this worker, if nothing else happens to it."""
     attempt = worker.attempt
     if attempt is None:
         kill_at = _kill_at(worker)

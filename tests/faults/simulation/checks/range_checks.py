@@ -1,7 +1,10 @@
-"""The rules for pools with a range, checked after every event in worlds with and without lanes.
+"""Checks of pools with a range of workers (``-w 1..8``), in worlds with and without lanes.
 
-The books cannot always tell why a request waits. So a start needs requests that *may* wait for it,
-and is owed to those that *certainly* do. ``demand_checks.py`` knows more where there are no lanes.
+Such a pool starts a worker in a *spare* slot when requests wait. Before it stops an idle worker, it
+*asks* the worker whether it can stop.
+
+The model cannot always tell why a request waits. So a start is allowed if requests *may* wait for
+it, and required if they *certainly* do. ``demand_checks.py`` knows more in worlds without lanes.
 """
 
 from collections.abc import Sequence
@@ -15,11 +18,11 @@ from tests.faults.simulation.records.records import TINY_S, Violation
 from tests.faults.simulation.worlds.scenario import Scenario, number_of
 
 _ASKS_AGAIN_AFTER_S = 0.1
-"""At the earliest."""
+"""The least time after which a worker that has stayed is asked again."""
 
 
 class RangeWatch:
-    """Show it every step: the event, or None for the passing of time, and the actions."""
+    """Checks the starts and stops of workers. Call ``observe`` after each step of the core."""
 
     def __init__(self, scenario: Scenario) -> None:
         self._scenario = scenario
@@ -42,7 +45,7 @@ class RangeWatch:
         actions: Sequence[ev.Action],
         next_deadline: float | None,
     ) -> None:
-        """Violation if a rule is broken by this step."""
+        """Check one step, and update the model. Raise Violation if the step breaks a rule."""
         model = self._model
         self._now = now
         self._note_times(now)
@@ -63,7 +66,7 @@ class RangeWatch:
         self._check_asked(now)
 
     def check_at_rest(self) -> None:
-        """No worker is left above a lower bound, and none is still asked or stopping."""
+        """Check that no worker is left above a lower bound, and that none is still stopping."""
         for pool, bounds in self._spares.ranges.items():
             if len(self._serving(pool)) > bounds.least:
                 raise Violation("shrinks", f"{self._serving(pool)} at the end")
@@ -91,10 +94,10 @@ class RangeWatch:
             case ev.Refuse() if action.request in self._model.open_requests:
                 self._check_refusal(action, self._model.open_requests[action.request], now)
 
-    # --- who serves, and who waits ------------------------------------------------------------
+    # --- serving and waiting ------------------------------------------------------------------
 
     def _serving(self, pool: str) -> list[Worker]:
-        """The processes that certainly take requests, now or after those that they have."""
+        """Return the processes that certainly take requests, now or after their current ones."""
         workers = self._model.in_rotation(pool)
         return [one for one in workers if not _is_doubtful(one, self._now)]
 
@@ -103,7 +106,7 @@ class RangeWatch:
         return [one for one in workers if one.lanes > 1 or not _is_late(one)]
 
     def _places_to_come(self, pool: str) -> int:
-        """How many requests the workers will take at once that are down or connecting."""
+        """Return how many requests the workers that are down or connecting will take at once."""
         workers = self._model.workers.values()
         ready = {one.id.slot for one in workers if one.lanes and not one.is_retired}
         coming = [slot for slot in self._model.slots_of(pool) if slot not in ready]
@@ -133,7 +136,7 @@ class RangeWatch:
         return not (untried and (waits_for_key or request.is_suspect))
 
     def _is_plain(self, request: OpenRequest) -> bool:
-        """Whether it takes any worker of its pools that it has not tried."""
+        """Whether the request would take any untried worker of its pools."""
         waits_for_key = request.arrived.key is not None and not request.attempts
         is_special = (
             request.overdue or request.may_be_suspect or request.is_next_chunk or waits_for_key
@@ -141,8 +144,8 @@ class RangeWatch:
         return request.is_usual and not is_special
 
     def _certainly_waiting(self, pool: str, slots: Sequence[str]) -> list[OpenRequest]:
-        """The requests that only this pool can serve, that find no room there, and that may use
-        each of these slots."""
+        """Return the requests that only this pool can serve, that find no room there, and that may
+        use each of these slots."""
         model = self._model
         if any(len(one.runs) < one.lanes for one in model.in_rotation(pool)):
             return []
@@ -153,7 +156,7 @@ class RangeWatch:
         return is_open and [*self._model.pools_for(request)] == [pool]
 
     def _waiting_for(self, worker: Worker) -> list[OpenRequest]:
-        """The requests that this process could certainly take."""
+        """Return the waiting requests that this process could certainly take."""
         slots = [worker.id.slot]
         return [
             request for request in self._waiting() if self._is_only_for(request, worker.pool, slots)
@@ -204,7 +207,8 @@ class RangeWatch:
             raise Violation("grows before it sheds", f"{action}, and {pools} can grow")
 
     def _can_grow(self, pool: str, request: OpenRequest) -> bool:
-        """Requests that have waited get no start if other workers are coming for them."""
+        """Whether the pool should have grown for the request instead of shedding it. For a request
+        that has waited, only the slots that are starting count."""
         is_new = any(request.arrived is one for one in arrivals_of(self._model.event))
         slots = self._spares.slots_of(pool) if is_new else self._spares.starting(pool)
         return bool(slots) and not request.attempts
@@ -238,7 +242,7 @@ class RangeWatch:
     def _check_answer(
         self, worker: Worker, event: ev.IdleAnswered, actions: Sequence[ev.Action], now: float
     ) -> None:
-        """A worker stops if nothing speaks against it."""
+        """Check that a worker that has answered is stopped, unless there is a reason to keep it."""
         bounds = self._spares.ranges.get(worker.pool)
         others = [one for one in self._serving(worker.pool) if one is not worker]
         if bounds is None or len(others) < bounds.least or event.background_work:
@@ -254,7 +258,7 @@ class RangeWatch:
         self._check_unneeded(action, worker)
 
     def _due_at(self, worker: Worker) -> float:
-        """When it must be asked at the latest, if it stays as it is."""
+        """Return the latest time for asking the worker whether it can stop, if it stays idle."""
         after_s = max(self._model.limits.scale_down_after_s, _ASKS_AGAIN_AFTER_S)
         return max(self._wanted_at[worker.id], self._model.reconfigured_at) + after_s
 
@@ -277,7 +281,8 @@ class RangeWatch:
             raise Violation("P9 hang", f"{worker.id} is killed while another worker starts")
 
     def _check_asked(self, now: float) -> None:
-        """A worker that does not answer is killed, if a request waits for it long enough."""
+        """Check that an asked worker that does not answer is killed, once a request has waited for
+        it long enough."""
         model = self._model
         self._awaited_since = {
             worker.id: self._awaited_since.get(worker.id, now)

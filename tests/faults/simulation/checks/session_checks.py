@@ -1,4 +1,4 @@
-"""Checks of requests with a key: which worker gets them, and what their answers say of that."""
+"""Checks of requests with a key: which worker gets them, and the field ``sticky`` of the answer."""
 
 from balancer.core import events as ev
 from balancer.core.events import Sticky
@@ -15,8 +15,8 @@ from tests.faults.simulation.records.sessions import open_slots, own_order
 
 
 def check_keeper(model: CoreModel, now: float, request: OpenRequest, chosen: Worker) -> None:
-    """Another worker than the preferred one gets the request only after the wait for that one, or
-    if the queue has no room for those that wait."""
+    """Check that a request goes to another worker than its key prefers only after it has waited for
+    that worker, or if the queue has no room for it."""
     is_open = chosen.id.slot in open_slots(model, request, model.worker_table.slots[chosen.pool])
     if not is_open and not may_leave(model, now, request):
         raise Violation("sticky", f"{request} goes to {chosen}")
@@ -32,7 +32,8 @@ def may_leave(model: CoreModel, now: float, request: OpenRequest) -> bool:
 
 
 def has_no_room(model: CoreModel, request: OpenRequest) -> bool:
-    """For a newcomer at the limit, for a failed try at the limit and a batch for each worker."""
+    """Whether the queue has no room for the request. A retry may exceed the queue's limit by one
+    batch for each worker."""
     limits = model.limits
     extra = model.worker_table.slot_count() * limits.batch_max if request.attempts else 0
     extra += model.extra_room(request)
@@ -51,8 +52,8 @@ def could_move(model: CoreModel, request: OpenRequest) -> bool:
 
 
 def check_sticky(model: CoreModel, request: OpenRequest, action: ev.Answer) -> None:
-    """The answer says whether it came from the key's home, in the first pool that has not declined
-    the request."""
+    """Check that the answer says whether it came from the key's home. The home is the slot that the
+    key prefers in the first pool that has not declined the request."""
     key, slot = request.arrived.key, action.worker.slot
     expected = None if key is None else Sticky.MOVED
     declined_by = {one.worker for one in action.tried if one.why is ev.AttemptFailure.EMPTY}

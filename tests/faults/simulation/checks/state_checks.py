@@ -1,4 +1,5 @@
-"""Checks of what nobody did: requests forgotten, dates missed, bounds exceeded."""
+"""Checks for actions that the core should have taken: forgotten requests, missed timers, and
+exceeded limits."""
 
 from collections import defaultdict
 
@@ -26,7 +27,8 @@ from tests.faults.simulation.records.sessions import may_keep_waiting
 
 
 def check_placing(model: CoreModel, now: float, slots_before: int) -> None:
-    """Who joins the queue in this step: a newcomer within the bounds, a failed try close to."""
+    """Check the limits for the requests that were accepted or join the queue in this step. A retry
+    may exceed the queue's limit by one batch for each worker."""
     if model.unplaced:
         _check_room(model, [*model.unplaced.values()], slots_before)
     limits = model.limits
@@ -43,7 +45,8 @@ def check_placing(model: CoreModel, now: float, slots_before: int) -> None:
 
 def _check_room(model: CoreModel, joining: list[OpenRequest], slots_before: int) -> None:
     limits = model.limits
-    # Those that a worker is overdue with are not refused: they are as few as the workers.
+    # A request with an overdue worker is never refused for a full queue. There can be only as many
+    # of them as the workers hold.
     joining = [request for request in joining if not request.overdue]
     if not joining:
         return
@@ -59,14 +62,14 @@ def _check_room(model: CoreModel, joining: list[OpenRequest], slots_before: int)
 
 
 def check_retries(model: CoreModel, now: float) -> None:
-    """Called when somebody's death or timeout was followed by another try, or will be."""
+    """Check that the retry budget holds. Called when a retry was charged to it."""
     retries, allowed = model.retries, model.retries_allowed(now)
     if retries.within_window(retries.again, now) > allowed:
         raise Violation("retry budget", f"{retries} allows {allowed}")
 
 
 def check_settled(model: CoreModel, now: float) -> None:
-    """What the event was about has been dealt with."""
+    """Check that the core has done everything that this step's event calls for."""
     event, released = model.event, model.worker_table.released
     for request_id in released.requests if released is not None else ():
         request, reply = (
@@ -74,7 +77,7 @@ def check_settled(model: CoreModel, now: float) -> None:
             model.worker_table.replies.get(request_id),
         )
         if request is not None and released in (request.current_attempt, request.hedge):
-            raise Violation("P1 one answer", f"{released} has ended and nobody cares")
+            raise Violation("P1 one answer", f"{released} has ended, and its request still waits")
         if request is not None and reply is not None and reply.outcome is Outcome.ANSWER:
             raise Violation("P1 one answer", f"{event} is the answer and is not sent")
         if request is not None and reply is not None and reply.outcome is Outcome.DONE:
@@ -92,7 +95,8 @@ def check_settled(model: CoreModel, now: float) -> None:
 
 
 def _check_done(model: CoreModel, request: OpenRequest) -> None:
-    """The work is done: the request goes to another handler, or is answered at once."""
+    """Check that a request whose handler has run without a value goes to another handler, or is
+    answered at once."""
     is_elsewhere = (
         request.current_attempt is not None
         and request.current_attempt.pool not in request.declined_pools
@@ -102,7 +106,9 @@ def _check_done(model: CoreModel, request: OpenRequest) -> None:
 
 
 def check_waiting(model: CoreModel, now: float) -> None:
-    """Nobody waits for nothing, nor while somebody untried stands by, but for company."""
+    """Check that each queued request has a reason to wait. Some worker must be left to ask. No
+    untried worker may be idle, unless the request waits for a batch to fill or for its key's
+    worker, or gives way as a suspect."""
     if not model.queued:
         return
     company: defaultdict[str, list[OpenRequest]] = defaultdict(list)
@@ -134,15 +140,13 @@ def check_waiting(model: CoreModel, now: float) -> None:
 
 
 def _has_its_turn(model: CoreModel, now: float, request: OpenRequest) -> bool:
-    """Whether a suspect must go: its pool has room for one more, and can spare a worker or has been
-    spared for long enough."""
+    """Whether a waiting suspect must be forwarded now. It must if its pool has room for one more
+    suspect and can spare a worker, or if the suspect has given way for long enough."""
     pool, untried = up_for(model, request)
     if not any(worker.state is State.IDLE for worker in untried):
         return False
     others = [one for one in model.open_requests.values() if one.is_suspect and one is not request]
-    if (
-        len(model.worker_table.slots) == 1
-    ):  # else one may hold this pool's share and wait for another
+    if len(model.worker_table.slots) == 1:  # else a waiting suspect may hold the share, too
         others = [one for one in others if one.current_attempt is not None]
     states = [worker.state for worker in model.worker_table.workers.values() if worker.pool == pool]
     kept = 1 if now < request.leaves_last_idle_until + TINY_S else 0
@@ -160,9 +164,8 @@ def _check_patience(model: CoreModel, now: float, request: OpenRequest) -> None:
 
 
 def check_dates(model: CoreModel, now: float, next_deadline: float | None) -> None:
-    """No date is missed, and the next one is known. All dates up to now have passed if the
-    event was the passing of time.
-    """
+    """Check that no timer was missed, and that the core's next deadline is early enough. In a step
+    that has handled timers, all timers up to now must have fired."""
     note_late_workers(model, now)
     if model.event is None:
         check_replaced(model, now)
@@ -194,7 +197,8 @@ def _soonest_date(model: CoreModel, now: float) -> float:
 
 
 def check_holders(model: CoreModel, now: float) -> None:
-    """Who waits for a try waits for one that a worker has in hand and whose time is not over."""
+    """Check that each attempt that a request waits for is still in its worker, and has not timed
+    out."""
     for request in model.open_requests.values():
         if request.current_attempt is None and request.hedge is None:
             continue

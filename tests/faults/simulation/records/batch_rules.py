@@ -1,4 +1,5 @@
-"""Who waits for others to fill a batch, and how many there may be in one: by the books alone."""
+"""The model's rules for batches: which requests wait for a batch to fill, and how large it may
+be."""
 
 from collections.abc import Iterator
 from itertools import chain
@@ -9,12 +10,12 @@ from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import NEVER, TINY_S, OpenRequest, State, Worker
 
 HAND_OVER_S = 0.0002
-"""What is done within so long is not worth sharing."""
+"""Work that takes no longer than this may go to one worker, instead of being shared out."""
 
 
 def fill_until(limits: Limits, request: OpenRequest) -> float:
-    """Until when the request may be made to wait for company, if it is at all: never for more than
-    half of the time for which it may wait for a worker."""
+    """Return until when the request may wait for a batch to fill, or minus infinity if it may not.
+    That wait takes at most half of the time for which the request may wait for a worker."""
     if limits.batch_max < 2 or limits.batch_wait_s <= 0 or request.must_go_alone:
         return -NEVER
     ends_at = min(request.deadline, request.patience_ends_at or NEVER)
@@ -22,8 +23,8 @@ def fill_until(limits: Limits, request: OpenRequest) -> float:
 
 
 def up_for(model: CoreModel, request: OpenRequest) -> tuple[str, list[Worker]]:
-    """The first pool in which somebody untried is free or busy, or can be started; and all who are
-    free or busy."""
+    """Return the pool that the request waits for, and its untried workers that are idle or busy. It
+    is the first pool that has such a worker, or can start one."""
     for pool, slots in model.sweep(request):
         if pool in request.excluded_pools:
             continue
@@ -37,9 +38,9 @@ def up_for(model: CoreModel, request: OpenRequest) -> tuple[str, list[Worker]]:
 
 
 def waits_in(model: CoreModel, now: float, request: OpenRequest) -> str | None:
-    """The pool in whose line the request may wait though somebody is idle: until others join it.
+    """Return the pool in which the request may wait for a batch to fill, although a worker is idle.
 
-    Until the balancer has looked at the clock it does not know that such a wait is over.
+    The core knows that such a wait is over only once it has handled its timers.
     """
     until = fill_until(model.limits, request)
     if until == -NEVER or (model.event is None and now >= until + TINY_S):
@@ -51,7 +52,7 @@ def waits_in(model: CoreModel, now: float, request: OpenRequest) -> str | None:
 
 
 def is_due(model: CoreModel, requests: list[OpenRequest]) -> bool:
-    """Whether those who wait for company are enough, and somebody could take them."""
+    """Whether the waiting requests fill a batch, and an idle worker could take it."""
     return len(requests) >= model.limits.batch_max and any(
         worker.state is State.IDLE and worker.batching is Batching.WHOLE
         for request in requests
@@ -60,15 +61,18 @@ def is_due(model: CoreModel, requests: list[OpenRequest]) -> bool:
 
 
 def room_for(model: CoreModel, now: float, worker: Worker) -> int:
-    """The most that a batch to this worker may hold now, but for ``batch_max``."""
+    """Return how many requests a batch to this worker may hold now. The caller also checks
+    ``batch_max``."""
     limits = model.limits
     workers = list(_free_or_busy(model, now, worker.pool))
     if worker.batching is Batching.EACH:
         quickest_s = model.worker_table.quickest_s.get(worker.pool, 0.0)
         in_budget = limits.batch_budget_s / quickest_s + TINY_S if quickest_s else NEVER
-        # Where one request fits, a second may go along: only a batch tells exactly what it takes.
+        # If one request fits into the budget, a batch of two is allowed, because only a batch shows
+        # exactly how long its requests take.
         at_least = 2 if quickest_s < limits.batch_budget_s else 1
-        # Everybody is to find something, but for what is done sooner than handed over.
+        # Each worker should get a share of the waiting requests, unless they take less time than
+        # handing them over does.
         shared = _share(model, now, worker.pool, len(workers))
         at_once = HAND_OVER_S / quickest_s + TINY_S if quickest_s else NEVER
         return int(min(limits.batch_max, max(shared, at_once), max(at_least, in_budget)))
@@ -79,14 +83,15 @@ def room_for(model: CoreModel, now: float, worker: Worker) -> int:
 
 
 def _share(model: CoreModel, now: float, pool: str, workers: int) -> int:
-    """Who waits is shared out among so many."""
+    """Return each worker's share of the requests that wait for the pool, rounded up."""
     requests = chain(model.queued.values(), model.unplaced.values())
     waiting = sum(may_wait_for(model, now, request, pool) for request in requests)
     return -(-waiting // max(1, workers))
 
 
 def _free_or_busy(model: CoreModel, now: float, pool: str) -> Iterator[Worker]:
-    """Certainly: at the very date of its timeout a worker may be overdue already."""
+    """Yield the pool's workers that are certainly idle or busy. While timers are handled, a worker
+    whose timeout has come may be overdue already."""
     for slot in model.worker_table.slots[pool]:
         worker = model.worker_table.workers.get(slot)
         if worker is None:
@@ -99,7 +104,7 @@ def _free_or_busy(model: CoreModel, now: float, pool: str) -> Iterator[Worker]:
 
 
 def may_wait_for(model: CoreModel, now: float, request: OpenRequest, pool: str) -> bool:
-    """Whether the request may stand in this pool's line: no earlier one is open to it."""
+    """Whether the request may be waiting for this pool, because no earlier pool can take it."""
     if request.is_final or request.awaits_overdue or pool in request.excluded_pools:
         return False
     for earlier, _ in model.sweep(request):

@@ -1,4 +1,8 @@
-"""What must be true by the events and actions so far, worked out without the core's help."""
+"""The model of the core for worlds without lanes: the open requests, the queue and the workers.
+
+``records.py`` explains the terms. One more is the *sweep*: the order in which a request asks the
+pools.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping
@@ -38,7 +42,11 @@ _NEWCOMERS = {ev.RequestArrived, ev.RequestsArrived}
 
 
 class CoreModel:
-    """Tell it each event before the actions, each action in order, and the end of the step."""
+    """What the core should know, derived from its events and actions alone.
+
+    In each step, call ``note_event``, then ``note_action`` for each action in order, then
+    ``note_time`` if the step has handled timers, and finally ``note_end_of_step``.
+    """
 
     def __init__(
         self,
@@ -54,7 +62,8 @@ class CoreModel:
         self._turns: defaultdict[tuple[str, ...], Counter[str]] = defaultdict(Counter)
         """How many turns each pool has had among those that share requests by their weights."""
         self._without_turn: list[OpenRequest] = []
-        """New requests. Those that are refused at the door take no turn."""
+        """New requests whose first pool is not chosen yet. The choice is put off, because a request
+        that is refused on arrival takes no turn among the weighted pools."""
         self.limits = limits
         self.has_first_limits = True
         self.worker_table = worker_table = WorkerTable(limits, pools, SpareSlots(ranges or {}))
@@ -62,23 +71,27 @@ class CoreModel:
         self.open_requests: dict[RequestId, OpenRequest] = {}
         self.queued: dict[RequestId, OpenRequest] = {}
         self.waiting: defaultdict[str, list[OpenRequest]] = defaultdict(list)
-        """Who is queued at the end of the step, by what there is to hope for."""
+        """The requests that were queued at the end of the last step, by their ``Availability``."""
         self.now = 0.0
         self._is_stale = False
-        """What there is to hope for may have changed since then."""
+        """True if an availability may have changed since ``waiting`` was filled."""
         self.has_keys = False
-        """Some request came with a key, and may wait for one worker while others pass it by."""
+        """True once a request had a key. Such a request may wait for one worker while others pass
+        it."""
         self.queued_bytes = 0
         self.turns = TurnCounts()
         self._attempts_before = 0
         self.unplaced: dict[RequestId, OpenRequest] = {}
-        """New or fresh from a failed try: this step says where they go."""
+        """The requests that have arrived or lost an attempt in this step. Those that get no worker
+        in this step join the queue."""
         self.unreadable: RequestId | None = None
         self.of_client: Counter[ClientId] = Counter()
         self.once_names: dict[bytes | str, None] = {}
-        """The requests marked ``once`` that were taken in, unless certainly not executed."""
+        """The ids of the accepted requests marked ``once``, except those that certainly never ran.
+        """
         self.known_names: set[RequestId] = set()
-        """The requests of this event that are marked ``once`` and were taken in before."""
+        """The ``once`` requests of this event whose id was accepted before. They must be refused.
+        """
         self.retries = RetryCounts(limits.retry_budget_window_s)
         self.hedges = HedgeHistory(limits)
         self.event: ev.Event | None = None
@@ -137,10 +150,12 @@ class CoreModel:
         if known is None:
             known = self.availability_in(request, self.sweep(request))
             self._availabilities[key] = known
-        # Where nobody can tell whether it was allowed a second run, it may wait or give way.
+        # A request waits for its overdue workers if no other is up. It may also wait for them if
+        # the model cannot tell whether the retry budget allows a second run.
         if request.overdue if known in _NOT_UP else request.is_unsure:
             return Availability.OVERDUE
-        # After work that is done only handlers are waited for that were not asked.
+        # Once a handler has done the work without a value, the request waits for a starting or
+        # overdue worker only if some pool has not been asked at all.
         is_done = request.done_by is not None and known in (
             Availability.ALIVE,
             Availability.STARTING,
@@ -164,7 +179,8 @@ class CoreModel:
         return not slots <= request.excluded_slots
 
     def extra_room(self, request: OpenRequest) -> int:
-        """By how many requests the queue may exceed its limit, for workers that can be started."""
+        """Return by how many requests the queue may exceed its limit, because more workers can be
+        started."""
         pools = self.worker_table.slots.keys() - request.closed_pools if self.has_ranges else ()
         return sum(map(self.worker_table.spares.count_places, pools))
 
@@ -177,28 +193,28 @@ class CoreModel:
         return any(slots and not asked & slots for slots in map(self._all_slots, pools))
 
     def awaited(self, attempt: Attempt) -> list[OpenRequest]:
-        """The requests that still wait for this try."""
+        """Return the requests that still wait for this attempt."""
         return overtime.awaited(self.open_requests, attempt)
 
     def times_out_at(self, request: OpenRequest, pool: str, now: float) -> float:
-        """When a try that begins now is over."""
+        """Return when an attempt that begins now times out."""
         return overtime.times_out_at(request, self.limits, self.worker_table.memories[pool], now)
 
     def replace_at(self, attempt: Attempt, now: float) -> float:
-        """When the slot of a late worker is wanted back, by what is known now."""
+        """Return when an overdue worker is to be replaced, by what is known now."""
         longest_s = self.worker_table.memories[attempt.pool].longest_s(now)
         return overtime.replace_at(attempt, longest_s, is_awaited=bool(self.awaited(attempt)))
 
     def retries_allowed(self, now: float) -> float:
-        """How many tries on the budget there may have been in the window."""
+        """Return how many retries the retry budget allows in its current window."""
         limits, first = self.limits, self.retries.within_window(self.retries.first, now)
         allowed = limits.retry_budget * first
         return allowed + limits.retry_budget_per_worker * self.worker_table.slot_count()
 
-    # --- what is told -------------------------------------------------------------------------
+    # --- events -------------------------------------------------------------------------------
 
     def note_event(self, now: float, event: ev.Event | None) -> None:
-        """Begin a step; None stands for the passing of time."""
+        """Begin a step. The event is None if the step handles timers."""
         self.event, self.now = event, now
         self.worker_table.killed_in.clear()
         self.worker_table.readmitted.clear()
@@ -208,7 +224,8 @@ class CoreModel:
             self._note_overdue_ended(self.worker_table.released, now)
 
     def _note_overdue_ended(self, attempt: Attempt, now: float) -> None:
-        """Its worker is gone, or has replied."""
+        """Update the requests that waited for this overdue attempt, whose worker is gone or has
+        replied."""
         if attempt.host and isinstance(self.event, ev.WorkerLost):
             for request_id in self.open_requests.keys() & attempt.requests:
                 self.open_requests[request_id].lost_hosts |= {attempt.host}
@@ -219,13 +236,13 @@ class CoreModel:
                 request.is_poison = is_queued and request.strikes >= self.limits.strikes
 
     def note_action(self, now: float, item: ev.Event | ev.Action) -> None:
-        if type(item) not in _NEWCOMERS:  # they change nothing for the others
+        if type(item) not in _NEWCOMERS:  # a new request changes no availability
             self._outdate()
         if (note := self._notes.get(type(item))) is not None:
             note(now, item)
 
     def note_time(self, now: float) -> None:
-        """All dates up to now have passed and been acted upon."""
+        """Note that the core has handled all timers up to now."""
         if self.worker_table.note_time(now) | (self.has_keys and sessions.note_time(self, now)):
             self._outdate()
 
@@ -234,11 +251,12 @@ class CoreModel:
         self.forget_availabilities()
 
     def forget_availabilities(self) -> None:
-        """Work them out anew when they are asked for."""
+        """Clear the cache of availabilities."""
         self._availabilities.clear()
 
     def note_end_of_step(self, now: float) -> None:
-        """Who has found no worker waits in the queue from now on."""
+        """Move the requests that have found no worker into the queue, and note until when they may
+        wait."""
         self._take_turns()
         newcomers = [*self.unplaced.values()]
         for request_id, request in self.unplaced.items():
@@ -246,7 +264,8 @@ class CoreModel:
             request.waits_since = self.turns.attempts
             self.queued_bytes += request.arrived.size_bytes
         self.unplaced.clear()
-        # With several pools a request may change its line: nobody can tell whose turn it is.
+        # With several pools, a request may move from one pool's queue to another's, so the model
+        # cannot tell whose turn it is. After any attempt, treat all requests as newly queued.
         if len(self.worker_table.slots) > 1 and self._attempts_before != self.turns.attempts:
             self._attempts_before = attempts = self.turns.attempts
             for request in self.queued.values():
@@ -298,7 +317,7 @@ class CoreModel:
             self.once_names[event.id] = None
 
     def _closed_to(self, route: str | None) -> frozenset[str]:
-        """The pools that do not serve the route. Without any routes, all serve all."""
+        """Return the pools that do not serve the route. If no pool has routes, none is closed."""
         if not self.has_routes:
             return frozenset()
         return frozenset(
@@ -313,7 +332,8 @@ class CoreModel:
         self._without_turn.clear()
 
     def _take_turn(self, route: str | None, key: str | None) -> str | None:
-        """The pool that has had least of its share so far, or that of the key."""
+        """Return the weighted pool that a new request asks first: the pool of its key, or else the
+        pool that is furthest below its share."""
         closed = self._closed_to(route)
         names = [pool for pool in self.worker_table.slots if pool not in closed]
         weights = {pool: self._settings[pool].weight for pool in names if pool in self._settings}
@@ -333,11 +353,12 @@ class CoreModel:
         return self._settings[pool].policy if pool in self._settings else Policy.RECENT
 
     def overflow_of(self, pool: str) -> str | None:
-        """The pool that helps out while this one is full."""
+        """Return the pool that takes this pool's requests while this pool is full."""
         return self._settings[pool].overflow if pool in self._settings else None
 
     def _copies_of(self, pool: str, request: OpenRequest) -> set[str]:
-        """The pools that have the same work: they share it by their weights, or help out."""
+        """Return the pools that run the same handler as this one: those that share its requests by
+        weight, or by an overflow."""
         serving = {*self.worker_table.slots} - request.closed_pools
         weighted = {name for name, one in self._settings.items() if one.weight is not None}
         helping = {one for one in serving if self.overflow_of(one) == pool}
@@ -345,15 +366,15 @@ class CoreModel:
         return copies | (serving & weighted if weighted & {pool, *copies} else set())
 
     def sweep(self, request: OpenRequest) -> Iterable[tuple[str, Mapping[str, None]]]:
-        """The pools that the request may go to, in the order of its sweep, with the slots that are
-        open to it now."""
+        """Return the pools in the order in which the request asks them, each with the slots that
+        the request may use now."""
         pools = self.pools_of(request)
         if not request.is_sticky:
             return pools
         return ((pool, sessions.open_slots(self, request, slots)) for pool, slots in pools)
 
     def pools_of(self, request: OpenRequest) -> Iterable[tuple[str, dict[str, None]]]:
-        """The pools that the request may go to with all their slots, in the order of its sweep."""
+        """Return the pools in the order in which the request asks them, with all their slots."""
         if self._without_turn:
             self._take_turns()
         pools = self.worker_table.slots.items()
@@ -362,7 +383,8 @@ class CoreModel:
         return sorted(pools, key=lambda pair: self._rank(request, pair[0]))
 
     def _rank(self, request: OpenRequest, pool: str) -> tuple[int, int]:
-        """The one whose turn it is, then others by their weights, then the rest in their order."""
+        """Return the sort key of a pool: first the pool whose turn it is, then the other weighted
+        pools by weight, then the rest."""
         weight = self._settings[pool].weight
         if weight is None:
             return 2, 0
@@ -390,7 +412,8 @@ class CoreModel:
         self.hedges = HedgeHistory(event.limits)
 
     def _note_reply(self, now: float, event: ev.ReplyArrived | ev.BatchReplied) -> None:
-        """Where a worker had no answer, the next process of its slot will not have one either."""
+        """Note a reply. If it is no answer, exclude the worker's slot for the request, because the
+        slot's next process would have no answer either."""
         self.worker_table.note_reply(now, event)
         released = self.worker_table.released
         if released is not None and not released.is_batch:
@@ -448,7 +471,7 @@ class CoreModel:
             self.unreadable = None
             return
         request = self.open_requests[action.request]
-        if action.request in self.queued:  # perhaps it had its turn, and too little time
+        if action.request in self.queued:  # it may have had its turn, with too little time left
             self.turns.note_served(request, "", is_turn=False)
         if action.reason not in _AT_THE_DOOR:
             self._take_turns()
@@ -477,7 +500,7 @@ class CoreModel:
             self._note_free_name(name)
 
     def _note_free_name(self, name: bytes | str) -> None:
-        """Of those that came together with who had the name, the next has it now."""
+        """Pass a freed ``once`` id on to the next request of this event that has the same id."""
         known = (self.open_requests[one] for one in self.known_names & self.open_requests.keys())
         heirs = [request.arrived.request for request in known if request.arrived.id == name]
         if heirs:
@@ -492,7 +515,7 @@ class CoreModel:
 
 
 def arrivals_of(event: ev.Event | None) -> tuple[ev.RequestArrived, ...]:
-    """The requests that came with this event."""
+    """Return the requests that came with this event."""
     if isinstance(event, ev.RequestsArrived):
         return event.arrivals
     return (event,) if isinstance(event, ev.RequestArrived) else ()

@@ -1,4 +1,5 @@
-"""What a failed try means for its request."""
+"""Update the model's record of a request after a failed attempt: blame, exclusions, retry
+budget."""
 
 from typing import TYPE_CHECKING
 
@@ -11,8 +12,11 @@ if TYPE_CHECKING:
 
 
 def costs_budget(request: OpenRequest) -> bool:
-    """Whether a try after the latest failed one is on the budget: a first death is free, and
-    whatever befell a request in company."""
+    """Whether the attempt after the latest failure is charged to the retry budget.
+
+    It is charged after a timeout, and after a death unless that is the request's first strike. It
+    is free if the failed attempt was that of a batch, or was lost with its host.
+    """
     if request.was_shared:
         return False
     why = request.failed[-1].why
@@ -54,7 +58,7 @@ def note_attempt_failed(model: "CoreModel", now: float, action: ev.AttemptFailed
 def _note_harm(
     model: "CoreModel", request: OpenRequest, attempt: Attempt, action: ev.AttemptFailed
 ) -> None:
-    """What the request is blamed for, and what it may have done."""
+    """Note what the request is blamed for, and whether it may have run."""
     why, is_alone = action.why, not attempt.is_batch and not is_host_lost(model.event)
     request.was_shared = not is_alone
     if is_alone and why in (AttemptFailure.TIMEOUT, AttemptFailure.DIED):
@@ -64,7 +68,8 @@ def _note_harm(
     request.is_poison = request.strikes >= model.limits.strikes
     if why in (AttemptFailure.TIMEOUT, AttemptFailure.DIED, AttemptFailure.GARBLED):
         request.may_have_run = True
-        if attempt.pool not in request.declined_pools:  # else it was a copy of what is done
+        # Else only a copy of the handler that is done has failed.
+        if attempt.pool not in request.declined_pools:
             request.done_by = None
         is_cut_off = request.arrived.exclusive and is_host_lost(model.event)
         request.is_final = request.arrived.once or is_cut_off
@@ -75,8 +80,8 @@ def _note_harm(
 
 
 def _note_budget(model: "CoreModel", now: float, request: OpenRequest) -> None:
-    """Whether another worker may get the request now. If the budget does not allow that, those that
-    are overdue with it are waited for."""
+    """Charge the next attempt to the retry budget. If the budget is spent and the request has
+    overdue workers, it must wait for those instead."""
     request.has_cost = request.is_unsure = False
     if request.awaits_overdue or not costs_budget(request):
         return

@@ -1,4 +1,7 @@
-"""What is known of second tries beside slow ones: when they may begin, and how many there were."""
+"""The model's rules for hedges: when one may begin, and how many are allowed.
+
+A hedge is a second attempt that runs at the same time as a slow one.
+"""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -17,16 +20,17 @@ class PoolHistory:
     took_s: list[float] = field(default_factory=list)
     attempts: int = 0
     hedged_after: list[int] = field(default_factory=list)
-    """For each hedge, how many other tries there had been."""
+    """For each hedge, how many ordinary attempts the pool had begun before it."""
 
 
 class HedgeHistory:
-    """The books of all pools. There are new ones after each change of the configuration."""
+    """The attempts and hedges of each pool. Each reload of the configuration starts a new
+    history."""
 
     def __init__(self, limits: Limits) -> None:
         self._after, self._cost = limits.hedge_after, limits.tries_per_hedge
         self.after_s = self._after if isinstance(self._after, float) else None
-        """After how long a try is slow, if that is always the same."""
+        """After how long an attempt counts as slow, if that is a fixed time."""
         self._pools: defaultdict[str, PoolHistory] = defaultdict(PoolHistory)
 
     def note_attempt(self, pool: str) -> None:
@@ -39,7 +43,7 @@ class HedgeHistory:
         self._pools[pool].took_s.append(took_s)
 
     def is_slow(self, pool: str, took_s: float) -> bool:
-        """Whether a try that has taken so long may have another one beside it."""
+        """Whether an attempt that has taken this long may be hedged."""
         if self._after == HEDGE_P95:
             others = self._pools[pool].took_s
             known = others[: len(others) // _UPDATE_EVERY * _UPDATE_EVERY][-_SAMPLES:]
@@ -48,8 +52,9 @@ class HedgeHistory:
         return self.after_s is not None and took_s >= self.after_s - TINY_S
 
     def allows_one(self, pool: str) -> bool:
-        """Whether one more is at most the agreed share of the tries: from the beginning, and but
-        for a burst since any of the hedges before."""
+        """Whether one more hedge keeps the pool within one hedge for each ``tries_per_hedge``
+        attempts. That must hold since the beginning, and, apart from a burst, since each earlier
+        hedge."""
         history = self._pools[pool]
         hedged: Sequence[int] = history.hedged_after
         if (len(hedged) + 1) * self._cost > history.attempts:

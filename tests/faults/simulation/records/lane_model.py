@@ -1,7 +1,11 @@
-"""What must be true in a world with lanes, by the events and actions so far.
+"""The model of the core for worlds with lanes, in which a process takes several requests at once.
 
-The ``Ledger`` of other worlds predicts each decision, and rests on one attempt for each process.
-These books know only what the rules for lanes need. Where they cannot tell, they keep both bounds.
+A lane is the place of one request in such a process. ``CoreModel`` predicts each decision of the
+core, but assumes one attempt for each process. This model knows only what the rules for lanes and
+ranges need. Where it cannot tell a count exactly, it keeps a lower and an upper bound.
+
+A *suspect* is a request that may have killed or blocked a shared process. It runs in a process of
+its own, so that the culprit can be found. A *strike* is a failure for which a request is blamed.
 """
 
 from collections.abc import Iterator
@@ -18,38 +22,40 @@ from tests.faults.simulation.worlds.tasks import process_of, replies_in
 
 @dataclass(slots=True, eq=False)
 class Run:
-    """What a lane, or a process without lanes, holds until it replies."""
+    """The attempt that a lane, or a process without lanes, holds until it replies."""
 
     worker: WorkerId
     requests: tuple[RequestId, ...]
     expires_at: float
     task_ends_at: float = NEVER
     is_isolated: bool = False
-    """It began as a suspect."""
+    """True if the request began as a suspect, and still has the process to itself."""
     began_at: float = 0.0
     is_streaming: bool = False
     is_paused: bool = False
-    """Its stream waits for the client to ask for a chunk."""
+    """True if the run is a stream that waits for its client to ask for the next chunk."""
     is_late: bool = False
-    """The balancer has certainly seen its timeout, or has cancelled it."""
+    """True if the balancer has certainly seen the run's timeout, or has cancelled the run."""
     cancelled_at: float = NEVER
     ignored_at: float = NEVER
-    """From then on, the worker has ignored its cancellation."""
+    """The time from which the worker counts as ignoring the run's cancellation."""
     streams_end_at: float = NEVER
-    """From then on, its process may be killed although other lanes have streams."""
+    """The time from which the run's process may be killed although other lanes have streams."""
     is_last_resort: bool = False
     ends_at: float = NEVER
-    """It is not replaced or cancelled before, unless its client says so."""
+    """The run is not cancelled and its process not replaced before this time, unless the client
+    asks for it."""
     is_replaced: bool = False
     has_full_time: bool = True
     """False if its call has asked for a shorter attempt than the cluster gives."""
     hangs_from: float = NEVER
-    """From then on, an end without any chunk counts like the end of the attempt."""
+    """From this time, a stream that ends without any chunk counts as a hang."""
     is_kept: bool = False
-    """It stays taken after the reply to its cancellation, so that its process is killed."""
+    """True if the lane stays taken after the reply to its cancellation, so that its process is
+    killed."""
 
     def is_doubtful(self, now: float) -> bool:
-        """Whether it may keep its process out of rotation."""
+        """Whether the run may keep its process out of rotation."""
         return self.is_late or self.is_last_resort or min(self.expires_at, self.task_ends_at) <= now
 
 
@@ -61,7 +67,7 @@ class Worker:
     pool: str
     can_be_killed: bool
     lanes: int = 0
-    """0 until it is ready."""
+    """The number of the process's lanes, or 0 until it is ready."""
     task_timeout_s: float = NEVER
     runs: dict[WorkerId, Run] = field(default_factory=dict)
     errors: int = 0
@@ -70,23 +76,25 @@ class Worker:
     replied_at: float = -NEVER
     """When it last gave a valid reply."""
     report: ev.WorkerFailing | None = None
-    """Set from the report that it hangs until the cancellation that is the cause."""
+    """The core's report that the process hangs. It is kept until the Cancel action that follows it.
+    """
     is_retired: bool = False
     is_ejected: bool = False
     is_closing: bool = False
     is_stuck: bool = False
-    """The balancer has certainly seen that it ignores a cancellation."""
+    """True if the balancer has certainly seen that the process ignores a cancellation."""
     is_seen_late: bool = False
-    """After a block or a late reply, the balancer may look at its cancelled lanes a second late."""
+    """True after a blocked loop or a late reply. The balancer may then check the cancelled lanes a
+    second late."""
     blocked_until: float | None = None
-    """While its loop is blocked: when it is to be killed, if it has no request."""
+    """While the event loop is blocked: when the process is to be killed if it has no request."""
     blocker: Run | None = None
     emptied_at: float = -NEVER
     is_asked: bool = False
-    """It has not said yet whether it can stop."""
+    """True if the process was asked whether it can stop, and has not answered yet."""
     answers_until: float = NEVER
     answered_at: float = -NEVER
-    """When it has said that, unless it has had a request since."""
+    """When the process answered whether it can stop, unless it has had a request since."""
 
     @property
     def is_blocked(self) -> bool:
@@ -105,7 +113,8 @@ class Worker:
         return [run for run in self.runs.values() if run.ignored_at <= now]
 
     def has_room(self, now: float) -> bool:
-        """Whether it certainly takes another request, unless it is reserved for suspects."""
+        """Whether the process certainly takes another request, unless it is reserved for
+        suspects."""
         return self.is_in_rotation and len(self.runs) < self.lanes and not self.ignored_runs(now)
 
 
@@ -116,32 +125,32 @@ class OpenRequest:
     arrived: ev.RequestArrived
     deadline: float
     waits_until: float
-    """From then on, no process may be kept from it for suspects."""
+    """Once the request has waited until this time, it may use a process reserved for suspects."""
     is_next_chunk: bool = False
     attempts: int = 0
     current: set[WorkerId] = field(default_factory=set)
-    """Where it has an attempt that has not failed."""
+    """The lanes in which the request has an attempt that has not failed."""
     overdue: set[WorkerId] = field(default_factory=set)
-    """Where an attempt has timed out and may still answer."""
+    """The lanes in which an attempt has timed out and may still answer."""
     avoided: set[str] = field(default_factory=set)
-    """The slots that it may not want to ask again."""
+    """The slots that the request may have excluded."""
     refused_slots: set[str] = field(default_factory=set)
-    """The slots that it certainly does not ask again."""
+    """The slots that the request has certainly excluded."""
     is_usual: bool = True
-    """False once a rule may hold it back that is not about lanes."""
+    """False once the request may be held back by a rule that this model does not know."""
     was_shared: bool = False
-    """Another request may be the cause of its latest failure."""
+    """True if another request may be the cause of this request's latest failure."""
     strikes_min: int = 0
     strikes_max: int = 0
     deaths_min: int = 0
     deaths_max: int = 0
     has_blocked: bool = False
     is_suspect: bool = False
-    """It certainly needs a process of its own."""
+    """True if the request certainly needs a process of its own."""
     may_be_suspect: bool = False
     is_suspected_of_block: bool = False
     alone_until: float = NEVER
-    """From then on, two deaths are no reason for a process of its own."""
+    """From this time, two deaths are no reason to give the request a process of its own."""
 
     @property
     def may_be_proven(self) -> bool:
@@ -149,7 +158,11 @@ class OpenRequest:
 
 
 class LaneModel:
-    """Tell it each event before the actions, each action in order, and the end of the step."""
+    """What the core should know in a world with lanes, derived from its events and actions alone.
+
+    In each step, call ``note_event``, then ``note_action`` for each action in order, and
+    ``note_time`` if the step has handled timers.
+    """
 
     def __init__(self, scenario: Scenario) -> None:
         self.limits = scenario.limits
@@ -161,7 +174,7 @@ class LaneModel:
         self.lost: dict[WorkerId, Worker] = {}
         """The processes that were lost in this step."""
         self.replied: Run | None = None
-        """What the event of this step is the reply to."""
+        """The run that this step's event replies to."""
         self.open_requests: dict[RequestId, OpenRequest] = {}
         self.used_lanes: set[WorkerId] = set()
         self.event: ev.Event | None = None
@@ -170,15 +183,16 @@ class LaneModel:
         self.may_wait_for_batch = scenario.limits.batch_wait_s > 0
         self._scenario = scenario
         self._has_only_lanes = True
-        """False once a plain worker was ready. A suspect may wait in the queue for such a one."""
+        """False once a worker without lanes was ready. A suspect may wait in the queue for such a
+        worker."""
         self._static: set[str] = set()
         self._replaced_in: set[str] = set()
-        """The pools in which a process has gone on beside its slot."""
+        """The pools in which a replaced or retired process may have gone on with its requests."""
         self._owners: dict[str, Worker] = {}
         """The process that fills each slot, or did so last."""
         self._latest: dict[str, int] = {}
 
-    # --- what can be asked --------------------------------------------------------------------
+    # --- queries ------------------------------------------------------------------------------
 
     @property
     def has_first_limits(self) -> bool:
@@ -191,7 +205,8 @@ class LaneModel:
         return len([slot for slot in self.slots_of(pool) if slot not in self._static])
 
     def may_lack_place(self, worker: Worker) -> bool:
-        """Whether its pool may have had an old process beside each slot lately."""
+        """Whether the worker's replacement may have to wait, because its pool may already have one
+        old process for each slot."""
         return worker.id.slot not in self._static and worker.pool in self._replaced_in
 
     def may_be_needed(self, pool: str, now: float) -> bool:
@@ -205,7 +220,7 @@ class LaneModel:
         return is_overdue or len(serving) < min(2, len(self.slots_of(pool)))
 
     def process(self, id: WorkerId) -> Worker | None:
-        """The process of this lane, also if it was lost in this step."""
+        """Return the process of this lane, also if it was lost in this step."""
         return self.workers.get(process_of(id)) or self.lost.get(process_of(id))
 
     def run(self, id: WorkerId) -> Run | None:
@@ -227,7 +242,7 @@ class LaneModel:
         return [one for one in self.workers.values() if one.pool == pool and one.is_in_rotation]
 
     def pools_for(self, request: OpenRequest) -> Iterator[str]:
-        """The pools that serve its route. Without any routes, all serve all."""
+        """Yield the pools that serve the request's route. If no pool has routes, yield all."""
         settings, route = self._scenario.settings, request.arrived.route
         has_routes = any(one.routes for one in settings.values())
         for pool in self._scenario.pools:
@@ -276,7 +291,7 @@ class LaneModel:
             request.is_suspect &= not is_unlucky or now < request.alone_until - TINY_S
 
     def _in_slot(self, slot: str) -> list[Worker]:
-        """Its process, and those that are to succeed it."""
+        """Return the slot's process and its successors."""
         return [one for one in self.workers.values() if one.id.slot == slot and not one.is_retired]
 
     def _add_slot(self, slot: str, pool: str) -> None:
@@ -390,7 +405,7 @@ class LaneModel:
             if is_expired and (run.is_doubtful(now) or worker.is_closing)
             else ()
         ):
-            request.is_suspect &= request.deaths_min >= 2  # it has not blocked the loop
+            request.is_suspect &= request.deaths_min >= 2  # it never ran, so it blocked no loop
             request.has_blocked = request.is_suspected_of_block = False
         is_turned_away = worker.is_closing and is_expired
         for request in self.requests_of(run) if not is_turned_away else ():
@@ -400,8 +415,8 @@ class LaneModel:
     def _note_health(
         self, now: float, worker: Worker, run: Run, event: ev.ReplyArrived | ev.ChunkArrived
     ) -> None:
-        """A valid reply clears the record of its process. A later chunk of a stream does not, nor
-        does the end of a stream for which no client waits."""
+        """Update the process's count of bad attempts. A valid reply resets it. A later chunk of a
+        stream does not, nor does the end of a stream for which no client waits."""
         outcome, is_chunk = event.reply.outcome, isinstance(event, ev.ChunkArrived)
         if is_chunk and event.reply.status == ev.CHUNK_STATUS:
             if not run.is_streaming:
@@ -495,7 +510,7 @@ class LaneModel:
             usual_s = min(self.limits.try_timeout_s, worker.task_timeout_s)
             run.has_full_time = (request.arrived.try_timeout_s or NEVER) >= usual_s
         if worker.blocker is not None and worker.blocker.worker == id:
-            worker.blocker = run  # it is asked for its next chunk
+            worker.blocker = run  # the blocking stream is asked for its next chunk
         worker.runs[id] = run
         if not run.is_streaming:
             worker.is_ejected = False
@@ -538,7 +553,8 @@ class LaneModel:
     def _note_lane_failure(
         self, now: float, request: OpenRequest, worker: Worker, action: ev.AttemptFailed
     ) -> None:
-        """A death concerns all lanes, and so does a timeout while the loop is blocked."""
+        """Blame the request for a death or a timeout, unless another request may be the cause. A
+        death concerns all lanes of the process, and so does a timeout while the loop is blocked."""
         concerns_all = action.why is AttemptFailure.DIED or worker.is_blocked
         is_blocker = worker.blocker is not None and worker.blocker.worker == action.worker
         request.was_shared = concerns_all and len(worker.runs) > 1 and not is_blocker
@@ -548,7 +564,8 @@ class LaneModel:
             and request.may_be_suspect
             and not request.strikes_min
         ):
-            # An attempt that only ends with its request, as at the deadline, explains nothing.
+            # An attempt that fails only because its request ends, as at the deadline, does not
+            # prove that the request is the culprit.
             is_in_time = request.is_suspect and now < min(request.deadline, self.drain_ends_at)
             self._note_culprit(request, is_certain=is_in_time and not request.strikes_max)
         if not request.was_shared and not action.is_overdue:
@@ -573,7 +590,8 @@ class LaneModel:
         request.may_be_suspect |= request.deaths_max >= 2
 
     def _note_culprit(self, culprit: OpenRequest, *, is_certain: bool) -> None:
-        """A suspect has failed alone, so those share again against which nothing is known."""
+        """Note that a suspect has failed alone. The suspects against which nothing is known may
+        share processes again."""
         for request in self.open_requests.values():
             if request is not culprit and not request.strikes_min and not request.has_blocked:
                 request.is_suspect = request.is_suspected_of_block = False
@@ -582,14 +600,14 @@ class LaneModel:
                     request.may_be_suspect = False
 
     def note_needs(self, now: float) -> None:
-        """Where other requests may need the process of a suspect, they may join it."""
+        """End a suspect's isolation if other requests may need its process."""
         for worker in self.workers.values():
             isolated = [run for run in worker.runs.values() if run.is_isolated]
             for run in isolated if isolated and self.may_be_needed(worker.pool, now) else ():
                 run.is_isolated = False
 
     def note_time(self, now: float) -> None:
-        """All dates up to now have passed."""
+        """Note that the core has handled all timers up to now."""
         for worker in self.workers.values():
             for run in worker.runs.values():
                 run.is_late |= run.expires_at <= now and not run.is_streaming

@@ -1,4 +1,7 @@
-"""Tries whose time has passed and whose workers may still answer: how they begin and end."""
+"""The model's time limits of an attempt, and what happens when an overdue attempt ends.
+
+An attempt is overdue if it has timed out, and its worker may still answer.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence, Set
 
@@ -11,8 +14,8 @@ _HOUR_S = 3600.0
 
 
 class LongMemory:
-    """The longest that a request of a pool took beyond the usual time of a try. It is forgotten an
-    hour after the last that took at least half as long."""
+    """A pool's memory of its longest request that took more than ``try_timeout``. The memory ends
+    an hour after the last such request that took at least half as long."""
 
     def __init__(self) -> None:
         self._longest_s = 0.0
@@ -24,18 +27,18 @@ class LongMemory:
             self._longest_s, self._ends_at = max(took_s, longest_s), now + _HOUR_S
 
     def longest_s(self, now: float) -> float:
-        """0 if nothing is remembered."""
+        """Return the remembered duration, or 0 if there is none."""
         return self._longest_s if now <= self._ends_at else 0.0
 
 
 def own_timeout_s(request: OpenRequest, limits: Limits) -> float | None:
-    """The call's ``try_timeout``, if it differs from that of an attempt with these limits."""
+    """Return the request's own ``try_timeout``, if it differs from the cluster's."""
     own_s = request.arrived.try_timeout_s
     return own_s if own_s and own_s != limits.try_timeout_s else None
 
 
 def _limit_s(limits: Limits, own_s: float | None, left_s: float, longest_s: float) -> float:
-    """How long an attempt may take whose request has so much time left."""
+    """Return how long an attempt may take if its request has ``left_s`` seconds left."""
     if own_s is not None:
         return own_s if own_s <= left_s else min(own_s, max(left_s, limits.try_timeout_s))
     if not limits.overtime or left_s <= longest_s:
@@ -44,7 +47,7 @@ def _limit_s(limits: Limits, own_s: float | None, left_s: float, longest_s: floa
 
 
 def times_out_at(request: OpenRequest, limits: Limits, memory: LongMemory, now: float) -> float:
-    """When a try that begins now is over."""
+    """Return when an attempt that begins now times out."""
     if request.arrived.exclusive:
         return request.deadline
     limit_s = _limit_s(
@@ -54,7 +57,7 @@ def times_out_at(request: OpenRequest, limits: Limits, memory: LongMemory, now: 
 
 
 def replace_at(attempt: Attempt, longest_s: float, *, is_awaited: bool) -> float:
-    """When the slot of a late worker is wanted back. If no client waits, the worker is killed."""
+    """Return when an overdue worker is to be replaced, or killed if no client waits for it."""
     request, limits = attempt.timed_request, attempt.limits
     timeout_s = request.deadline - request.arrived_at
     left_s = (
@@ -74,14 +77,14 @@ def replace_at(attempt: Attempt, longest_s: float, *, is_awaited: bool) -> float
 
 
 def last_of(requests: Iterable[OpenRequest]) -> OpenRequest:
-    """The request whose time a batch has."""
+    """Return the request with the last deadline, which sets the time limits of a batch."""
     return max(requests, key=lambda request: request.deadline)
 
 
 def begin(
     requests: Sequence[OpenRequest], worker: Worker, limits: Limits, ends_at: float, now: float
 ) -> Attempt:
-    """The try of these requests, which is over at ``ends_at``."""
+    """Return the record of a new attempt at these requests, which times out at ``ends_at``."""
     usual_s, own_s = limits.try_timeout_s, own_timeout_s(requests[0], limits)
     return Attempt(
         tuple(request.arrived.request for request in requests),
@@ -98,7 +101,7 @@ def begin(
 
 
 def awaited(requests: Mapping[RequestId, OpenRequest], attempt: Attempt) -> list[OpenRequest]:
-    """The requests that still wait for this try."""
+    """Return the requests that still wait for this attempt."""
     found = (requests.get(request_id) for request_id in attempt.requests)
     return [
         request
@@ -111,8 +114,10 @@ def awaited(requests: Mapping[RequestId, OpenRequest], attempt: Attempt) -> list
 def note_end(
     requests: Iterable[OpenRequest], attempt: Attempt, event: ev.Event | None, strikes_max: int
 ) -> bool:
-    """The worker is gone or has replied. Its death is a strike, and a new process may do; whether
-    it has died."""
+    """End an overdue attempt whose worker is gone or has replied. Return True if the worker died.
+
+    A death is a strike for the request, and the slot's next process may get the request.
+    """
     is_dead = isinstance(event, ev.WorkerConnected | ev.SlotRemoved) or (
         isinstance(event, ev.WorkerLost) and not event.undelivered
     )
@@ -121,7 +126,7 @@ def note_end(
         if is_dead:
             slot = attempt.worker.slot
             is_silent = isinstance(event, ev.WorkerLost) and event.is_silent
-            if not attempt.is_batch and not is_silent:  # else it need not have been the cause
+            if not attempt.is_batch and not is_silent:  # else the request may not be the cause
                 request.strikes += 1
                 request.excluded_slots -= {slot}
             request.failed = [
@@ -140,8 +145,8 @@ def _as_death(failed: FailedAttempt) -> FailedAttempt:
 def note_in_vain(
     request: OpenRequest, worker: ev.WorkerId, pools: Set[str], outcome: Outcome
 ) -> None:
-    """The worker has no answer to the request, nor will the next process of its slot have one.
-    These pools have the same work."""
+    """Note that the worker has no answer to the request. The next process of its slot would have
+    none either. ``pools`` are the pools that run the worker's handler."""
     request.excluded_slots |= {worker.slot}
     if outcome in (Outcome.NOTHING, Outcome.DONE):
         request.may_have_run = True

@@ -1,4 +1,15 @@
-"""The checkers' own records of requests, tries and workers; none of them is the core's."""
+"""The model's records of requests, attempts and workers. They share no state with the core.
+
+Terms used here:
+
+- A *slot* is a worker's place in its pool, and an *incarnation* is one process in that slot.
+- A worker is *overdue* if its attempt has timed out and it has not replied yet. With *overtime* it
+  may finish, and its late answer still counts.
+- A *strike* is a worker that a request has killed or hung. A *suspect* is a request that has hung a
+  worker or killed two, and so must let other requests go first.
+- A *hedge* is a second attempt that runs at the same time as a slow one.
+- A worker is *untried* for a request if the request has not excluded the worker's slot or pool.
+"""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -7,7 +18,7 @@ from balancer.core.default_limits import Limits
 from balancer.core.events import Batching, FailedAttempt, RequestArrived, RequestId, WorkerId
 
 TINY_S = 1e-6
-"""What two ways to add up the same durations may differ by."""
+"""The tolerance for times that the core and the model add up in different ways."""
 NEVER = float("inf")
 PROBATION_FROM = 3
 """After so many errors of its handler in a row, a worker is on probation."""
@@ -15,12 +26,12 @@ _UNSEEN_GRACE_S = 1.0
 
 
 def grace_s(limits: Limits) -> float:
-    """How long a worker that is down is waited for, if nothing says that it comes back."""
+    """Return how long a request waits for a worker that is down and is not known to be starting."""
     return _UNSEEN_GRACE_S if limits.revive_grace_s is None else limits.revive_grace_s
 
 
 class Violation(AssertionError):
-    """A promise was broken; the first argument says which."""
+    """The core has broken a promise. ``promise`` names it."""
 
     def __init__(self, promise: str, how: str) -> None:
         super().__init__(f"{promise}: {how}")
@@ -28,9 +39,10 @@ class Violation(AssertionError):
 
 
 class State:
-    """What the balancer can know of a worker.
+    """The states of a worker, as far as the balancer can know them.
 
-    This and ``Prospect`` are no enums, because Python 3.11 reads those four times as slowly.
+    This class and ``Availability`` are no enums, because Python 3.11 reads the members of an enum
+    four times as slowly.
     """
 
     CONNECTING = "connecting"
@@ -44,53 +56,53 @@ class State:
 
 
 class Availability:
-    """The best that a waiting request can hope for."""
+    """How available the best untried worker is for a waiting request, from best to worst."""
 
-    IDLE = "somebody untried is idle"
-    BUSY = "somebody untried is busy"
-    EJECTED = "somebody untried is ejected, and nobody else would do"
+    IDLE = "an untried worker is idle"
+    BUSY = "an untried worker is busy"
+    EJECTED = "an untried worker is ejected, and no other is in rotation"
     OVERDUE = "a worker that is overdue with it may still answer, and no other is to be asked"
-    ALIVE = "somebody untried is overdue or about to be ready"
-    STARTING = "our launcher starts somebody untried, who is waited for without a grace"
-    DOWN = "somebody untried may come back"
-    NOBODY = "nobody is left to ask"
+    ALIVE = "an untried worker is overdue or about to be ready"
+    STARTING = "our launcher starts an untried worker, which is waited for without a grace"
+    DOWN = "an untried worker may come back"
+    NOBODY = "no worker is left to ask"
 
 
 AT_ONCE = (Availability.IDLE, Availability.EJECTED)
-"""What leaves no reason to wait."""
+"""With these availabilities a request can be forwarded at once."""
 
 
 @dataclass(slots=True, eq=False)
 class Attempt:
-    """One worker's try of a request, or of several in one batch: from its Forward to the reply or
-    the death, whatever becomes of the requests."""
+    """One worker's attempt at a request or a batch. It lasts from the Forward to the worker's reply
+    or death, even if its requests end earlier."""
 
     requests: tuple[RequestId, ...]
     worker: WorkerId
     pool: str
     started_at: float
     times_out_at: float
-    """With several requests: when the last of them has run out of time."""
+    """When the attempt times out. For a batch, that is when its last request runs out of time."""
     timed_request: "OpenRequest"
-    """Its request, or that of a batch with the last deadline."""
+    """The request that sets the time limits. In a batch, it is the one with the last deadline."""
     limits: Limits
     is_full: bool
-    """It has all the time that a try can have: its timeout is the worker's fault."""
+    """True if the attempt has the full ``try_timeout``, so that a timeout is the worker's fault."""
     is_over: bool = False
-    """Its time has passed, and the balancer has seen it."""
+    """True if the attempt has timed out, and the balancer has noticed."""
     over_since: float = NEVER
-    """When the balancer has seen that."""
+    """When the balancer noticed the timeout."""
     may_run_over: bool = False
-    """The worker may finish when its time has passed, as long as a client waits for it."""
+    """True if the worker may finish after the timeout, as long as a client waits for it."""
     is_kept: bool = False
-    """The worker keeps its slot for as long as a whole request may take."""
+    """True if the worker keeps its slot for as long as a whole request may take."""
     kill_at: float = 0.0
-    """The latest date that its replacement or its kill has had."""
+    """The latest time that has been computed so far for replacing or killing the worker."""
     look_at: float = 0.0
-    """When another process is asked for in the worker's slot, if it may run over."""
+    """If the worker may run over: when the balancer must next consider replacing it."""
     host: str = ""
     is_replaced: bool = False
-    """Another process was asked for."""
+    """True if the balancer has asked for another process in the worker's slot."""
 
     @property
     def is_batch(self) -> bool:
@@ -104,22 +116,22 @@ class Worker:
     id: WorkerId
     pool: str
     is_ours: bool
-    """Whether it can be killed."""
+    """True if our launcher has started the worker, so that it can be killed."""
     ready_until: float
-    """When the wait for its first sign of life is over."""
+    """When the worker is to be killed if it is not ready by then."""
     state: str = State.CONNECTING
     batching: Batching = Batching.NONE
-    """As it said when it was ready."""
+    """How the worker handles a batch, as it said when it became ready."""
     attempt: Attempt | None = None
     idle_order: int = 0
     mean_s: float = 0.0
-    """Its moving average, by the rule of the policy that prefers the fastest."""
+    """The moving average of the worker's time per request, as the policy FASTEST computes it."""
     bad_attempts: int = 0
     ejections: int = 0
     ejected_until: float = NEVER
     host: str = ""
     errors: int = 0
-    """Attempts in a row that ended with errors of its handler."""
+    """How many attempts in a row have ended with an error of the worker's handler."""
 
 
 @dataclass(slots=True, eq=False)
@@ -129,60 +141,62 @@ class OpenRequest:
     arrived: RequestArrived
     arrived_at: float
     deadline: float
-    """What the request names itself, if that is not the usual one."""
+    """When the client must have its reply at the latest."""
     attempts: list[Attempt] = field(default_factory=list)
     failed: list[FailedAttempt] = field(default_factory=list)
     current_attempt: Attempt | None = None
-    """The try it waits for; without one it waits for a worker."""
+    """The attempt that the request waits for. Without one, the request waits for a worker."""
     hedge: Attempt | None = None
-    """The second try at the same time, if the first was slow."""
+    """The second attempt that runs at the same time, because the current one is slow."""
     overdue: list[Attempt] = field(default_factory=list)
-    """The tries whose time has passed and whose workers may still answer."""
+    """The attempts that have timed out, and whose workers may still answer."""
     deaths: int = 0
-    """Workers that died while they had nothing else."""
+    """How many workers have died while they held only this request."""
     runs_max: int = 2
-    """Workers that may be busy with it at the same time."""
+    """How many workers may be busy with the request at the same time."""
     done_by: WorkerId | None = None
-    """The worker that has done its work and has no value: the answer is nil."""
+    """The worker whose handler has run the request and never returns a value. Unless another
+    handler has a value, the answer is nil."""
     excluded_slots: frozenset[str] = frozenset()
     closed_pools: frozenset[str] = frozenset()
-    """They do not serve its route. Only an overflow may bring it there."""
+    """The pools that do not serve the request's route. It gets there only by an overflow."""
     declined_pools: frozenset[str] = frozenset()
-    """None of their workers is to be asked again."""
+    """The pools in which no worker is to be asked again."""
     lost_hosts: frozenset[str] = frozenset()
-    """Where workers were lost with it."""
+    """The hosts on which a worker was lost while it held the request."""
     first_pool: str | None = None
-    """The pool whose turn it was, if pools with weights take turns. It is asked before others."""
+    """If pools share requests by weight: the pool whose turn it was, which is asked first."""
     strikes: int = 0
-    """Workers that it has killed or hung alone: in company it need not have been the cause."""
+    """How many workers the request has killed or hung. A failed batch does not count, because
+    another request may have been the cause."""
     has_hung: bool = False
-    """One of them was hung."""
+    """True if an attempt with only this request has timed out."""
     was_shared: bool = False
-    """Its latest failed try was that of a batch, or was lost with its host."""
+    """True if the latest failed attempt was that of a batch, or was lost with its host."""
     has_cost: bool = False
-    """The try after its latest failure is on the budget."""
+    """True if the attempt after the latest failure is charged to the retry budget."""
     is_unsure: bool = False
-    """It may or may not be allowed a second run: what is left of the budget cannot be told."""
+    """True if the model cannot tell whether the retry budget allows a second run."""
     is_poison: bool = False
-    """Its strikes were too many when it got the last one."""
+    """True if the request's strikes had reached the limit when it got the latest one."""
     may_have_run: bool = False
     is_final: bool = False
     waits_since: int = 0
-    """How many tries there had been of all requests when it was queued."""
+    """The number of attempts of all requests so far, at the time when this one was queued."""
     gives_way_until: float | None = None
-    """Set while it waits as a suspect. Until then it gets only an idle worker."""
+    """Set while the request waits as a suspect. Until this time it lets other requests go first."""
     leaves_last_idle_until: float = 0.0
     grace_ends_at: float | None = None
-    """While nobody untried is alive: until when it waits for somebody to come back."""
+    """While no untried worker is alive: until when the request waits for one to come back."""
     is_sticky: bool = False
-    """It has a key, and has not waited long enough for the worker of that key."""
+    """True if the request has a key, and still waits for the worker that the key prefers."""
     sticky_until: float | None = None
-    """While it waits for that worker: for how long, if there is a limit."""
+    """When the wait for the key's worker ends, if that wait has a limit."""
     patience_ends_at: float | None = None
-    """While it was never tried: until when it waits in the queue, if there is such a limit."""
+    """While the request has had no attempt: when its ``queue_timeout_s`` ends, if there is one."""
 
     def attempt_at(self, worker: WorkerId) -> Attempt | None:
-        """The one it waits for, if that is with this worker."""
+        """Return the current attempt or the hedge, whichever runs in this worker."""
         attempts = (self.current_attempt, self.hedge)
         return next((one for one in attempts if one is not None and one.worker == worker), None)
 
@@ -192,7 +206,7 @@ class OpenRequest:
         return closed | self.declined_pools if closed else self.declined_pools
 
     def end_attempt(self, attempt: Attempt) -> None:
-        """If there is another one, that goes on."""
+        """Forget the attempt. If the request was hedged, the other attempt becomes the current."""
         if self.current_attempt is attempt:
             self.current_attempt = self.hedge
         self.hedge = None
@@ -202,30 +216,34 @@ class OpenRequest:
         return self.deaths > 1 or self.has_hung
 
     def limit_runs(self, strikes_max: int) -> None:
-        """After each failure, because a reload may have lowered the limit since the last strike."""
+        """Lower ``runs_max`` to the number of strikes that are left. It is called after each
+        failure, because a reload may have lowered the limit since the last strike."""
         if self.strikes:
             self.runs_max = min(self.runs_max, max(1, strikes_max - self.strikes))
 
     @property
     def awaits_overdue(self) -> bool:
-        """As many workers are busy with it as may be."""
+        """Whether the request may get no further worker now, and must wait for overdue ones."""
         return bool(self.overdue) and (self.is_final or len(self.overdue) >= self.runs_max)
 
     @property
     def must_go_alone(self) -> bool:
-        """It may run but once, or something went wrong with it that may be its own fault."""
+        """Whether the request may not join a batch: it is ``once`` or exclusive, or may have run
+        before."""
         return self.arrived.once or self.arrived.exclusive or self.may_have_run
 
 
 @dataclass(slots=True)
 class RetryCounts:
-    """First tries, and tries after a death or a timeout, by the second."""
+    """The counts for the retry budget, for each second: ``first`` has the first attempts, and
+    ``again`` the attempts after a death or a timeout."""
 
     window_s: int
     first: Counter[int] = field(default_factory=Counter)
     again: Counter[int] = field(default_factory=Counter)
     unused: Counter[int] = field(default_factory=Counter)
-    """Such tries that were granted, or not, before the request ended in the same step."""
+    """Retries that the core may or may not have charged, for example because their request ended in
+    the same step."""
 
     def within_window(self, counter: Counter[int], now: float) -> int:
         return sum(counter[int(now) - n] for n in range(self.window_s))

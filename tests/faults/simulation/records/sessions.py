@@ -1,4 +1,8 @@
-"""Which worker a request with a key keeps to, worked out without the core's help."""
+"""The model's rules for requests with a key: which worker they prefer, and how long they wait.
+
+Each key orders the slots of a pool by a hash. A request is *sticky* while it waits for the first
+worker in that order that is up, even if other workers are idle.
+"""
 
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
@@ -13,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def own_order(key: str, slots: Iterable[str]) -> tuple[str, ...]:
-    """The slots in the key's own order."""
+    """Return the slots in the order in which the key prefers them."""
     return _own_order(key, tuple(slots))
 
 
@@ -28,7 +32,7 @@ def _digest(data: bytes) -> bytes:
 
 
 def pool_of(key: str, shares: Mapping[str, int]) -> str:
-    """The pool that gets the key, by the weights of all."""
+    """Return the pool that gets the key, chosen by the weights in ``shares``."""
     start = _digest(key.encode())
 
     def rank(pool: str) -> float:
@@ -41,8 +45,11 @@ def pool_of(key: str, shares: Mapping[str, int]) -> str:
 def open_slots(
     model: "CoreModel", request: OpenRequest, slots: Mapping[str, None]
 ) -> Mapping[str, None]:
-    """The slots of a pool whose workers may get the request. While it is sticky, that is the first
-    one up in its key's order; and while dates pass, any before it that may or may not be up."""
+    """Return the slots of a pool whose workers may get the request.
+
+    For a sticky request, that is the first slot in its key's order whose worker is up. While timers
+    are handled, the slots before it whose workers may or may not be up are returned, too.
+    """
     if not request.is_sticky or request.arrived.key is None:
         return slots
     found: dict[str, None] = {}
@@ -83,7 +90,7 @@ def may_keep_waiting(model: "CoreModel", request: OpenRequest) -> bool:
 
 
 def _has_date(model: "CoreModel", worker: Worker) -> bool:
-    """Its timeout or the end of its ejection is among the dates that pass now."""
+    """Whether the worker's timeout or the end of its ejection is among the timers of this step."""
     attempt = worker.attempt
     ends_at = worker.ejected_until if attempt is None else attempt.times_out_at
     return model.event is None and ends_at <= model.now and worker.state is not State.OVERDUE
@@ -99,18 +106,18 @@ def may_wait(request: OpenRequest, limits: Limits) -> bool:
 
 
 def note_waits(model: "CoreModel", now: float) -> None:
-    """From now on those that are queued wait for the worker of their key, as long as they may."""
+    """Set the end of the wait for each sticky request that has just joined the queue."""
     wait_s = model.limits.sticky_wait_s
     new = [one for one in model.queued.values() if one.is_sticky and one.sticky_until is None]
     for request in new if wait_s is not None else ():
         ends_at = min(request.deadline, request.patience_ends_at or NEVER)
         request.sticky_until = now + min(wait_s + model.limits.batch_wait_s, (ends_at - now) / 2)
-    if wait_s == 0 and model.event is None:  # it was longer when they came
+    if wait_s == 0 and model.event is None:  # a reload has set the wait to 0
         note_time(model, now)
 
 
 def note_time(model: "CoreModel", now: float) -> bool:
-    """Whether any of these waits has ended."""
+    """End the sticky waits that are over. Return True if there were any."""
     ended = [
         request
         for request in model.queued.values()

@@ -1,4 +1,7 @@
-"""Which pools have a range and which slots are spare, by the events and actions so far."""
+"""The model's record of the pools with a range of workers, and of their spare slots.
+
+A spare slot has no worker at present. The core may start one in it on demand.
+"""
 
 from collections.abc import Mapping
 
@@ -11,7 +14,7 @@ _STOPPING = "stopping"
 
 
 class SpareSlots:
-    """A slot stays in this book until the worker that was started in it is ready."""
+    """The spare slots. A slot stays here until the worker that was started in it is ready."""
 
     def __init__(self, ranges: Mapping[str, WorkerRange]) -> None:
         self.ranges = dict(ranges)
@@ -31,7 +34,7 @@ class SpareSlots:
         return [slot for slot in self.slots_of(pool) if self._states[slot] is _STOPPING]
 
     def count_places(self, pool: str) -> int:
-        """How many requests the workers of the pool's spare slots will take at once."""
+        """Return how many requests the workers of the pool's spare slots could take at once."""
         bounds = self.ranges.get(pool)
         return len(self.slots_of(pool)) * (1 if bounds is None else bounds.concurrency)
 
@@ -43,7 +46,7 @@ class SpareSlots:
         self._states[slot] = _STARTING
 
     def forget(self, slot: str) -> None:
-        """Its worker is ready, or the slot is gone."""
+        """Remove the slot, because its worker is ready or the slot is gone."""
         self.pool_of.pop(slot, None)
 
     def note_reconfigured(self, event: ev.Reconfigured) -> None:

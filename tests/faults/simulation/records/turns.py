@@ -1,4 +1,7 @@
-"""Whose turn it is among the clients of a line, by what each of them got while others waited."""
+"""The model's record of fairness in the queue: which client and which priority was served when.
+
+A *turn* is one hand-over of queued work to a worker. A whole batch is one turn.
+"""
 
 from collections import Counter, defaultdict
 
@@ -7,27 +10,30 @@ from tests.faults.simulation.records.records import OpenRequest, Violation
 SHARE = 16
 """Of so many turns, each of the two lower priorities has one."""
 _LAST = 3
-"""Behind all priorities."""
+"""The number of priorities."""
 
 Rank = tuple[int, bool]
 
 
 class TurnCounts:
-    """Tell it each try after it was checked."""
+    """Counts the turns of clients and priorities. ``check_forward`` updates it for each attempt."""
 
     def __init__(self) -> None:
         self.attempts = 0
         self._turns: Counter[str] = Counter()
-        """How often a worker of each pool was sent something that had waited."""
+        """The number of turns of each pool so far."""
         self._lower_at: defaultdict[str, list[int]] = defaultdict(list)
-        """When a lower priority had its turns: the counts of its pool's turns."""
+        """For each pool, the numbers of the turns in which a lower priority went before a higher
+        one."""
         self._served_at: defaultdict[tuple[object, ...], int] = defaultdict(int)
-        """When each client and sender was last served from the line: the count of all tries."""
+        """When each client and each sender was last served from the queue, as a count of all
+        attempts."""
         self._passed: Counter[tuple[str, int]] = Counter()
-        """Turns in a row that were for others, by pool and priority."""
+        """For each pool and priority, how many turns in a row went to more urgent requests."""
 
     def note_served(self, request: OpenRequest, pool: str, *, is_turn: bool) -> None:
-        """It goes to a worker after it has waited. If that is no turn, its client may go on."""
+        """Note that a request leaves the queue. Without ``is_turn``, its client has not used up its
+        turn in the pool."""
         if not request.failed:
             for name in (*_names(request, ""), *(_names(request, pool) if is_turn else ())):
                 self._served_at[name] = self.attempts + 1
@@ -35,7 +41,8 @@ class TurnCounts:
     def note_waited(
         self, request: OpenRequest, pool: str, *, is_turn: bool, is_usual: bool
     ) -> None:
-        """It is usual that a worker has replied and gets the next request of its pool."""
+        """Count the turn of a queued request. ``is_usual`` means that a worker has just replied and
+        gets the next request of its pool. Only then do lower priorities count as passed over."""
         self._turns[pool] += is_turn
         for priority in range(_LAST):
             if request.arrived.priority >= priority:
@@ -44,8 +51,9 @@ class TurnCounts:
                 self._passed[pool, priority] += 1
 
     def has_had_its_turn(self, request: OpenRequest, other: OpenRequest, pool: str) -> bool:
-        """Whether the client was last served by the pool while the other one waited, who was not
-        served since by any; or the other request is an earlier one of the same client."""
+        """Whether ``other`` should go before ``request``. It should if it is an earlier request of
+        the same client. It also should if the pool has served the client of ``request`` while
+        ``other`` waited, and no pool has served the client of ``other`` since."""
         if request is other:
             return False
         for mine, others in zip(_names(request, ""), _names(other, ""), strict=True):
@@ -55,8 +63,12 @@ class TurnCounts:
         return other.arrived.request < request.arrived.request
 
     def take_lower_turn(self, request: OpenRequest, pool: str) -> None:
-        """A request goes though more urgent ones wait. It may take a turn that comes soon, if those
-        before it must wait for something else; so three turns are counted together."""
+        """Note that a request goes although more urgent ones wait. Raise Violation if that happens
+        too often.
+
+        A request may take its turn early, if those before it must wait for something else. So the
+        check looks at the last three such turns together.
+        """
         now, before = self._turns[pool], self._lower_at[pool]
         if len(before) > 2 and now - before[-3] < SHARE:
             raise Violation("turn", f"{request.arrived} overtakes the urgent: {before[-3:]}, {now}")
@@ -70,7 +82,7 @@ class TurnCounts:
 
 
 def _names(request: OpenRequest, pool: str) -> tuple[tuple[object, ...], ...]:
-    """The connection, and the one behind it."""
+    """Return the keys of the request's connection, and of its sender on that connection."""
     arrived = request.arrived
     connection = pool, arrived.priority, arrived.client
     return connection, (*connection, arrived.sender)
@@ -82,5 +94,5 @@ def is_of_same(one: OpenRequest, other: OpenRequest) -> bool:
 
 
 def rank_of(request: OpenRequest) -> Rank:
-    """By priority, and who comes back from a failed try first."""
+    """Return the request's sort key in the queue: by priority, then retries before new requests."""
     return request.arrived.priority, not request.failed

@@ -1,4 +1,4 @@
-"""What a worker's replies mean for each request that it held, and for its own record."""
+"""What a worker's reply means for each request that it held, and for its count of bad attempts."""
 
 from balancer.core.events import BatchReplied, Outcome, ReplyArrived, RequestId, WorkerReply
 from tests.faults.simulation.records.records import Attempt, Worker
@@ -7,7 +7,8 @@ from tests.faults.simulation.records.records import Attempt, Worker
 def replies_by_request(
     attempt: Attempt, event: ReplyArrived | BatchReplied
 ) -> dict[RequestId, WorkerReply]:
-    """One for each request; where their number is wrong, nobody can tell which is whose."""
+    """Return the reply to each request. If the number of replies is wrong, they cannot be matched
+    to the requests, and all count as garbled."""
     replies = (event.reply,) if isinstance(event, ReplyArrived) else event.replies
     if len(replies) != len(attempt.requests):
         return dict.fromkeys(attempt.requests, WorkerReply(Outcome.GARBLED))
@@ -15,7 +16,8 @@ def replies_by_request(
 
 
 def time_of_each_s(attempt: Attempt, event: ReplyArrived | BatchReplied, now: float) -> float:
-    """From the hand-over to the reply, unless the worker says that its work took less."""
+    """Return the time per request: from the Forward to the reply, unless the worker says that its
+    work took less."""
     took_s = now - attempt.started_at
     if event.took_s is not None:
         took_s = min(took_s, event.took_s)
@@ -23,7 +25,8 @@ def time_of_each_s(attempt: Attempt, event: ReplyArrived | BatchReplied, now: fl
 
 
 def note_record(worker: Worker, outcomes: set[Outcome]) -> None:
-    """A reply that came in time: garbage in it is one bad try; who did any work is good."""
+    """Count a reply that came in time. A garbled reply is one bad attempt. Any other resets the
+    worker's counts, unless all its requests had expired."""
     if Outcome.GARBLED in outcomes:
         worker.bad_attempts += 1
     elif outcomes - {Outcome.EXPIRED}:

@@ -1,4 +1,4 @@
-"""Who must be up, and in which state, by the events and actions so far: no help from the core."""
+"""The model's table of slots and workers: which workers are up, and in which state."""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping
@@ -16,46 +16,51 @@ from tests.faults.simulation.records.worker_replies import (
 )
 
 Exclusion = tuple[frozenset[str], frozenset[str]]
-"""The slots and the pools that a request is done with."""
+"""The slots and the pools that a request does not ask again."""
 
 _LAST = 1_000_000_000
 
 
 class WorkerTable:
-    """The slots, and the workers that fill them or stand beside."""
+    """The slots of each pool, their workers, and the workers that are about to take or leave a
+    slot. The ``note_`` methods update it for one event or action each."""
 
     def __init__(self, limits: Limits, pools: Iterable[str], spares: SpareSlots) -> None:
         self.limits = limits
         self.spares = spares
         self.slots: dict[str, dict[str, None]] = {pool: {} for pool in pools}
-        """The slots of each pool, the pools in the order of the sweep."""
+        """The slots of each pool. The pools are in the order in which requests ask them."""
         self.workers: dict[str, Worker] = {}
         """The living worker of each slot that has one."""
         self.aside: dict[WorkerId, Worker] = {}
-        """Successors that are not ready yet, and the retired that finish what they hold."""
+        """The workers without a slot of their own: successors that are not ready yet, and retired
+        workers that finish their attempt."""
         self.released: Attempt | None = None
-        """The try that this event ended: its worker has replied or is lost."""
+        """The attempt that this step's event has ended, because its worker has replied or is lost.
+        """
         self.replies: dict[RequestId, WorkerReply] = {}
-        """What this event has brought for each request of that try."""
+        """The reply that this step's event has brought for each request of that attempt."""
         self.quickest_s: dict[str, float] = {}
-        """The shortest time that a request took in each pool, of a batch its part."""
+        """The shortest time that a request has taken in each pool. A batch's time is split evenly.
+        """
         self.memories: defaultdict[str, LongMemory] = defaultdict(LongMemory)
-        """Of each pool, how long a request took that took longer than a try should."""
+        """For each pool, its memory of requests that took longer than ``try_timeout``."""
         self.unasked: Counter[str] = Counter()
-        """Of each pool, how many lone requests in a row nobody was asked how long they took."""
+        """For each pool, how many single requests in a row were forwarded without ``wants_time``.
+        """
         self.killed_in: set[str] = set()
         """The pools in which a worker was killed in this step."""
         self.readmitted: set[WorkerId] = set()
-        """Who has come back in this step."""
+        """The workers whose ejection has ended in this step."""
         self.to_release: set[WorkerId] = set()
-        """Who was retired and is free: the balancer must say so in this step."""
+        """The retired workers that have no attempt. The core must release them in this step."""
         self.to_eject: dict[WorkerId, float] = {}
-        """Who has failed too often, and for how long he must be ejected in this step."""
+        """The workers that the core must eject in this step, with the duration of each ejection."""
         self._static: set[str] = set()
         self._latest: dict[str, int] = {}
         self._order = 0
 
-    # --- what can be asked --------------------------------------------------------------------
+    # --- queries ------------------------------------------------------------------------------
 
     def find(self, worker: WorkerId) -> Worker | None:
         current = self.workers.get(worker.slot)
@@ -65,12 +70,13 @@ class WorkerTable:
         return [*self.workers.values(), *self.aside.values()]
 
     def replaced(self, pool: str) -> int:
-        """How many of the pool's workers finish beside another process in their slot."""
+        """Count the pool's workers that finish an attempt although their replacement was asked
+        for."""
         attempts = (worker.attempt for worker in self.all() if worker.pool == pool)
         return sum(attempt is not None and attempt.is_replaced for attempt in attempts)
 
     def count_coming(self, pool: str) -> int:
-        """How many of the pool's workers are down or connecting."""
+        """Count the pool's workers that are down or connecting."""
         workers = [self.workers.get(slot) for slot in self.slots[pool]]
         return len([one for one in workers if one is None or one.state is State.CONNECTING])
 
@@ -96,7 +102,7 @@ class WorkerTable:
             if State.IDLE in states:
                 return Availability.IDLE
             if State.BUSY in states or may_grow(pool):
-                return Availability.BUSY  # the order of the pools is worth the wait
+                return Availability.BUSY  # a busy pool is waited for, and not skipped
             seen |= states
         if State.EJECTED in seen:
             return Availability.EJECTED
@@ -122,7 +128,7 @@ class WorkerTable:
         )
 
     def is_starting(self, pool: str) -> bool:
-        """Whether a slot of ours in the pool has no worker that is known of."""
+        """Whether our launcher has a slot in the pool that has no connected worker."""
         slots = self.slots[pool]
         return any(slot not in self.workers and slot not in self._static for slot in slots)
 
@@ -224,7 +230,7 @@ class WorkerTable:
         worker = self.find(action.worker)
         if worker is not None:
             self.killed_in.add(worker.pool)
-            self.drop(worker)  # freed by a late reply, it would be killed with the next request
+            self.drop(worker)  # a late reply must not free it: the kill would hit its next request
             self._promote(action.worker.slot)
 
     def note_replace(self, now: float, action: ev.Replace) -> None:
@@ -261,7 +267,7 @@ class WorkerTable:
         ]
 
     def _promote(self, slot: str) -> None:
-        """Who stood beside a worker that is gone has the slot to itself."""
+        """Give a slot whose worker is gone to its newest successor, if there is one."""
         successors = self._successors(slot)
         is_there = any(slot in slots for slots in self.slots.values())
         if successors and is_there and slot not in self.workers:
@@ -312,7 +318,8 @@ class WorkerTable:
         worker.mean_s += (took_s - worker.mean_s) / (4 if worker.mean_s else 1)
 
     def is_spare(self, worker: Worker) -> bool:
-        """Whether the pool can do without: never the last that serves, nor more than half."""
+        """Whether the worker may be ejected. The last serving worker of a pool may not, nor more
+        than half of the pool."""
         pool = [self.workers[slot] for slot in self.slots[worker.pool] if slot in self.workers]
         serving = sum(other.state in (State.IDLE, State.BUSY) for other in pool)
         ejected = sum(other.state is State.EJECTED for other in pool)
@@ -326,7 +333,8 @@ class WorkerTable:
             worker.ejections += not action.after_errors
             worker.ejected_until = now + duration_s
             self._order += 1
-            worker.idle_order = -_LAST - self._order  # if it comes back in this step, it comes last
+            # If it is readmitted in this step, it is asked last.
+            worker.idle_order = -_LAST - self._order
 
     def note_readmitted(self, now: float, action: ev.Readmitted) -> None:
         worker = self.find(action.worker)
@@ -335,7 +343,7 @@ class WorkerTable:
             self._be_idle(worker, is_known=False)
 
     def note_time(self, now: float) -> bool:
-        """All dates up to now have passed and been acted upon; whether any date had come."""
+        """Apply the timeouts and the ends of ejections up to now. Return True if there were any."""
         has_come, ejected = False, []
         for worker in self.all():
             attempt = worker.attempt
@@ -352,7 +360,8 @@ class WorkerTable:
         return True
 
     def be_overdue(self, worker: Worker, attempt: Attempt, now: float) -> None:
-        """If the balancer sees it late, that is not counted to the worker."""
+        """Mark the attempt as timed out. If the balancer notices the timeout late, the worker's
+        kill is put off by as much."""
         if attempt.is_over:
             return
         attempt.is_over, attempt.over_since = True, now
@@ -362,7 +371,8 @@ class WorkerTable:
             worker.state = State.OVERDUE
 
     def _be_idle(self, worker: Worker, *, is_known: bool) -> None:
-        """Who has replied is asked before all others, who is new after them."""
+        """Make the worker idle. One that has just replied (``is_known``) is asked before all other
+        idle workers, and any other after them."""
         self._order += 1
         worker.state, worker.idle_order = State.IDLE, self._order if is_known else -self._order
         worker.ejected_until = NEVER

@@ -1,4 +1,5 @@
-"""Rare situations of batches by name. Each is asked before the ledger takes note."""
+"""Rare situations of batches. Each predicate is called before the model notes the event or
+action."""
 
 from balancer.core import events as ev
 from balancer.core.events import AttemptFailure, Batching, Outcome, Reason
@@ -32,7 +33,7 @@ def goes_to(batching: Batching) -> Predicate:
 
 
 def had_waited(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
-    """Somebody in it was made to wait though a worker was idle, and that is over by the clock."""
+    """Whether the batch leaves because a request's wait for it to fill has run out."""
     requests = [model.open_requests[one.request] for one in action.forwards]
     until = [fill_until(model.limits, request) for request in requests]
     return model.event is None and any(0 < at <= now for at in until)
@@ -47,7 +48,7 @@ def some_were_declined(model: CoreModel, now: float, action: ev.ForwardBatch) ->
 
 
 def is_cut_short(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
-    """The next in line must go alone, and there was room for more."""
+    """Whether the batch has room for more, while a queued request must go alone."""
     taken = {one.request for one in action.forwards}
     left = [request for request_id, request in model.queued.items() if request_id not in taken]
     is_full = len(taken) == model.limits.batch_max
@@ -74,7 +75,8 @@ def overtakes_who_waits(model: CoreModel, now: float, action: ev.Forward) -> boo
 
 
 def each_goes_alone(model: CoreModel, now: float, action: ev.Forward) -> bool:
-    """All of a batch that died are open, and this is the last of them that goes on."""
+    """Whether this request is the last of a dead worker's batch to get its next attempt, and all
+    the others are still open."""
     request = model.open_requests[action.request]
     if not request.was_shared or request.failed[-1].why is not AttemptFailure.DIED:
         return False
@@ -96,7 +98,8 @@ def is_mixed(model: CoreModel, now: float, event: ev.BatchReplied) -> bool:
 
 
 def is_late_and_mixed(model: CoreModel, now: float, event: ev.BatchReplied) -> bool:
-    """It answers somebody who had moved on, and is no use to another who had."""
+    """Whether a batch that has timed out answers one open request, and has no answer for
+    another."""
     attempt = attempt_of(model, event)
     if not is_late(model, event) or attempt is None or len(event.replies) != len(attempt.requests):
         return False
@@ -123,7 +126,7 @@ def never_left(model: CoreModel, now: float, event: ev.WorkerLost) -> bool:
 
 
 def died_for_some(model: CoreModel, now: float, event: ev.WorkerLost) -> bool:
-    """Not all who were in the batch still waited for it."""
+    """Whether a worker has died with a batch for which only some of the requests still waited."""
     attempt = attempt_of(model, event)
     if attempt is None or not attempt.is_batch or attempt.is_over:
         return False
@@ -131,7 +134,7 @@ def died_for_some(model: CoreModel, now: float, event: ev.WorkerLost) -> bool:
 
 
 def tells_of_little(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
-    """What seemed too slow for a batch fits into one."""
+    """Whether a request seemed too slow for a batch, but its worker reports a time that fits."""
     attempt = attempt_of(model, event)
     if attempt is None or attempt.is_batch or event.took_s is None:
         return False
@@ -156,7 +159,7 @@ def was_in_batch(model: CoreModel, now: float, request: OpenRequest) -> bool:
 
 
 def was_poison_in_company(model: CoreModel, now: float, request: OpenRequest) -> bool:
-    """It has harmed one more than may be told by its strikes."""
+    """Whether the request had more deaths and timeouts than strikes, as after a failed batch."""
     harmed = sum(one.why in (AttemptFailure.DIED, AttemptFailure.TIMEOUT) for one in request.failed)
     return harmed > request.strikes
 

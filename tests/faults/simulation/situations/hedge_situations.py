@@ -13,7 +13,7 @@ def is_hedged(request: OpenRequest | None) -> bool:
 
 
 def answers(*, is_second: bool) -> Predicate:
-    """One of the two workers has the answer, and the other goes on for nobody."""
+    """Return a predicate for an answer from the first or the second worker of a hedged request."""
 
     def predicate(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
         request = held_request(model, event)

@@ -1,5 +1,5 @@
-"""Rare situations of workers that take long or return nothing. Each is asked before the ledger
-takes note."""
+"""Rare situations of workers that take long or return nothing. Each predicate is called before the
+model notes the event or action."""
 
 from balancer.core import events as ev
 from balancer.core.events import Outcome, Reason
@@ -11,7 +11,7 @@ from tests.faults.simulation.situations.situation_predicates import Predicate, a
 
 
 def awaited_late(model: CoreModel, item: ev.ReplyArrived | ev.WorkerLost) -> OpenRequest | None:
-    """The request that the worker is overdue with and that still waits for it."""
+    """Return a request that still waits for this worker's overdue attempt, if there is one."""
     attempt = attempt_of(model, item)
     requests = model.awaited(attempt) if attempt is not None and attempt.is_over else []
     return requests[0] if requests else None
@@ -22,7 +22,8 @@ def is_awaited_late(model: CoreModel, now: float, event: ev.WorkerLost) -> bool:
 
 
 def comes_late(outcome: Outcome, *, is_tried: bool) -> Predicate:
-    """With such a reply, while another worker tries the request or while none does."""
+    """Return a predicate for a late reply with this outcome. ``is_tried`` says whether another
+    worker has the request by then."""
 
     def predicate(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
         request = awaited_late(model, event)
@@ -38,7 +39,8 @@ def had_gone_on(model: CoreModel, now: float, action: ev.Kill) -> bool:
 
 
 def had_more_time(model: CoreModel, now: float, event: ev.ReplyArrived) -> bool:
-    """No client waits for it, and without the pool's memory it would have been killed."""
+    """Whether a late reply that no client waits for comes from a worker that would have been
+    killed, had its pool not remembered a long job."""
     attempt = attempt_of(model, event)
     if attempt is None or not attempt.is_over or model.awaited(attempt):
         return False

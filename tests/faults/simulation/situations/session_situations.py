@@ -1,4 +1,4 @@
-"""Rare situations of requests with a key and the workers they keep to."""
+"""Rare situations of requests with a key, which prefer one worker."""
 
 from balancer.core import events as ev
 from balancer.core.events import Sticky
@@ -15,7 +15,7 @@ def has_waited(model: CoreModel, now: float, action: ev.Forward) -> bool:
 
 
 def moves_after(model: CoreModel, now: float, action: ev.Forward) -> bool:
-    """The worker of its key is busy all the time."""
+    """Whether the request goes to another worker, because its wait for its key's worker is over."""
     return model.event is None and _moves(model, model.open_requests[action.request], action)
 
 
@@ -31,7 +31,7 @@ def _moves(model: CoreModel, request: OpenRequest, action: ev.Forward) -> bool:
 
 
 def passes_one_that_keeps(model: CoreModel, now: float, action: ev.Forward) -> bool:
-    """An earlier request waits for another worker, which is busy."""
+    """Whether an earlier request still waits for the worker of its key."""
     earlier = (
         request for request_id, request in model.queued.items() if request_id < action.request
     )

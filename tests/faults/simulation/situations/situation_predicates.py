@@ -1,6 +1,6 @@
-"""What makes a situation a rare one: predicates of an event or an action and the ledger.
+"""The predicates of ``situations.py``. Each says whether an event or action is a rare situation.
 
-Each is asked just before the ledger takes note of the event or the action.
+A predicate is called just before the model notes the event or the action.
 """
 
 from collections.abc import Callable
@@ -29,7 +29,7 @@ def attempt_of(model: CoreModel, item: Any) -> Attempt | None:
 
 
 def held_request(model: CoreModel, item: Any) -> OpenRequest | None:
-    """The open request that the worker holds; of a batch the first."""
+    """Return the open request that the worker holds, or the first request of its batch."""
     attempt = attempt_of(model, item)
     return model.open_requests.get(attempt.requests[0]) if attempt is not None else None
 
@@ -163,7 +163,7 @@ def slot_holds(state: str) -> Predicate:
     return predicate
 
 
-# --- tries -------------------------------------------------------------------------------------
+# --- attempts ----------------------------------------------------------------------------------
 
 
 def last_resort(model: CoreModel, now: float, action: ev.Forward) -> bool:

@@ -1,4 +1,7 @@
-"""Rare situations by name: a run in which one of them never came up has not tried it."""
+"""The table of rare situations, by the kind of event or action in which each shows.
+
+A run that never reaches a situation has not tested it, so a long run must reach them all.
+"""
 
 from collections.abc import Iterable, Set
 
@@ -115,7 +118,7 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
         "exhausted for three kinds of failure": lambda _, __, action: (
             action.reason is Reason.EXHAUSTED and end.causes(action) > 2
         ),
-        "a deadline fell between a death and the next attempt": end.refused(
+        "a deadline fell between a death and the retry": end.refused(
             Reason.DEADLINE, end.waits_after_death
         ),
         "a deadline passed while a worker held the request": end.refused(
@@ -179,7 +182,8 @@ class Observer:
         }
 
     def look(self, now: float, item: ev.Event | ev.Action | None) -> None:
-        """Call it before the ledger takes note of the event or the action."""
+        """Note the situations that the event or action reaches. Call it before the model notes
+        it."""
         left = self._left.get(type(item))
         if not left:
             return

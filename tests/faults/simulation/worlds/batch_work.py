@@ -1,4 +1,4 @@
-"""What a worker process does with a batch: one request after another, or all of them at once."""
+"""How a simulated process works on a batch: one request after another, or all of them at once."""
 
 from collections import deque
 from typing import TYPE_CHECKING
@@ -23,7 +23,7 @@ _DEADLY = (Behaviour.DIES_BEFORE, Behaviour.DIES_DURING, Behaviour.DIES_AFTER)
 
 
 class BatchWork:
-    """One batch in the hands of one process. Each request has its own behaviour."""
+    """The work of one process on one batch. A behaviour is drawn for each request."""
 
     def __init__(self, process: "Process", task: ForwardBatch, world: World) -> None:
         self._process = process
@@ -86,7 +86,8 @@ class BatchWork:
     # --- replies ------------------------------------------------------------------------------
 
     def _takes_s(self, one: Forward, behaviour: Behaviour) -> float:
-        """Most are done at once: only so are there whole batches that are done in time."""
+        """Return how long the request takes. Most take no time, because otherwise hardly any batch
+        would finish before its timeout."""
         is_usual = behaviour not in (Behaviour.NEAR_TIMEOUT, Behaviour.LATE)
         if is_usual and (self._world.is_quiet or not self._track.chance(0.3)):
             return 0.0
@@ -97,7 +98,7 @@ class BatchWork:
         self._world.faults[Behaviour.EXPIRED] += 1
 
     def _note(self, one: Forward, behaviour: Behaviour) -> None:
-        """The reply to this request, if it comes to that."""
+        """Add the reply to this request to those that are sent when the batch is done."""
         outcome, status = self._process.outcome_of(behaviour)
         if outcome is Outcome.GARBLED and self._track.chance(0.5):
             self._is_garbled = True
@@ -117,7 +118,8 @@ class BatchWork:
             self._process.finish(self._task, self._event())
 
     def _event(self) -> Reply:
-        """What the balancer makes of it. Now and then the number of replies is wrong."""
+        """Return the event that brings the replies to the core. By chance, their number is
+        wrong."""
         worker, replies = self._process.worker, tuple(self._replies)
         if not self._world.is_quiet and self._process.is_drawn(Fault.MISCOUNTED, 0.6):
             odd: tuple[Reply, ...] = (

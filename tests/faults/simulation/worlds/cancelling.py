@@ -1,4 +1,7 @@
-"""Clients that cancel requests: worlds of their own, so that other seeds keep their meaning."""
+"""Worlds in which clients cancel requests.
+
+They are a separate kind of world, so that their draws do not change the seeds of the other kinds.
+"""
 
 from functools import partial
 from random import Random
@@ -15,7 +18,7 @@ from tests.faults.simulation.worlds.world import World
 
 _CANCELS_MAX = 40
 _RECENT = 12
-"""Most cancelled requests are among so many of the latest. Older ones are over by then."""
+"""A cancellation picks one of this many latest requests. Older ones have mostly ended."""
 
 
 def play_cancelling(seed: int, core: type[Dispatcher] = Dispatcher) -> Result:

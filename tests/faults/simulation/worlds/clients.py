@@ -1,4 +1,4 @@
-"""The clients of a simulated world: bursts of requests, odd wishes, and sudden farewells."""
+"""The clients of a simulated world. They send bursts of requests with random options, and leave."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -17,27 +17,30 @@ from tests.faults.simulation.worlds.world import World
 _BURSTS_MAX = 30
 _OVERLOAD_REQUESTS = 60
 _PROOF_REQUESTS = 90
-"""Enough to prove a worker spoilt."""
+"""The most requests of the steady load that lets the core prove that a worker is failing."""
 KEYS = ("ann", "bob", "eve", "")
 _PROBES = 4
 _PROBE_TIMEOUT_S = 1000.0
 _PROBE_TRY_TIMEOUT_S = 2.5
-"""Not the usual one of any world: a probe must not wait for two workers that hang."""
+"""A ``try_timeout`` that no world uses, so that a probe has no overtime. Otherwise it could end up
+waiting for two workers that hang."""
 
 Letter = Callable[[RequestId, ClientId], RequestArrived | RequestUnreadable]
-"""What a client sends, but for its number."""
+"""Makes the event of a request, given its number and its client."""
 
 
 @dataclass(frozen=True, slots=True)
 class Probe:
-    """A request of the time when no new faults begin: whoever can serve it must do so."""
+    """A request that is sent after the last new fault. It must be answered if a worker can serve
+    it."""
 
     request: RequestId
     sent_at: float
 
 
 class Clients:
-    """They send what the tape says, several at the same instant more often than not."""
+    """All clients of a world. The tape decides what they send and when, often several requests at
+    the same instant."""
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world = world
@@ -57,7 +60,7 @@ class Clients:
             letters = [self._letter() for _ in track.repeat(1, size)]
             world.later(delay_s, partial(self._send, client, letters))
             if self._is_drawn(Fault.RESENT, 0.3):
-                # Tired of waiting, or on a new connection.
+                # The client sends the same requests again, perhaps on a new connection.
                 another = client if track.chance(0.5) else track.choice(self._names)
                 delay_s += track.duration_s(0.0, 3.0)
                 world.later(delay_s, partial(self._send, another, letters))
@@ -80,13 +83,13 @@ class Clients:
             self._world.later(self._scenario.period_s * number / count, send)
 
     def probe(self, gap_s: float) -> None:
-        """One request after another, each given as much time as it may need."""
+        """Schedule the probes, ``gap_s`` apart. Each has a very long timeout."""
         for number in range(_PROBES):
             self._world.later(number * gap_s, self._send_probe)
 
     def _send_probe(self) -> None:
         self.sent += 1
-        while self.sent % 7 == 0:  # poison, where there is any
+        while self.sent % 7 == 0:  # every seventh request is poison in some worlds
             self.sent += 1
         request, client = RequestId(self.sent), ClientId(b"probe-%d" % self.sent)
         self.probes.append(Probe(request, self._world.now))
@@ -100,14 +103,16 @@ class Clients:
         for letter in letters:
             self.sent += 1
             arrived = letter(RequestId(self.sent), client)
-            if isinstance(arrived, RequestArrived) and client in self._names[1::2]:  # a proxy
+            # Every second client is a proxy.
+            if isinstance(arrived, RequestArrived) and client in self._names[1::2]:
                 arrived = replace(arrived, sender=b"other" if self.sent % 4 else b"one")
             if isinstance(arrived, RequestArrived) and self._is_exclusive():
                 arrived = replace(arrived, exclusive=True)
             self._world.mail.append(arrived)
 
     def _is_exclusive(self) -> bool:
-        """Two of three requests are. That takes no dice, so that all other draws stay the same."""
+        """Whether the next request is exclusive, as two of three are in a world with that fault.
+        This draws no random number, so that all other draws stay the same."""
         is_exclusive = Fault.EXCLUSIVE in self._scenario.faults and self.sent % 3 > 0
         self._world.faults[Fault.EXCLUSIVE] += is_exclusive
         return is_exclusive
@@ -145,6 +150,6 @@ class Clients:
         return True
 
     def _leave(self, client: ClientId) -> None:
-        """A client may leave before it ever sent, while it waits, or after; and may come back."""
+        """Disconnect the client. It may not have sent anything yet, and may send again later."""
         self._world.faults[Fault.CLIENT_GONE] += 1
         self._world.mail.append(ClientGone(client))

@@ -1,4 +1,5 @@
-"""What goes wrong in a simulated world at some moment or other, and the links that carry it."""
+"""Faults that strike a world at random times, and the links between the balancer and its
+workers."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -34,7 +35,8 @@ _HEARTBEAT_TIMEOUT_S = 1.5
 
 
 class FaultInjector:
-    """Each has its time and its victim on the tape of its own."""
+    """Schedules the scenario's faults. The tape decides the time of each, and a number ``pick``
+    that selects its victim. The method of a fault returns False if it has found no victim."""
 
     def __init__(self, world: World, scenario: Scenario, launcher: Launcher) -> None:
         self._world = world
@@ -115,7 +117,8 @@ class FaultInjector:
         return True
 
     def _relink(self, process: Process, *, is_told: bool) -> None:
-        """The process lives and may go on with its task; its reply will reach nobody."""
+        """Break the link to a living process, and dial a new one. The process may go on with its
+        task, but its reply is lost. With ``is_told``, the core is told of the loss."""
         launcher, old = self._launcher, process.worker
         if is_told:
             launcher.report_loss(old, "connection lost")
@@ -162,17 +165,18 @@ class FaultInjector:
         limits = draw_hedging(track, limits)
         if Fault.KEPT in scenario.faults and limits.overtime:
             limits = keeping_slow_workers(limits)
-        # Seconds that are forgotten do not come back: a window is not compared with another.
+        # Keep the window of the retry budget. The core forgets the seconds outside its window, so
+        # it would disagree with the model if the window grew.
         limits = replace(limits, retry_budget_window_s=scenario.limits.retry_budget_window_s)
         pools = list(scenario.pools)
         order = tuple(pools.pop(pick % len(pools)) for _ in scenario.pools)
         self._launcher.reconfigure(limits, order)
         return True
 
-    # --- news that are none -------------------------------------------------------------------
+    # --- stale events -------------------------------------------------------------------------
 
     def _repeat_old_news(self, pick: int) -> bool:
-        """What the balancer has heard already, or what is not true any more."""
+        """Send the core an event that it has had already, or one about a worker that is dead."""
         launcher = self._launcher
         alive = [p for p in launcher.current.values() if p is not None and p.is_ready]
         if launcher.buried and pick % 2:
@@ -181,7 +185,7 @@ class FaultInjector:
             worker = alive[pick // 8 % len(alive)].worker
             is_ours = not launcher.is_static(worker.slot)
             slot_added = SlotAdded(worker.slot, launcher.pool_of[worker.slot], is_ours)
-            # Only the first time is it asked what it does with a batch.
+            # The core must ignore the kind of batching in a second WorkerReady.
             news = [slot_added, WorkerConnected(worker), WorkerReady(worker, Batching.WHOLE)]
         else:
             return False
@@ -201,7 +205,7 @@ def _news_of_the_dead(worker: WorkerId) -> list[Event]:
 
 
 class Links:
-    """The balancer's ends of the links: what leaves, and what is heard."""
+    """The balancer's ends of the links to the workers. They deliver tasks, and filter replies."""
 
     def __init__(self, world: World, launcher: Launcher) -> None:
         self._world = world
@@ -215,7 +219,7 @@ class Links:
         if process.hears(task.worker):
             self._world.later(track.steps_s(0, 1), partial(process.deliver, task))
         elif self._launcher.is_drawn(Fault.LOST_TASK, task.worker.slot, 0.5):
-            pass  # the link has not noticed yet: the bytes are gone, the notice will come
+            pass  # the link has not noticed the death yet: the task is lost silently
         else:
             self._world.faults["undelivered"] += 1
             self._report_undelivered(task.worker)
@@ -224,7 +228,8 @@ class Links:
         self._launcher.tell(WorkerLost(worker, "gone", undelivered=True))
 
     def is_heard(self, event: Event) -> bool:
-        """A strict socket throws away whatever came before its latest request was sent."""
+        """Whether the event reaches the core. Like a real REQ socket, a link drops a reply that
+        does not belong to its latest request."""
         if isinstance(event, WorkerLost):
             self._awaited.pop(event.worker, None)
         if not isinstance(event, Reply):

@@ -64,7 +64,7 @@ class LaneProcess(Process):
             self._begin(task, self.take_up(task))
 
     def cancel(self, task: Forward) -> None:
-        """A task ends at once and replies. A thread goes on."""
+        """Cancel a request. An async task ends at once and replies, but a thread goes on."""
         if not self.has_in_hand(task) or self.waits_for_thaw(partial(self.cancel, task)):
             return
         if self._has_threads:
@@ -74,7 +74,7 @@ class LaneProcess(Process):
             self._reply(task, Behaviour.EXPIRED)
 
     def leave(self) -> None:
-        """Take no further request, and stop after the others."""
+        """Take no further request, and stop when the current ones are done."""
         self._is_leaving = True
         if self.hears(self.worker):
             self._world.mail.append(WorkerClosing(self.worker))
@@ -87,7 +87,7 @@ class LaneProcess(Process):
         self._end_if_done()
 
     def freeze(self, duration_s: float, lane: int = 0) -> None:
-        """Block the loop. The link notices that after a while, if it lasts."""
+        """Block the event loop. If the block lasts, the balancer is told of it after a while."""
         self._thaws_at = max(self._thaws_at, self._world.now + duration_s)
         after_s = self._track.choice((0.25, 0.5, 2.0))
         self._world.later(after_s, partial(self._report, WorkerBlocked(self.worker, lane, after_s)))
@@ -108,8 +108,8 @@ class LaneProcess(Process):
     # --- what it does -------------------------------------------------------------------------
 
     def _begin(self, task: Forward, behaviour: Behaviour) -> None:
-        """Every third request that takes long blocks the loop. A thread does so in C code, so that
-        the worker cannot name it."""
+        """Begin a request. If the process may block, every third request that takes long blocks the
+        event loop. A thread does so in C code, so that the worker cannot name the blocking lane."""
         is_long = behaviour in (Behaviour.HANGS, Behaviour.LATE, Behaviour.SLOW)
         if not (self._may_block and is_long and task.request % 3 == 0):
             super()._begin(task, behaviour)
@@ -134,7 +134,7 @@ class LaneLinks(Links):
     """The links of a world in which some processes have lanes."""
 
     def cancel(self, order: Cancel) -> None:
-        """The order arrives after the request that it is for."""
+        """Deliver the cancellation, no earlier than the request that it is for."""
         process = self._launcher.processes[process_of(order.worker)]
         task = self._awaited.get(order.worker)
         if task is not None:

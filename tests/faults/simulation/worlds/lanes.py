@@ -32,10 +32,10 @@ def play_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> Result:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Concurrency:
-    """What a world with lanes draws beside its scenario."""
+    """The settings that a world with lanes draws in addition to its scenario."""
 
     lanes: dict[str, int]
-    """Of each pool. The first pool always has several."""
+    """The number of lanes of each pool's processes. The first pool always has several."""
     pools_with_threads: frozenset[str] = frozenset()
     is_mixed: bool = False
     """Some processes have another number of lanes than their pool, as during a reload."""
@@ -44,7 +44,7 @@ class Concurrency:
     has_streams: bool = False
     has_cancellations: bool = False
     has_supervisors: bool = False
-    """Workers that are not ours can be killed."""
+    """True if the workers that our launcher has not started can be killed, too."""
     task_timeout_s: float | None = None
 
 
@@ -63,7 +63,8 @@ def draw_concurrency(dice: Track, pools: tuple[str, ...]) -> Concurrency:
 
 
 def draw_lane_scenario(tape: Tape) -> Scenario:
-    """Requests must meet in a process, so there are always bursts, and more often poison."""
+    """Draw a scenario for lanes. Requests must meet in one process, so there are always bursts, and
+    poison is more frequent."""
     scenario = with_later_faults(draw(tape.track("scenario")), tape)
     faults = scenario.faults
     if tape.track("concurrency").chance(0.4) and not scenario.is_lasting:
@@ -130,10 +131,11 @@ class LaneSimulation(StreamingSimulation):
                     self._links.cancel(action)
             is_chunk = isinstance(told, ChunkArrived) and told.reply.status == CHUNK_STATUS
             if is_chunk and self._checkers.lane_model.is_cancelled(told.worker):
-                self._end(told.worker)  # the chunk has crossed the order
+                self._end(told.worker)  # the chunk was sent before the cancellation arrived
 
     def _completed(self, event: Event | None) -> Event | None:
-        """Add what the launcher of other worlds does not know of a process."""
+        """Add to the event what the plain launcher does not know: a worker's lanes, task timeout
+        and supervisor."""
         drawn = self._concurrency
         if isinstance(event, WorkerConnected) and self._launcher.is_static(event.worker.slot):
             can_kill = drawn.has_supervisors

@@ -1,4 +1,4 @@
-"""The launcher of a simulated world: who lives, who comes back, and who is told of it when."""
+"""The simulated launcher. It starts and kills worker processes, and tells the core about them."""
 
 from collections.abc import Callable
 from functools import partial
@@ -28,7 +28,7 @@ from tests.faults.simulation.worlds.world import World
 
 _GOES_DOWN = "goes down for good"
 _CRASH_LOOP_MAX = 5
-"""After so many bad starts a slot has failed for good."""
+"""How many starts in a row fail in a crash loop that begins when the world calms down."""
 
 
 class Launcher:
@@ -36,25 +36,26 @@ class Launcher:
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         self.processes: dict[WorkerId, Process] = {}
-        """By every incarnation as which the balancer has known them."""
+        """All processes, by each id under which the balancer has known them. A new link gives a
+        process a new id."""
         self.current: dict[str, Process | None] = {}
         """The slots that exist, with the process that fills each."""
         self.pool_of: dict[str, str] = {}
         self.buried: list[WorkerId] = []
-        """Whose death the balancer has been told, or will be before any other news."""
+        """The workers whose loss has been put into the core's mail."""
         self.new_process: Callable[..., Process] = Process
         self._world = world
         self._scenario = scenario
         self._incarnations: dict[str, int] = {}
         self._fixed_behaviours: dict[str, Behaviour | None] = {}
         self._bad_starts: dict[str, int] = {}
-        """How often the slot's next process will die at once."""
+        """For each slot, how many of its next processes will die at once."""
         self._failed: set[str] = set()
-        """The slots to which nobody comes back, ever."""
+        """The slots in which no process is ever started again."""
         self._static: dict[str, bool] = {}
         self._batching: dict[str, Batching] = {}
         self._older: dict[str, Process] = {}
-        """Who is to be released when the process that was started beside it is ready."""
+        """For each slot, the old process that is to be released when its successor is ready."""
 
     def start(self) -> None:
         for slot, pool in self._scenario.slots:
@@ -83,7 +84,7 @@ class Launcher:
         process = self.processes[order.worker]
         self._world.later(delay_s, process.die)
         if not process.is_alive and self.current.get(order.worker.slot) is None:
-            # Its death is known at last.
+            # The process has died unnoticed, and its slot is still empty. Refill the slot.
             self._world.later(delay_s, partial(self._start, order.worker.slot))
 
     def tell(self, event: Event) -> None:
@@ -98,7 +99,7 @@ class Launcher:
         return is_drawn
 
     def is_static(self, slot: str) -> bool:
-        """Nobody here starts such a worker or kills it; it is only dialed again."""
+        """Whether the slot's worker is remote: the balancer only dials it, and cannot kill it."""
         return self._static[slot]
 
     # --- processes ----------------------------------------------------------------------------
@@ -130,7 +131,7 @@ class Launcher:
             self._world.later(track.steps_s(0, 2), ready)
 
     def replace(self, order: Replace | WorkerFailing) -> None:
-        """Start another process beside one that is spoilt or busy for long, as soon as may be."""
+        """Soon start a successor for a process that is failing or has been busy for too long."""
         process = self.processes[order.worker]
         self._world.faults["replaced"] += 1
         self._world.later(
@@ -142,14 +143,14 @@ class Launcher:
             self.succeed(process)
 
     def succeed(self, process: Process) -> None:
-        """Start its successor; it serves on until that is ready."""
+        """Start the process's successor. The process serves on until the successor is ready."""
         slot = process.worker.slot
         self._older[slot] = process
         self.current[slot] = None
         self._start(slot)
 
     def release(self, worker: WorkerId) -> None:
-        """The balancer has no use for it any more."""
+        """Let a process exit that the balancer has released."""
         process = self.processes[worker]
         if self._older.get(worker.slot) is process:
             del self._older[worker.slot]
@@ -186,7 +187,8 @@ class Launcher:
         self._world.later(delay_s, partial(self._start, slot))
 
     def _tell_of_death(self, process: Process) -> bool:
-        """False if the balancer will not be told: it may find out by its clock."""
+        """Schedule the report of the death. Return False if there is none, so that only a timeout
+        can show the death."""
         slot = process.worker.slot
         if self.is_drawn(Fault.NO_NOTICE, slot, 0.3):
             return False
@@ -203,7 +205,8 @@ class Launcher:
         self.buried.append(worker)
 
     def begin_crash_loop(self, slot: str, times: int) -> None:
-        """Its process dies now, and each of the next as soon as it is started."""
+        """Kill the slot's process, and let the next ``times`` processes die as soon as they
+        start."""
         self._bad_starts[slot] = times
         process = self.current.get(slot)
         if process is not None:
@@ -237,7 +240,7 @@ class Launcher:
         return self._world.track(slot).steps_s(0, 2)
 
     def retire_slot(self, slot: str) -> None:
-        """Its process is stopped when it is released; the slot may be added again."""
+        """Retire the slot. Its process stops when it is released. The slot may be added again."""
         world, track = self._world, self._world.track(slot)
         self.current.pop(slot)
         self._older.pop(slot, None)
@@ -247,7 +250,7 @@ class Launcher:
             world.later(delay_s, partial(self.add_slot, slot, self.pool_of[slot]))
 
     def remove_slot(self, slot: str) -> None:
-        """Its process finishes what it has in hand, or dies; the slot may be added again."""
+        """Remove the slot. Its process finishes its task or dies. The slot may be added again."""
         world, track = self._world, self._world.track(slot)
         process = self.current.pop(slot)
         older = self._older.pop(slot, None)
@@ -265,9 +268,9 @@ class Launcher:
     # --- when no new faults begin -------------------------------------------------------------
 
     def calm_down(self) -> None:
-        """Whoever is down comes back and does as he should; but where the faults are lasting,
-        some are bad for ever, and in every pool one is good.
-        """
+        """End the faults: restart the workers that are down, and make all workers behave well. If
+        the scenario's faults last, some workers stay bad for ever, but each pool has one good
+        worker."""
         self._bad_starts.clear()
         self._fixed_behaviours = dict.fromkeys(self._fixed_behaviours)
         for pool in self._scenario.pools:
@@ -286,7 +289,7 @@ class Launcher:
         self._fixed_behaviours[slot] = track.choice(LASTING) if is_bad else None
         if process is not None:
             process.fixed_behaviour = self._fixed_behaviours[slot]
-            # A worker of somebody else's is never killed: only he could free it.
+            # The core cannot kill a remote worker, so end one here that may be stuck.
             if self._static[slot] and (process.is_busy or not process.is_ready):
                 process.die()
         if is_bad and track.chance(0.3):

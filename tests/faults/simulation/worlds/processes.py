@@ -1,4 +1,4 @@
-"""The worker processes of a simulated world: what each does with a try, frozen and cut off too."""
+"""The simulated worker processes: how each handles an attempt, a freeze and a lost link."""
 
 from collections.abc import Callable
 from functools import partial
@@ -26,7 +26,8 @@ _EXECUTES_NOTHING = {Behaviour.DIES_BEFORE, Behaviour.EMPTY, Behaviour.EXPIRED}
 
 
 class Process:
-    """One process behind one link after another. ``on_death`` is told when it has died."""
+    """One worker process. It can outlive its link and get a new one. ``on_death`` is called when it
+    dies."""
 
     def __init__(
         self,
@@ -40,16 +41,16 @@ class Process:
         on_death: Callable[["Process"], None],
     ) -> None:
         self.worker = worker
-        """The incarnation as which the balancer knows it, or will."""
+        """The id under which the balancer knows the process, or will once it is connected."""
         self.pool = pool
         self.fixed_behaviour = fixed_behaviour
-        """What it does with every try; None for one that has good and bad moments."""
+        """What the process does with every attempt, or None if that is drawn for each attempt."""
         self.batching = batching
-        """What it does with several requests in one message."""
+        """How the process handles a batch."""
         self.is_alive = True
         self.is_ready = False
         self.is_cut_off = False
-        """Its link is gone and not made anew: nobody hears it."""
+        """True while the process has no link, so that its messages are lost."""
         self._world = world
         self._scenario = scenario
         self._track = world.track(worker.slot)
@@ -78,11 +79,12 @@ class Process:
     # --- what others do to it -----------------------------------------------------------------
 
     def deliver(self, task: Task) -> None:
-        """The bytes are here. A process that has died meanwhile never sees them."""
+        """Hand a task to the process. A process that has died meanwhile never sees it."""
         if not self.is_alive or self.waits_for_thaw(partial(self.deliver, task)):
             return
         if not self.hears(task.worker):
-            # The link has gone with the bytes; or they were read before, and run for nobody.
+            # The link was lost. The task was lost with it, or was read just before and runs
+            # although its reply cannot arrive.
             for one in forwards_of(task):
                 if self._track.chance(0.5):
                     self._world.note_execution(one.request, self.pool)
@@ -105,19 +107,21 @@ class Process:
         self._thaws_at = self._world.now + duration_s
 
     def relink(self, worker: WorkerId) -> None:
-        """Its link is lost, with the reply to what it has in hand; the next will be this one."""
+        """Cut the link, which loses the reply to the current task. ``worker`` is the id that the
+        process has on its next link."""
         self.worker = worker
         self.is_ready = False
         self.is_cut_off = True
 
     def answer_ping(self, when_free: Callable[[], None]) -> None:
-        """The new link is there; the ping is read once the task in hand is done."""
+        """Connect the new link. Call ``when_free`` when the process reads the first ping, which is
+        after its current task."""
         self.is_cut_off = False
         self._when_free = when_free
         self._look_for_ping()
 
     def leave(self) -> None:
-        """Finish the task in hand, then stop."""
+        """Finish the current task, then stop."""
         self._is_leaving = True
         if self._task is None:
             self.die()
@@ -148,7 +152,7 @@ class Process:
         self._world.faults[behaviour] += 1
 
     def take_up(self, task: Forward) -> Behaviour:
-        """What it does with this request, and the execution if there is one."""
+        """Draw what the process does with this request, and count the execution if there is one."""
         behaviour = self._behaviour(task.request)
         if behaviour is not Behaviour.QUICK:
             self._note_fault(behaviour)
@@ -185,12 +189,13 @@ class Process:
                 self._world.later(takes_s, partial(self._reply, task, behaviour))
 
     def takes_s(self, task: Forward, behaviour: Behaviour) -> float:
-        """How long it is busy with the request, if it ever comes to an end with it."""
+        """Return how long the process is busy with the request, unless it hangs."""
         world, track = self._world, self._track
         soon_s, expires_in_s = track.steps_s(0, 2), task.expires_at - world.now
         if Fault.OVERLOAD in self._scenario.faults and not world.is_quiet:
             soon_s += _OVERLOAD_JOB_S
-        # What takes long is given more time from then on, which is not to grow without end.
+        # After a long job, the core gives later attempts more time. Cap the duration, or the two
+        # would drive each other up without end.
         expires_in_s = min(expires_in_s, _MOST_TIMEOUTS * self._scenario.limits.try_timeout_s)
         match behaviour:
             case Behaviour.NEAR_TIMEOUT:
@@ -200,14 +205,14 @@ class Process:
             case Behaviour.LATE:
                 return expires_in_s + track.duration_s(0.0, 1.5)
             case Behaviour.EMPTY if world.is_quiet:
-                return 0.0  # who declines decides at once: the time is for those who do not
+                return 0.0  # decline at once, to leave the time to a worker that can answer
             case Behaviour.EMPTY | Behaviour.GARBLED | Behaviour.EXPIRED:
                 if not world.is_quiet and track.chance(0.2):  # even these may come late
                     return expires_in_s + track.duration_s(0.0, 0.5)
         return soon_s
 
     def outcome_of(self, behaviour: Behaviour) -> tuple[Outcome, int]:
-        """What it replies, and with which status."""
+        """Return the outcome and the status of the reply for this behaviour."""
         if behaviour in _NO_ANSWER:
             return Outcome(behaviour.value), 200
         if behaviour is not Behaviour.ERROR and self.pool in self._scenario.mute_pools:
@@ -221,7 +226,7 @@ class Process:
         reply = WorkerReply(outcome, status, value_of(task.request, self.worker))
         took_s = None
         if task.wants_time:
-            # Not every worker knows the question, or tells the truth.
+            # A worker may not report its time at all, or report a wrong one.
             took_s = self._track.choice((None, 0.0, max(0.0, self.takes_s(task, behaviour))))
         event = ReplyArrived(self.worker, reply, took_s)
         if behaviour is Behaviour.DIES_AFTER:
@@ -230,7 +235,7 @@ class Process:
             self.finish(task, event)
 
     def finish(self, task: Task, event: Reply) -> None:
-        """The task is done. If its link is another by now, nobody hears of it."""
+        """End the task and send its reply. The reply is lost if the link has changed meanwhile."""
         self._task = None
         if self.hears(task.worker):
             self._tell(event)

@@ -1,6 +1,7 @@
-"""The launcher of a world in which pools have ranges: it starts and stops workers when asked.
+"""The launcher of a world in which pools have ranges: it starts and stops workers on demand.
 
-Its orders arrive late but in their order, so they cross deaths, reloads and its own messages.
+The core's orders reach it late but in order, so they can cross deaths, reloads and the launcher's
+own messages.
 """
 
 from collections.abc import Callable
@@ -34,7 +35,8 @@ class RangeFault(StrEnum):
 
 
 class RangeLauncher(Launcher):
-    """Keeps some slots spare. ``current`` has only the others."""
+    """A launcher that keeps some slots spare, without a process. ``current`` has only the
+    others."""
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         super().__init__(world, scenario)
@@ -51,7 +53,7 @@ class RangeLauncher(Launcher):
         """A token for each start on demand whose worker was not ready yet."""
 
     def start(self) -> None:
-        """Tell of all slots, and then which of them are spare."""
+        """Tell the core of all slots, and of which of them are spare."""
         for slot, pool in self._scenario.slots:
             bounds = self.ranges.get(pool)
             if bounds is None or len(self._active_slots(pool)) < max(bounds.least, 1):
@@ -134,7 +136,7 @@ class RangeLauncher(Launcher):
         super().report_ready(process, worker)
 
     def _give_up(self, slot: str, token: object) -> None:
-        """A slot whose worker cannot start becomes spare again."""
+        """Make the slot spare again if its worker still fails to start."""
         if self._unproven.get(slot) is token and self._bad_starts.get(slot):
             self._make_spare(slot)
 
@@ -161,7 +163,8 @@ class RangeLauncher(Launcher):
                 self.tell(answer)
 
     def _stop(self, slot: str) -> None:
-        """A successor goes on. The balancer has dropped or ignored it, so it is dialed again."""
+        """Stop the slot's worker, and make the slot spare. If a successor is starting, it keeps the
+        slot instead. The balancer has dropped or ignored that successor, so it is dialed again."""
         successor = self.current.get(slot)
         if successor is None or slot not in self._older:
             self._make_spare(slot)
@@ -251,5 +254,6 @@ class RangeLauncher(Launcher):
         return bool(self._active_slots(pool) or self._spares_of(pool))
 
     def _settle(self, slot: str, *, is_bad: bool) -> None:
-        """No slot of a range is bad for ever: the good one of its pool might never be started."""
+        """Keep all slots of a range good, because the pool's one good slot might never be
+        started."""
         super()._settle(slot, is_bad=is_bad and self.pool_of[slot] not in self._scenario.ranges)

@@ -42,7 +42,7 @@ def simulation_with_ranges(
 
 
 def _with_ranges(scenario: Scenario, dice: Track, lanes: Mapping[str, int]) -> Scenario:
-    """Give one pool a range, and perhaps others. These get new slots."""
+    """Give one pool a range, and perhaps other pools. Each such pool gets new slots."""
     first = dice.choice(scenario.pools)
     pools = [pool for pool in scenario.pools if pool == first or dice.chance(0.5)]
     slots = [(slot, pool) for slot, pool in scenario.slots if pool not in pools]

@@ -1,6 +1,6 @@
-"""What one seed plays with: limits, topology, and which of the faults are switched on.
+"""The scenario of a seed: its limits, its pools and workers, and the faults that are switched on.
 
-Each seed has its own subset of the faults: with all of them on at once, each would hide others.
+Each seed has its own subset of the faults. With all of them on at once, some would hide others.
 """
 
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from tests.faults.simulation.tape import Tape, Track
 
 ROUTES = ("img", "text", "none")
-"""What requests may name. No pool has the last."""
+"""The routes that requests may name. No pool serves the last."""
 SCALE_DOWN_AFTER_S = (1.0, 0.25, 0.5, 3.0, 30.0, 0.05)
 
 T = TypeVar("T")
@@ -22,17 +22,17 @@ U = TypeVar("U")
 
 
 class Behaviour(StrEnum):
-    """What a worker does with one try."""
+    """What a worker does with one attempt."""
 
     QUICK = "quick"
     ERROR = "handler error"
     NEAR_TIMEOUT = "near the timeout"
     LATE = "late reply"
     SLOW = "slow"
-    """It takes longer than a try should, whatever it is given, and ends well."""
+    """The worker takes longer than the usual ``try_timeout``, and then answers."""
     EMPTY = "empty"
     NOTHING = "nothing"
-    """It returns None, though it returns values for others."""
+    """The handler returns None, although it returns values for other requests."""
     GARBLED = "garbled"
     EXPIRED = "expired"
     DIES_BEFORE = "dies before"
@@ -42,11 +42,12 @@ class Behaviour(StrEnum):
 
 
 LASTING = (Behaviour.HANGS, Behaviour.GARBLED, Behaviour.DIES_DURING, Behaviour.LATE)
-"""What a worker may do with every try for ever, where the faults do not end."""
+"""The behaviours that a worker may keep for ever, in a scenario whose faults last."""
 
 
 class Fault(StrEnum):
-    """What else can go wrong, or is out of the ordinary."""
+    """The faults and unusual features that a scenario can switch on, besides workers'
+    behaviours."""
 
     LATE_NOTICE = "death noticed late"
     NO_NOTICE = "death never noticed"
@@ -93,29 +94,31 @@ class Fault(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
-    """The lot of one seed. Rates are probabilities; the pools are in the order of the sweep."""
+    """The setting of one world. The pools are in the order in which requests ask them."""
 
     grid_s: float
     limits: Limits
     pools: tuple[str, ...]
     batching: Mapping[str, Batching]
-    """What the workers of each pool do with a batch, but for static ones."""
+    """How the workers of each pool handle a batch. Most remote workers take no batches."""
     slots: tuple[tuple[str, str], ...]
     """Slot and pool of each worker that is there from the start."""
     faults: frozenset[Fault]
     behaviours: tuple[Behaviour, ...]
     quick_share: float
     is_sorted: bool
-    """Each kind of request is known to one pool alone, the others decline it."""
+    """True if only one pool can answer each request, and the others decline it."""
     mute_pools: frozenset[str]
-    """Their handlers do their work and never return a value."""
+    """The pools whose handlers do their work and never return a value."""
     slow_pool: str | None
-    """Its workers take all the time they are given: what only they can do piles up."""
+    """The pool whose workers take about all the time that they are given, so that its work piles
+    up."""
     is_lasting: bool
-    """The faults do not end: some workers are bad for ever, and the others must do."""
+    """True if the faults do not end: some workers stay bad, and the others must do the work."""
     clients: int
     bursts: tuple[int, ...]
-    """How many requests come at the same instant."""
+    """The possible sizes of a burst, which is a group of requests that arrive at the same instant.
+    """
     period_s: float
     """How long requests keep coming and new faults begin."""
     batch_limit: int
@@ -123,11 +126,11 @@ class Scenario:
     settings: Mapping[str, PoolSettings]
     """The routes, weights and overflows of the pools that have some."""
     ranges: Mapping[str, WorkerRange] = field(default_factory=dict)
-    """Of the pools that begin with one. Their slots are the upper bound."""
+    """The range of each pool that begins with one. The number of its slots is the upper bound."""
     range_faults: frozenset[str] = frozenset()
 
     def settings_with(self, ranges: Mapping[str, WorkerRange]) -> Mapping[str, PoolSettings]:
-        """The settings as the core is told them."""
+        """Return the settings of the pools with these ranges added, as the core gets them."""
         with_range = {
             pool: replace(self.settings.get(pool, PoolSettings()), range=bounds)
             for pool, bounds in ranges.items()
@@ -146,7 +149,8 @@ LATER_FAULTS = {
     Fault.EXCLUSIVE: 0.15,
     Fault.KEPT: 0.15,
 }
-"""They have dice of their own, so that seeds without them are the same as ever."""
+"""The probabilities of the faults that have their own random generator. Drawing them changes no
+other draw, so a seed without them keeps its world."""
 _RATES = dict.fromkeys([fault for fault in Fault if fault not in LATER_FAULTS], 0.3) | {
     Fault.DRAIN: 0.15,
     Fault.NO_RESTART: 0.2,
@@ -200,7 +204,8 @@ def keeping_slow_workers(limits: Limits) -> Limits:
 
 
 def _draw_settings(track: Track, pools: tuple[str, ...]) -> dict[str, PoolSettings]:
-    """All routes fit a request equally well, so weights or else the order of the pools count."""
+    """Draw the routes, weights and policies. All routes fit a request equally well, so the weights
+    or else the order of the pools decide."""
     has_routes, has_weights = track.chance(0.6), track.chance(0.6)
     routes, weights = ((), (ROUTES[0],), ROUTES[:2]), (None, 1, 3, 0, 2)
     return {
@@ -214,7 +219,8 @@ def _draw_settings(track: Track, pools: tuple[str, ...]) -> dict[str, PoolSettin
 
 
 def _draw_overflow(track: Track, scenario: Scenario) -> Mapping[str, PoolSettings]:
-    """Drawn last, so that older seeds without it are the same as ever."""
+    """Draw the pools' overflows. This comes last, so that it shifts no other draw of the
+    scenario."""
     if len(scenario.pools) == 1 or not track.chance(0.3):
         return scenario.settings
     return {
@@ -231,7 +237,8 @@ def draw_limits(track: Track, *, is_lasting: bool) -> Limits:
 
 
 def _draw_oddities(track: Track) -> Limits:
-    """Most of them generous in most seeds: a request refused at the door tells little more."""
+    """Draw limits that may be tight. Most are generous in most seeds, because a request that is
+    refused on arrival tests little."""
     return Limits(
         deadline_s=track.choice((10.0, 5.0, 2.0, 1.0)),
         deadline_max_s=track.choice((12.0, 5.0)),
@@ -259,7 +266,7 @@ def _draw_oddities(track: Track) -> Limits:
 
 
 def _draw_patience(track: Track) -> Limits:
-    """Limits that give nobody up who can still be helped."""
+    """Draw generous limits, which refuse no request that could still be answered."""
     return Limits(
         deadline_s=500.0,
         deadline_max_s=1000.0,
@@ -288,7 +295,8 @@ def _draw_batches(track: Track) -> dict[str, Any]:
 
 
 def draw_hedging(track: Track, limits: Limits) -> Limits:
-    """Some seeds are as short as a few requests: the usual share would allow no hedge in them."""
+    """Switch hedging on, by chance. ``tries_per_hedge`` is often low, because the default would
+    allow no hedge in a world of a few requests."""
     if not track.chance(0.3):
         return limits
     after = track.choice((0.25, 0.5, 0.01, 0.75, HEDGE_P95))

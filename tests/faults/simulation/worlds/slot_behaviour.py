@@ -1,4 +1,4 @@
-"""What is peculiar to the workers of one slot, whichever process fills it."""
+"""Draw the traits that all processes of one slot share."""
 
 from balancer.core.events import Batching
 from tests.faults.simulation.tape import Track
@@ -6,7 +6,7 @@ from tests.faults.simulation.worlds.scenario import Behaviour, Scenario
 
 
 def draw_fixed_behaviour(scenario: Scenario, track: Track, pool: str) -> Behaviour | None:
-    """What they do with every try; None for those that have good and bad moments."""
+    """Return what the slot's workers do with every attempt, or None if that is drawn each time."""
     if pool == scenario.slow_pool:
         return Behaviour.NEAR_TIMEOUT
     if scenario.behaviours and track.chance(0.2):
@@ -15,7 +15,8 @@ def draw_fixed_behaviour(scenario: Scenario, track: Track, pool: str) -> Behavio
 
 
 def draw_batching(scenario: Scenario, track: Track, pool: str, *, is_static: bool) -> Batching:
-    """Most static workers are no work of our runtime, and know of no batches."""
+    """Return how the slot's workers handle a batch. Most remote workers are other programs than
+    ours, and take no batches."""
     if is_static and not track.chance(0.2):
         return Batching.NONE
     return scenario.batching[pool]

@@ -1,5 +1,8 @@
-"""Clients that take results chunk by chunk: worlds of their own, so that other seeds keep their
-meaning. The books of other worlds know no streams, so these have a check of their own."""
+"""Worlds in which clients take results chunk by chunk.
+
+They are a separate kind of world, so that their draws do not change the seeds of the other kinds.
+``CoreModel`` knows no streams, so these worlds have their own, simpler checks.
+"""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -74,7 +77,7 @@ class Generator:
 
 
 class StreamChecks(Checkers):
-    """Check that each request gets one reply, and nothing that the other books know."""
+    """Checks only that each request gets one reply, and that a later chunk is never hedged."""
 
     def __init__(self, scenario: Scenario, executions: Counter[RequestId]) -> None:
         super().__init__(scenario, executions)
@@ -92,7 +95,7 @@ class StreamChecks(Checkers):
         next_deadline: float | None,
         is_drained: bool,
     ) -> None:
-        """Violation if a request gets a second reply, or if the core has lost one."""
+        """Raise Violation if a request gets a second reply, or if the core has lost one."""
         if isinstance(event, ChunkAsked):
             self.open.add(event.arrival.request)
             self.further_chunks.add(event.arrival.request)
@@ -110,7 +113,7 @@ class StreamChecks(Checkers):
             raise Violation("P1 one answer", f"{open_requests} open, not {len(self.open)}")
 
     def check_at_rest(self, rest: Rest) -> None:
-        """Nothing may be left."""
+        """Check that no request and no timer is left."""
         if self.open or rest.next_deadline is not None:
             raise Violation("P8 bounded", f"{self.open} and {rest.next_deadline} at the end")
 
@@ -128,7 +131,7 @@ class StreamingSimulation(Simulation):
         self._waiting: dict[RequestId, Stream] = {}
         """The streams whose clients wait for a chunk, by their open requests."""
         self._streams_begun: dict[RequestId, Stream] = {}
-        """By their first requests."""
+        """The streams, by their first requests."""
         self._asked: dict[WorkerId, RequestId | None] = {}
         """What each worker has to reply to; None if it is to end its stream."""
         self._generators: dict[WorkerId, Generator] = {}
@@ -158,7 +161,8 @@ class StreamingSimulation(Simulation):
             self._world.mail.append(ChunkAsked(RequestArrived(request, stream.client), stream.id))
 
     def _take(self, answer: Answer) -> None:
-        """A client gets a reply: the chunks come in their order, from one worker, and all do."""
+        """Pass a reply to a stream's client, which then reads on, pauses or closes the stream.
+        Check that all chunks come, in order and from one worker."""
         stream = self._waiting.pop(answer.request)
         if answer.reply.status == END_STATUS and stream.chunks != stream.length:
             raise Violation("stream", f"{stream} ends early")
@@ -249,7 +253,7 @@ class StreamingSimulation(Simulation):
         return ChunkArrived(worker, WorkerReply(Outcome.ANSWER, CHUNK_STATUS, chunk))
 
     def _check_at_rest(self) -> None:
-        """After all streams their workers are free again."""
+        """Also check that no stream keeps its worker busy at the end."""
         super()._check_at_rest()
         held = [one for one in self._dispatcher.pools.workers() if one.assignment is not None]
         is_lasting = self._scenario.is_lasting or Fault.DRAIN in self._scenario.faults

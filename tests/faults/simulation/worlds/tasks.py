@@ -21,12 +21,12 @@ def forwards_of(task: Task) -> tuple[Forward, ...]:
 
 
 def process_of(worker: WorkerId) -> WorkerId:
-    """The process of a lane, or the worker itself."""
+    """Return the id of a lane's process. The id of a process is returned unchanged."""
     return WorkerId(worker.slot, worker.incarnation)
 
 
 def value_of(request: RequestId, worker: WorkerId) -> bytes:
-    """What a worker makes of a request: nobody else's answer looks the same."""
+    """Return the worker's answer to the request. No other request or worker has the same answer."""
     return b"%d by %s#%d" % (request, worker.slot.encode(), worker.incarnation)
 
 
@@ -35,6 +35,6 @@ def replies_in(event: Reply) -> Sequence[WorkerReply]:
 
 
 def belongs_to(event: Reply, task: Task) -> bool:
-    """Whether this is said in answer to that task, and not to one before it."""
+    """Whether the event replies to this task, and not to an earlier one."""
     first = forwards_of(task)[0]
     return replies_in(event)[0].value == value_of(first.request, event.worker)

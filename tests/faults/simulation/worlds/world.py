@@ -1,4 +1,4 @@
-"""The clock, the tape and the mail of one simulated world: nothing happens but by them."""
+"""What all parts of one simulated world share: the virtual clock, the tape and the core's mail."""
 
 from collections import Counter, deque
 from collections.abc import Callable
@@ -11,19 +11,19 @@ START_AT = 1_000.0
 
 
 class World:
-    """Time moves from one happening to the next. What the balancer gets to know goes by mail."""
+    """A schedule of callbacks in virtual time. The clock jumps from one callback to the next."""
 
     def __init__(self, tape: Tape, grid_s: float) -> None:
         self.now = START_AT
         self.mail: deque[Event] = deque()
-        """What the balancer will be told next time it looks, in this order."""
+        """The events that wait for the core, in order."""
         self.is_quiet = False
-        """No new faults from now on."""
+        """True once no new faults may begin."""
         self.faults: Counter[str] = Counter()
         self.executions: Counter[RequestId] = Counter()
         """How often a handler really began with a request that it did not decline."""
         self.runs_in: Counter[tuple[RequestId, str]] = Counter()
-        """The same, in each pool by itself."""
+        """Like ``executions``, but for each request and pool."""
         self._tape = tape
         self._grid_s = grid_s
         self._happenings: list[tuple[float, int, Callable[[], None]]] = []
@@ -47,7 +47,7 @@ class World:
         return self._happenings[0][0] if self._happenings else None
 
     def advance(self, until: float) -> None:
-        """Let everything happen that happens until then, each at its own time."""
+        """Move the clock to ``until``, and run each callback that is due at its own time."""
         while self._happenings and self._happenings[0][0] <= until:
             at, _, happening = heappop(self._happenings)
             self.now = max(self.now, at)

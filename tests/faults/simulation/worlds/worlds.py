@@ -1,5 +1,4 @@
-"""The worlds of the campaign. Each seed draws whether its workers have lanes, and whether its pools
-have ranges."""
+"""Choose the kind of world for a seed: with or without lanes, and with or without ranges."""
 
 from collections.abc import Set
 from random import Random
@@ -25,7 +24,8 @@ def replay(recording: Recording, core: type[Dispatcher] = Dispatcher) -> Result:
 
 
 def _simulation(tape: Tape, core: type[Dispatcher], ignored: Set[str]) -> Simulation:
-    # These draws have their own dice, so any other seed is the same as in ``simulator.play``.
+    # These draws have their own random generators. So a seed without lanes and ranges gives the
+    # same world as in ``simulator.play``.
     has_lanes = tape.track("world", is_apart=True).chance(_SHARE_WITH_LANES)
     if tape.track("ranges", is_apart=True, salt="ranges").chance(_SHARE_WITH_RANGES):
         return simulation_with_ranges(tape, core, has_lanes=has_lanes, ignored=ignored)
