@@ -250,3 +250,14 @@ def _end(connection: socket.socket) -> None:
     with contextlib.suppress(OSError):
         connection.shutdown(socket.SHUT_RDWR)
     connection.close()
+
+
+STARTS_ON_DEMAND = worker("a-1", "starting", is_scaling=True)
+STOPS = worker("a-2", "stopping", is_scaling=True)
+
+
+def status_with_range(*workers, spare):
+    number = sum(1 for one in workers if one["state"] != "stopping")
+    found = status("shop", *workers)
+    found["pools"] = [pool("a", number, workers_min=0, workers_max=number + spare, spare=spare)]
+    return found

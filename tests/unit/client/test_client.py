@@ -2,12 +2,7 @@
 
 import math
 import os
-import random
-import select
-import socket
-import threading
 from concurrent.futures import ThreadPoolExecutor
-from itertools import count, islice
 from pathlib import Path
 from time import monotonic, sleep
 from typing import Any
@@ -16,8 +11,6 @@ import pytest
 
 from balancer.client import Client
 from balancer.client.call import LOSSES_MAX
-from balancer.client.connection import thread_connection
-from balancer.client.connection.thread_connection import SLEEP_MAX_S, Waiter
 from balancer.core.events import AttemptFailure, FailedAttempt, Reason
 from balancer.errors import (
     ClusterError,
@@ -30,13 +23,10 @@ from balancer.errors import (
 )
 from balancer.wire.reply import Try
 from tests.support.fakes.fake_balancer import (
-    Answer,
-    Asked,
     FakeBalancer,
     Later,
     answered,
     balancing,
-    echo,
     failed,
     held,
     refused,
@@ -47,11 +37,6 @@ from tests.support.processes import descriptors
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("both_sockets")
-
-
-def shuffled(asked: Asked) -> Answer:
-    """Answers that overtake each other."""
-    return Later(random.uniform(0.0, 0.02), answered(asked.payload))
 
 
 # --- answers ------------------------------------------------------------------------------------
@@ -171,20 +156,6 @@ def test_an_invalid_timeout_is_refused(timeout: Any) -> None:
 def test_an_invalid_priority_is_refused(priority: Any) -> None:
     with Client(free_address()) as client, pytest.raises(ValueError, match="priority must be 0"):
         client.call(1, priority=priority)
-
-
-@pytest.mark.parametrize("address", ["nonsense", "tcp://127.0.0.1:port", [], ["tcp://[", "x"]])
-def test_an_invalid_address_is_refused(address: str | list[str]) -> None:
-    with pytest.raises(ValueError, match=r"connect to.*give an address such as 'tcp://127"):
-        Client(address)
-    with pytest.raises(ValueError, match=r"connect to.*give an address such as 'tcp://127"):
-        Client([free_address(), *address] if address else address)
-
-
-@pytest.mark.parametrize("address", [5555, None, [5555], {"tcp://127.0.0.1:5555"}])
-def test_an_address_is_a_text_or_several_in_order(address: Any) -> None:
-    with pytest.raises(TypeError, match=r"cannot connect to .*: give an address such as"):
-        Client(address)
 
 
 # --- time ---------------------------------------------------------------------------------------
@@ -378,26 +349,6 @@ def test_an_answer_that_came_before_the_death_counts(pool: ThreadPoolExecutor) -
         assert next(answers) == 1
 
 
-def test_the_next_address_is_asked_where_nobody_listens_or_a_balancer_dies() -> None:
-    with balancing() as first, balancing() as second:
-        nobody = free_address()
-        with Client([nobody, first.address, second.address]) as client:
-            assert client.call(1) == 1
-            assert len(first.asked) == 1
-            first.stop()
-            assert client.call(2) == 2
-            assert [asked.payload for asked in second.asked] == [2]
-
-
-def test_a_listener_that_does_not_speak_is_left_for_the_next_address() -> None:
-    with (
-        socket.create_server(("127.0.0.1", 0)) as mute,
-        balancing() as up,
-        Client([f"tcp://127.0.0.1:{mute.getsockname()[1]}", up.address]) as client,
-    ):
-        assert client.call(1) == 1
-
-
 def test_a_request_that_the_balancer_cannot_take_ends_and_spares_the_others(
     pool: ThreadPoolExecutor,
 ) -> None:
@@ -424,78 +375,6 @@ def test_a_balancer_that_hangs_up_again_and_again_is_asked_three_times() -> None
     assert (reply.status, reply.reason, len(up.asked)) == (503, "connection_lost", 0)
 
 
-def test_no_sleep_is_so_long_that_a_ctrl_c_just_before_it_would_seem_lost(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    sleeps_ms: list[float] = []
-
-    class Poll:
-        def __init__(self, poll: Any = select.poll) -> None:
-            self._poll = poll()
-            self.register = self._poll.register
-
-        def poll(self, sleep_ms: float) -> Any:
-            sleeps_ms.append(sleep_ms)
-            return self._poll.poll(sleep_ms)
-
-    monkeypatch.setattr(select, "poll", Poll)
-    monkeypatch.setattr(thread_connection, "SLEEP_MAX_S", 0.01)
-    with balancing(held) as up, Client(up.address) as client:
-        call = client.submit("slow")
-        wait_until(lambda: len(sleeps_ms) > 10)
-        call.cancel()
-    assert max(sleeps_ms) == 10
-    assert Waiter().sleep(math.inf) is None  # this is how a follower sleeps
-    assert SLEEP_MAX_S <= 1
-
-
-# --- threads ------------------------------------------------------------------------------------
-
-
-def test_threads_share_the_connection_and_each_gets_its_own_answers(
-    pool: ThreadPoolExecutor,
-) -> None:
-    def ask(thread: int) -> bool:
-        return all(client.call([thread, number]) == [thread, number] for number in range(25))
-
-    with balancing(shuffled) as up, Client(up.address) as client:
-        assert all(pool.map(ask, range(8)))
-
-
-def test_the_client_has_no_thread_of_its_own() -> None:
-    with balancing() as up:
-        before = set(threading.enumerate())
-        with Client(up.address) as client:
-            client.call(1)
-            assert set(threading.enumerate()) <= before
-            assert not client._connection._has_background  # threading does not list this thread
-
-
-@pytest.mark.usefixtures("no_periodic_wakeup")
-def test_a_short_timeout_ends_on_time_while_another_thread_reads_the_socket(
-    pool: ThreadPoolExecutor,
-) -> None:
-    with balancing(silence) as up, Client(up.address, timeout=NEVER_S) as client:
-        leader = pool.submit(client.send, "leader")
-        up.wait_for(1)
-        assert pool.submit(client.send, "follower", timeout=0.05).result(PATIENCE_S).status == 504
-        assert not leader.done()
-
-
-@pytest.mark.usefixtures("no_periodic_wakeup")
-def test_another_thread_reads_the_socket_when_the_reading_thread_has_its_answer(
-    pool: ThreadPoolExecutor,
-) -> None:
-    with balancing(held) as up, Client(up.address, timeout=NEVER_S) as client:
-        calls = []
-        for number in range(4):
-            calls.append(pool.submit(client.call, number))
-            up.wait_for(number + 1)
-        for number in (0, 2, 1, 3):
-            up.release(number)
-            assert calls[number].result(PATIENCE_S) == number
-
-
 # --- closing ------------------------------------------------------------------------------------
 
 
@@ -520,175 +399,3 @@ def test_a_closed_client_leaves_nothing_open() -> None:
             with Client([up.address, free_address()]) as client:
                 client.call(1)
         wait_until(lambda: descriptors() <= before)
-
-
-# --- map ----------------------------------------------------------------------------------------
-
-
-def test_map_keeps_the_order_with_hundreds_in_flight(pool: ThreadPoolExecutor) -> None:
-    def answer(asked: Asked) -> Answer:
-        """The first answers let the window grow."""
-        return held(asked) if 500 <= asked.payload < 1000 else echo(asked)
-
-    with balancing(answer) as up, Client(up.address, timeout=NEVER_S) as client:
-        answers = pool.submit(list, client.map(range(1200), window=500))
-        up.wait_for(1000)
-        assert len(up.asked) == 1000
-        up.release()
-        assert answers.result(PATIENCE_S) == list(range(1200))
-
-
-def test_map_takes_no_more_of_its_iterable_than_it_needs() -> None:
-    taken = count()
-    with balancing() as up, Client(up.address) as client:
-        answers = client.map(taken, window=4)
-        assert list(islice(answers, 10)) == list(range(10))
-        assert next(taken) < 10 + 8 * 4
-        assert client.call("between") == "between"
-        assert next(answers) == 10
-    assert list(client.map([])) == []
-
-
-@pytest.mark.parametrize(
-    "refusal",
-    [
-        refused(Reason.CLIENT_LIMIT),
-        refused(Reason.QUEUE_FULL, retry_after_s=0.005),
-        refused(Reason.QUEUE_TIMEOUT),
-        refused(Reason.DEADLINE),
-    ],
-)
-@pytest.mark.parametrize("once", [False, True])
-def test_map_does_not_fail_because_it_sends_too_much(
-    refusal: bytes, once: bool, pool: ThreadPoolExecutor
-) -> None:
-    # An item that is refused before the next one is sent was alone, and fails for good.
-    refusals = iter([Later(NEVER_S, refusal), refusal])
-    with (
-        balancing(lambda asked: next(refusals, None) or echo(asked)) as up,
-        Client(up.address) as client,
-    ):
-        answers = pool.submit(list, client.map(range(100), once=once))
-        up.wait_for(2)
-        up.release()
-        assert answers.result(PATIENCE_S) == list(range(100))
-        assert len(up.asked) == 102
-
-
-def test_map_raises_if_its_items_are_refused_for_a_whole_timeout() -> None:
-    with balancing(lambda asked: refused(Reason.QUEUE_FULL)) as up, Client(up.address) as client:
-        with pytest.raises(Overloaded):
-            list(client.map(range(100), timeout=0.2))
-        assert len(up.asked) < 100
-
-
-def test_map_gives_the_answers_before_the_failure_first() -> None:
-    def answer(asked: Asked) -> Answer:
-        return failed("ValueError: 7") if asked.payload == 7 else shuffled(asked)
-
-    with balancing(answer) as up, Client(up.address) as client:
-        answers = client.map(range(1000))
-        assert list(islice(answers, 7)) == list(range(7))
-        with pytest.raises(HandlerError, match="ValueError: 7"):
-            next(answers)
-        assert len(up.asked) < 50
-
-
-def test_map_does_not_repeat_once_items_that_may_have_run() -> None:
-    refusal = refused(Reason.DEADLINE, may_have_run=True)
-    with balancing(lambda asked: refusal) as up, Client(up.address) as client:
-        with pytest.raises(DeadlineExceeded):
-            list(client.map(range(5), once=True))
-        payloads = [asked.payload for asked in up.asked]
-        assert sorted(payloads) == sorted(set(payloads))
-
-
-def test_map_waits_as_long_as_the_balancer_asks(pool: ThreadPoolExecutor) -> None:
-    refusals = iter([Later(NEVER_S, refused(Reason.QUEUE_FULL, retry_after_s=0.1))])
-
-    def answer(asked: Asked) -> Answer:
-        return next(refusals, None) or echo(asked)
-
-    with balancing(answer) as up, Client(up.address) as client:
-        answers = pool.submit(list, client.map(range(2)))
-        up.wait_for(2)
-        refused_at = monotonic()
-        up.release()
-        assert answers.result(PATIENCE_S) == [0, 1]
-        assert up.asked[2].at - refused_at >= 0.1
-
-
-def test_map_survives_its_balancer() -> None:
-    with balancing(shuffled) as first, Client(first.address) as client:
-        answers = client.map(range(300))
-        got = list(islice(answers, 100))
-        first.stop()
-        with balancing(shuffled, first.port):
-            got += answers
-    assert got == list(range(300))
-
-
-def test_a_map_that_is_left_early_leaves_the_client_at_work() -> None:
-    with balancing(shuffled) as up, Client(up.address) as client:
-        for body in client.map(range(1000)):
-            if body == 20:
-                break
-        assert client.call("after") == "after"
-
-
-def test_maps_of_several_threads_share_the_client(pool: ThreadPoolExecutor) -> None:
-    def run(thread: int) -> bool:
-        items = [[thread, number] for number in range(200)]
-        return list(client.map(items)) == items
-
-    with balancing(shuffled) as up, Client(up.address) as client:
-        assert all(pool.map(run, range(4)))
-
-
-def test_map_refuses_an_invalid_window_and_items_that_cannot_be_sent() -> None:
-    with balancing() as up, Client(up.address) as client:
-        with pytest.raises(ValueError, match="window"):
-            client.map([1], window=0)
-        with pytest.raises(TypeError):
-            list(client.map([1, object()]))
-        assert client.call("after") == "after"
-
-
-def test_map_can_hand_back_errors_in_the_place_of_answers() -> None:
-    def answer(asked: Asked) -> Answer:
-        return failed(f"ValueError: {asked.payload}") if asked.payload % 3 else echo(asked)
-
-    with balancing(answer) as up, Client(up.address) as client:
-        answers = list(client.map(range(100), return_exceptions=True))
-        assert len(up.asked) == 100
-    assert [one if isinstance(one, int) else str(one) for one in answers] == [
-        f"ValueError: {number}" if number % 3 else number for number in range(100)
-    ]
-    assert all(isinstance(one, int | HandlerError) for one in answers)
-
-
-def test_map_without_an_order_gives_each_payload_with_its_result_as_soon_as_it_is_there() -> None:
-    def answer(asked: Asked) -> Answer:
-        return None if asked.payload == 0 else echo(asked)
-
-    with balancing(answer) as up, Client(up.address) as client:
-        pairs = list(islice(client.map(count(), ordered=False, window=32), 200))
-        assert {payload for payload, _ in pairs} < set(range(1, 500))
-    assert all(payload == result for payload, result in pairs)
-
-
-def test_map_without_an_order_says_which_payload_failed() -> None:
-    def answer(asked: Asked) -> Answer:
-        return failed("ValueError: no") if asked.payload == {"bad": 1} else echo(asked)
-
-    payloads = [1, {"bad": 1}, {"unsendable": object()}, 2]
-    with balancing(answer) as up, Client(up.address) as client:
-        pairs = list(client.map(iter(payloads), ordered=False, return_exceptions=True))
-        with pytest.raises(HandlerError):
-            list(client.map(payloads[:2], ordered=False))
-    assert sorted(pair for pair in pairs if pair[0] == pair[1]) == [(1, 1), (2, 2)]
-    failures = {next(iter(payload)): result for payload, result in pairs if payload != result}
-    assert {name: type(error) for name, error in failures.items()} == {
-        "bad": HandlerError,
-        "unsendable": TypeError,
-    }

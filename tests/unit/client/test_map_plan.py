@@ -7,17 +7,21 @@ from collections.abc import Iterator
 
 import pytest
 
-from balancer.client.call import Call, PackedRequest
 from balancer.client.map_plan import BUFFERED_WINDOWS, WINDOW_AT_START, MapPlan
 from balancer.client.window import PAUSE_MAX_S, PAUSE_MIN_S
 from balancer.errors import ClusterError
 from balancer.wire.reply import Reply
+from tests.unit.client.simulated_map import (
+    DONE,
+    EXPIRED,
+    QUEUE_FULL,
+    START,
+    TIMEOUT_S,
+    end,
+    plan_of,
+    sending,
+)
 
-START = 1_000.0
-TIMEOUT_S = 30.0
-DONE = Reply(200)
-QUEUE_FULL = Reply(503, reason="queue_full")
-EXPIRED = Reply(504, reason="deadline")
 BEGUN = Reply(504, reason="deadline", may_have_run=True)
 
 
@@ -94,32 +98,11 @@ class Cluster:
         end(plan, request[0], reply, self.now)
 
 
-def plan_of(window=64, *, once=False, keep_going=False, ordered=True) -> MapPlan:
-    return MapPlan(window, keep_going, ordered, timeout_s=TIMEOUT_S, once=once)
-
-
-def end(plan: MapPlan, number: int, reply: Reply, now: float) -> None:
-    request = PackedRequest(b"", TIMEOUT_S, item_of=b"map")
-    plan.ended(number, Call(b"", request, now, None, reply), now)
-
-
 def failure_of(plan: MapPlan) -> tuple[int, str]:
     """Return the status and the reason of the failure that is the map's next result."""
     with pytest.raises(ClusterError) as caught:
         next(plan.results())
     return caught.value.status, caught.value.reason
-
-
-def sending(plan: MapPlan, now: float = START) -> list[int]:
-    """The numbers of all that the plan sends now, with as many new items as it wants."""
-    numbers: list[int] = []
-    while True:
-        if plan.wants_payload(now):
-            plan.add_next(iter([0]))
-        sent = plan.next_to_send(now)
-        if sent is None:
-            return numbers
-        numbers.append(sent[0])
 
 
 # --- a whole map --------------------------------------------------------------------------------
@@ -188,49 +171,6 @@ def test_without_an_order_each_answer_can_be_taken_at_once() -> None:
     end(plan, 0, DONE, START)
     assert list(plan.results()) == [("a", None)]
     assert plan.is_done
-
-
-def test_the_window_begins_small_and_grows_with_quick_answers_up_to_its_size() -> None:
-    plan = plan_of(64)
-    now = START
-    under_way = sending(plan)
-    assert len(under_way) == WINDOW_AT_START
-    for _ in range(100):
-        now += 0.1
-        end(plan, under_way.pop(0), DONE, now)
-        list(plan.results())
-        under_way += sending(plan, now)
-    assert len(under_way) == plan.window.size == 64
-
-
-def test_the_window_does_not_grow_while_answers_take_more_than_half_of_their_time() -> None:
-    plan = plan_of(64)
-    for number in sending(plan):
-        end(plan, number, DONE, START + 0.6 * TIMEOUT_S)
-    assert plan.window.size == WINDOW_AT_START
-
-
-@pytest.mark.parametrize(
-    "reply",
-    [
-        QUEUE_FULL,
-        EXPIRED,
-        Reply(503, reason="queue_timeout"),
-        Reply(429, reason="client_limit"),
-    ],
-)
-def test_an_overload_failure_halves_the_window_and_the_item_is_sent_again(reply: Reply) -> None:
-    plan = plan_of(8)
-    assert sending(plan) == list(range(8))
-    end(plan, 3, reply, START)
-    end(plan, 2, reply, START)
-    assert plan.window.size == 4, "both were sent before it was halved"
-    assert sending(plan, START + 1) == [2, 3], "the earlier ones first, and at most 8 in all"
-    for number in (4, 5, 6):
-        end(plan, number, DONE, START + TIMEOUT_S)
-    assert sending(plan, START + 1) == [8, 9], "those from before do not count"
-    end(plan, 2, reply, START)
-    assert plan.window.size == 2
 
 
 @pytest.mark.parametrize(
@@ -333,11 +273,6 @@ def test_a_map_of_nothing_is_done() -> None:
     plan.add_next(iter(()))
     assert plan.is_done
     assert not plan.must_wait(START)
-
-
-def test_a_window_of_zero_is_refused() -> None:
-    with pytest.raises(ValueError, match="window"):
-        plan_of(0)
 
 
 def test_with_keep_going_failures_are_returned_in_their_place() -> None:

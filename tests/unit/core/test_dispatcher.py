@@ -6,13 +6,7 @@ import pytest
 
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
-    Action,
-    DrainStarted,
-    Event,
-    SlotAdded,
-    SlotRemoved,
-)
+from balancer.core.events import Action, DrainStarted, Event, SlotAdded
 from tests.support.core.story import (
     Story,
     answer,
@@ -93,35 +87,6 @@ def test_a_second_drain_may_have_a_longer_timeout_than_the_first() -> None:
     story.at(1001.0, DrainStarted(8.0))
     assert story.at(1008.999) == []
     assert story.at(1009.0)[0].startswith("1 <- 503 draining")
-
-
-# --- slots come and go -------------------------------------------------------------------------
-
-
-def test_an_added_slot_serves_once_its_worker_is_up() -> None:
-    story = Story("a")
-    story.at(1000.0, request(1), request(2))
-    assert story.at(1000.1, SlotAdded("b", "echo")) == []
-    assert story.at(1000.2, *comes_up("b")) == ["2 -> b (attempt 1)"]
-
-
-def test_a_removed_slot_is_not_waited_for() -> None:
-    story = Story("-a", revive_grace_s=9.0)
-    story.at(1000.0, request(1))
-    assert story.at(1000.5, SlotRemoved("a")) == ["1 <- 503 no_workers"]
-    assert story.at(1000.6, *comes_up("a#2")) == []
-
-
-def test_the_request_of_a_removed_worker_goes_on_elsewhere() -> None:
-    story = Story("a", "b")
-    story.at(1000.0, request(1))
-    assert story.at(1000.1, SlotRemoved("a")) == ["1 -> b (attempt 2)"]
-    assert story.at(1000.2, answer("a"), dies("a")) == []
-    assert story.at(1000.3, answer("b")) == ["1 <- 200 from b after 2 attempts; a died"]
-
-
-def test_removing_a_slot_that_is_not_there_is_harmless() -> None:
-    assert Story("a").at(1000.0, SlotRemoved("b"), SlotRemoved("a"), SlotRemoved("a")) == []
 
 
 # --- stale, doubled and unknown events ---------------------------------------------------------

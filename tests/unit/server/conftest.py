@@ -1,10 +1,17 @@
-"""No timeout of the balancer ends a connection in these tests, unless a test sets it."""
+"""Fixtures for the balancer process. No timeout ends a connection, unless a test sets it."""
+
+from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
+from balancer.server import transport
 from balancer.server.clients import all_connections, client_connection
 from balancer.server.links import worker_heartbeat, worker_socket
+from tests.support.compiled import IS_COMPILED
+from tests.support.fakes.worker_peers import Peer, peer
 from tests.support.waiting import NEVER_S
+from tests.unit.server.transport_loop import Clock, Loop
 
 
 @pytest.fixture(autouse=True)
@@ -13,3 +20,29 @@ def no_timeouts(monkeypatch):
     monkeypatch.setattr(client_connection, "READS_WITHIN_S", NEVER_S)
     monkeypatch.setattr(worker_socket, "HANDSHAKE_IVL_MS", int(NEVER_S * 1000))
     monkeypatch.setattr(worker_heartbeat, "HEARTBEAT_TIMEOUT_MS", int(NEVER_S * 1000))
+
+
+@pytest.fixture
+def clock(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> Clock:
+    if IS_COMPILED:
+        pytest.skip("a compiled module ignores a replaced clock")
+    monkeypatch.setattr(transport, "time", clock := Clock(loop))
+    return clock
+
+
+@pytest.fixture
+def loop() -> Iterator[Loop]:
+    with closing(Loop()) as loop:
+        yield loop
+
+
+@pytest.fixture
+def worker() -> Iterator[Peer]:
+    with peer() as worker:
+        yield worker
+
+
+@pytest.fixture
+def other() -> Iterator[Peer]:
+    with peer() as other:
+        yield other

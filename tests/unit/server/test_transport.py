@@ -1,14 +1,10 @@
 """All sockets on one loop: events in, actions out, and nothing that grows with idle workers."""
 
-import select
 import socket
 import sys
 import threading
-import time
-from collections.abc import Callable, Iterator
 from contextlib import closing
-from functools import partial
-from itertools import count, islice, pairwise
+from itertools import islice
 from pathlib import Path
 from selectors import EVENT_READ
 
@@ -31,82 +27,18 @@ from balancer.core.events import (
     ReplyDropped,
     RequestArrived,
     RequestId,
-    WorkerConnected,
     WorkerId,
     WorkerLost,
-    WorkerReady,
     WorkerReply,
 )
-from balancer.server import transport
-from balancer.server.links.all_links import EXIT_GRACE_S
 from balancer.server.transport import NAP_S, SETTLE_MAX_S, STALL_S
 from balancer.wire import worker_messages
-from tests.support.compiled import IS_COMPILED
 from tests.support.fakes.worker_peers import Peer, StreamPeer, peer, peer_process
-from tests.support.ports import free_address
 from tests.support.processes import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.server.arrivals import one_by_one
-from tests.unit.server.transport_loop import OTHER, WORKER, Loop
+from tests.unit.server.transport_loop import WORKER, Clock, Loop
 
 GONE = ClientGone(ClientId(b"somebody"))
-
-
-class Clock:
-    """The transport's time. It stands still, except when ``poll`` skips a wait."""
-
-    def __init__(self, loop: Loop) -> None:
-        self.now = time.monotonic()
-        self.waited_s = 0.0
-        self._transport = loop.transport
-
-    def monotonic(self) -> float:
-        return self.now
-
-    def poll(
-        self, timeout_s: float = PATIENCE_S, *, has_no_idle_worker: bool = True
-    ) -> list[Event]:
-        """One turn, in which a wait for descriptors that are not ready takes no real time."""
-        with pytest.MonkeyPatch.context() as patch:
-            for name in ("run_callbacks", "wait_high_priority"):
-                wait = getattr(self._transport.selector, name)
-                patch.setattr(self._transport.selector, name, partial(self._skip, wait))
-            until = self.now + timeout_s
-            events = self._transport.poll(until, has_no_idle_worker=has_no_idle_worker)
-            return list(one_by_one(events))
-
-    def _skip(self, wait: Callable[..., bool], timeout_s: float, **options: bool) -> bool:
-        if wait(0, **options):
-            return True
-        self.now += timeout_s
-        self.waited_s += timeout_s
-        return False
-
-
-@pytest.fixture
-def clock(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> Clock:
-    if IS_COMPILED:
-        pytest.skip("a compiled module ignores a replaced clock")
-    monkeypatch.setattr(transport, "time", clock := Clock(loop))
-    return clock
-
-
-@pytest.fixture
-def loop() -> Iterator[Loop]:
-    with closing(Loop()) as loop:
-        yield loop
-
-
-@pytest.fixture
-def worker() -> Iterator[Peer]:
-    with peer() as worker:
-        yield worker
-
-
-@pytest.fixture
-def other() -> Iterator[Peer]:
-    with peer() as other:
-        yield other
 
 
 # --- one request ----------------------------------------------------------------------------------
@@ -432,195 +364,6 @@ def _calls_of_a_round_trip(loop: Loop, worker: Peer, request: RequestId) -> int:
     finally:
         sys.setprofile(None)
     return events.count("call") + events.count("c_call")
-
-
-# --- the end of a worker --------------------------------------------------------------------------
-
-
-def test_a_lost_worker_is_reported_once_and_its_link_closed(loop: Loop, other: Peer) -> None:
-    loop.connect(other.address, OTHER)  # the first socket brings descriptors that stay
-    request = loop.request("x")
-    before = descriptors()
-    worker = Peer()
-    loop.connect(worker.address)
-    worker.close()
-    assert loop.next() == WorkerLost(WORKER, "its connection closed")
-    loop.assert_idle()
-    loop.forward(request)
-    assert loop.next() == WorkerLost(WORKER, "it had already disconnected", undelivered=True)
-    wait_until(lambda: descriptors() <= before)
-
-
-def test_a_once_task_for_a_dead_worker_is_reported_as_undelivered_and_the_link_is_closed(
-    loop: Loop, other: Peer
-) -> None:
-    """Whether the task was delivered decides whether another worker may have it; and to look reads
-    the news of the death, for which nothing else will wake the loop."""
-    loop.connect(other.address, OTHER)  # the first socket brings descriptors that stay
-    request = loop.request("x", once=True)
-    before = descriptors()
-    worker = Peer()
-    loop.connect(worker.address)
-    worker.close()
-    loop.wait_for_unread_death()
-    loop.forward(request)
-    first, second = loop.next(), loop.next()
-    assert (first, second) == (
-        WorkerLost(WORKER, "it had already disconnected", undelivered=True),
-        WorkerLost(WORKER, "its connection closed", undelivered=True),
-    )
-    wait_until(lambda: descriptors() <= before)
-
-
-def test_an_ordinary_task_for_a_dead_worker_gives_only_the_worker_lost_event(
-    loop: Loop,
-) -> None:
-    request = loop.request("x")
-    worker = Peer()
-    loop.connect(worker.address)
-    worker.close()
-    loop.wait_for_unread_death()
-    loop.forward(request)
-    assert loop.next() == WorkerLost(WORKER, "its connection closed")
-
-
-def test_a_task_forwarded_in_the_turn_of_its_workers_death_is_undelivered(loop: Loop) -> None:
-    """The worker's last reply and its end come in one turn; the reply brings it the next task."""
-    first, second = loop.request("x"), loop.request("y", once=True)
-    worker = Peer()
-    loop.connect(worker.address)
-    loop.forward(first)
-    worker.receive()
-    worker.reply(b"\xc0")
-    worker.close()
-    link = loop.transport.links.open[WORKER]
-    for descriptor in link.filenos():
-        assert select.select([descriptor], [], [], PATIENCE_S)[0]
-    events: list[Event] = []
-    for event in loop.transport.poll(time.monotonic() + PATIENCE_S):
-        events.append(event)
-        if len(events) == 1:
-            loop.transport.perform([Forward(WORKER, second, 1, 2.5, 1_000.25)])
-    assert isinstance(events.pop(0), ReplyArrived)
-    lost = [event for event in events if isinstance(event, WorkerLost)]
-    assert [event.undelivered for event in lost] == [True, True]
-
-
-def test_a_task_forwarded_to_the_second_of_two_dead_workers_is_undelivered(
-    loop: Loop,
-) -> None:
-    """A request that was lost with the first of them is decided to go to the second."""
-    request = loop.request("x", once=True)
-    workers = {WORKER: Peer(), OTHER: Peer()}
-    for name, worker in workers.items():
-        loop.connect(worker.address, name)
-    for name, worker in workers.items():
-        worker.close()
-        loop.wait_for_unread_death(name)
-    lost: list[WorkerLost] = []
-    for event in loop.transport.poll(time.monotonic() + PATIENCE_S):
-        if isinstance(event, WorkerLost):
-            lost.append(event)
-            if len(lost) == 1:
-                second = OTHER if event.worker == WORKER else WORKER
-                loop.transport.perform([Forward(second, request, 1, 2.5, 1_000.25)])
-    assert {event.worker for event in lost[:2]} == {WORKER, OTHER}
-    assert lost[1].undelivered
-
-
-def test_an_exit_that_the_link_does_not_notice_loses_the_worker_after_a_grace_time(
-    loop: Loop, worker: Peer
-) -> None:
-    """A child of the dead worker may still hold its connection."""
-    loop.connect(worker.address)
-    noted_at = time.monotonic()
-    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
-    assert loop.next() == WorkerLost(WORKER, "killed by SIGKILL")
-    assert time.monotonic() - noted_at >= EXIT_GRACE_S
-    loop.assert_idle()
-
-
-def test_the_last_reply_comes_before_the_exit_that_the_launcher_reports(
-    loop: Loop, clock: Clock, worker: Peer
-) -> None:
-    loop.connect(worker.address)
-    loop.forward(loop.request("x"))
-    worker.receive()
-    worker.reply(b"\x01")
-    loop.transport.links.record_exit(WORKER, "exited with code 0")
-    reply = WorkerReply(Outcome.ANSWER, value=b"\x01")
-    assert loop.next() == ReplyArrived(WORKER, reply)
-    clock.now += EXIT_GRACE_S
-    assert loop.next() == WorkerLost(WORKER, "exited with code 0")
-
-
-def test_an_exit_that_the_link_has_noticed_is_reported_once(loop: Loop, clock: Clock) -> None:
-    worker = Peer()
-    loop.connect(worker.address)
-    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
-    worker.close()
-    assert loop.next() == WorkerLost(WORKER, "its connection closed")
-    clock.now += EXIT_GRACE_S
-    loop.assert_idle()
-
-
-def test_the_exit_of_an_old_process_does_not_affect_its_successor(
-    loop: Loop, clock: Clock, worker: Peer
-) -> None:
-    successor = WorkerId("w-1", 2)
-    loop.connect(worker.address, successor)
-    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
-    clock.now += EXIT_GRACE_S
-    loop.assert_idle()
-
-
-# --- endpoints that are not ours ------------------------------------------------------------------
-
-
-def test_an_endpoint_is_dialed_again_with_a_new_number_each_time(loop: Loop) -> None:
-    worker = Peer(free_address())
-    loop.transport.links.endpoints.add("static-1", worker.address, probe=False)
-    numbers = count(1)
-    for _ in range(3):
-        current = _wait_for(loop, WorkerReady)
-        assert current.incarnation >= next(numbers)
-        loop.transport.links.endpoints.on_ready(current)
-        worker.close()
-        lost = loop.next()
-        assert isinstance(lost, WorkerLost)
-        assert lost.worker == current
-        worker = Peer(worker.address)
-    _wait_for(loop, WorkerReady)
-    worker.close()
-
-
-def _wait_for(loop: Loop, kind: type[WorkerConnected | WorkerReady]) -> WorkerId:
-    """Skip failed dials until one succeeds."""
-    event = wait_until(lambda: isinstance(event := loop.next(), kind) and event, what=kind.__name__)
-    assert event.worker.slot == "static-1"
-    return event.worker
-
-
-def test_an_endpoint_that_stays_away_is_dialed_less_and_less_often(
-    loop: Loop, clock: Clock, tmp_path: Path
-) -> None:
-    loop.transport.links.endpoints.add("static-1", f"ipc://{tmp_path}/none", probe=False)
-    lost_at = []
-    for number in range(1, 6):
-        lost = WorkerLost(WorkerId("static-1", number), "no process listens at its address")
-        assert wait_until(clock.poll, what="a failed dial") == [lost]
-        lost_at.append(clock.now)
-    pauses_s = [b - a for a, b in pairwise(lost_at)]
-    assert pauses_s[3] > 3 * pauses_s[0]
-
-
-def test_a_probe_that_is_not_answered_keeps_the_endpoint_out(loop: Loop, worker: Peer) -> None:
-    loop.transport.links.endpoints.add("static-1", worker.address, probe=True)
-    connected = _wait_for(loop, WorkerConnected)
-    loop.assert_idle()
-    assert worker.receive() == worker_messages.PING
-    worker.reply(b"pong")
-    assert loop.next() == WorkerReady(connected)
 
 
 # --- closing --------------------------------------------------------------------------------------

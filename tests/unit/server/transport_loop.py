@@ -2,8 +2,11 @@
 
 import select
 import time
+from collections.abc import Callable
+from functools import partial
 
 import msgpack
+import pytest
 import zmq
 
 from balancer.core.default_limits import Limits
@@ -119,3 +122,34 @@ class Loop:
     def forward(self, request: RequestId, worker: WorkerId = WORKER) -> None:
         """It leaves at once: nothing is flushed."""
         self.transport.perform([Forward(worker, request, 1, 2.5, 1_000.25)])
+
+
+class Clock:
+    """The transport's time. It stands still, except when ``poll`` skips a wait."""
+
+    def __init__(self, loop: Loop) -> None:
+        self.now = time.monotonic()
+        self.waited_s = 0.0
+        self._transport = loop.transport
+
+    def monotonic(self) -> float:
+        return self.now
+
+    def poll(
+        self, timeout_s: float = PATIENCE_S, *, has_no_idle_worker: bool = True
+    ) -> list[Event]:
+        """One turn, in which a wait for descriptors that are not ready takes no real time."""
+        with pytest.MonkeyPatch.context() as patch:
+            for name in ("run_callbacks", "wait_high_priority"):
+                wait = getattr(self._transport.selector, name)
+                patch.setattr(self._transport.selector, name, partial(self._skip, wait))
+            until = self.now + timeout_s
+            events = self._transport.poll(until, has_no_idle_worker=has_no_idle_worker)
+            return list(one_by_one(events))
+
+    def _skip(self, wait: Callable[..., bool], timeout_s: float, **options: bool) -> bool:
+        if wait(0, **options):
+            return True
+        self.now += timeout_s
+        self.waited_s += timeout_s
+        return False

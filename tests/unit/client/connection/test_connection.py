@@ -1,16 +1,12 @@
 """One connection and its pauses, with a clock that the test sets."""
 
-from collections import OrderedDict
 from contextlib import closing
 from time import monotonic
 
 import pytest
-import zmq
 
 from balancer.client.call import GRACE_S, PackedRequest
-from balancer.client.connection.call_queue import CallQueue
 from balancer.client.connection.connection import Connection
-from balancer.client.connection.dial_and_reconnect import FORGET_DRAINING_S, ReconnectPolicy
 from balancer.core.events import Reason
 from tests.support.client.connection import advance_until, reply_at_the_deadline, submit
 from tests.support.fakes.fake_balancer import balancing, refused, silence
@@ -65,40 +61,3 @@ def test_a_call_lost_with_a_balancer_may_have_run_although_the_next_one_drains()
             advance_until(connection, lambda: call.refusal and not call.is_sent)
             reply = reply_at_the_deadline(connection, call)
     assert (reply.reason, reply.may_have_run) == ("draining", True)
-
-
-def test_calls_wait_in_the_client_while_the_balancer_reads_none(tmp_path):
-    with zmq.Context() as context, context.socket(zmq.ROUTER) as nobody_reads:
-        nobody_reads.rcvhwm, nobody_reads.linger = 1, 0
-        nobody_reads.bind(address := f"ipc://{tmp_path}/balancer")
-        with closing(Connection(address, monotonic())) as connection:
-            request = PackedRequest(bytes(1000), NEVER_S)
-            calls = [connection.submit(request, None, monotonic()) for _ in range(10_000)]
-            advance_until(connection, lambda: calls[0].is_sent)
-            assert not calls[-1].is_sent
-            assert not calls[-1].may_have_run
-
-
-def test_calls_that_have_left_the_queue_cost_nothing_more():
-    """A plain dict would scan all removed entries to find its first."""
-    queue = CallQueue()
-    assert isinstance(queue.unsent, OrderedDict)
-    queue.reset([])
-    assert isinstance(queue.unsent, OrderedDict)
-
-
-def test_the_loss_of_an_old_connection_costs_no_pause():
-    policy = ReconnectPolicy(NEVER_S, now=0.0)
-    policy.schedule(0.0)
-    assert policy.next_at > 0.0
-    policy.schedule(1.0)
-    assert policy.next_at == 1.0
-
-
-def test_the_pauses_after_refusals_of_a_stopping_cluster_grow():
-    policy = ReconnectPolicy(NEVER_S, now=0.0)
-    for longest_s in (0.0, 0.1, 0.2, 0.4, 0.8, 1.0, 1.0):
-        policy.schedule_after_refusal(0.0)
-        assert longest_s / 2 <= policy.next_at <= longest_s
-    policy.schedule_after_refusal(later := FORGET_DRAINING_S + 1)
-    assert policy.next_at == later

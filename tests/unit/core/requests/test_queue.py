@@ -1,4 +1,4 @@
-"""Waiting: the order, the bounds, and how long."""
+"""The queue of waiting requests: its order and its bounds."""
 
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
@@ -8,7 +8,6 @@ from tests.support.core.story import (
     comes_up,
     dies,
     empty,
-    leaves,
     request,
     undelivered,
 )
@@ -145,47 +144,6 @@ def test_a_worker_that_declines_all_it_gets_does_not_queue_bytes_without_end() -
         "4 <- 503 queue_full after 1 attempt; a empty",
     ]
     assert story.core.queue.size_bytes == 20
-
-
-# --- queue_timeout -----------------------------------------------------------------------------
-
-
-def test_the_wait_for_a_first_worker_can_be_bounded() -> None:
-    story = Story("a", queue_timeout_s=2.0)
-    story.at(1000.0, request(1))
-    story.at(1000.5, request(2))
-    assert story.at(1002.499) == []
-    assert story.at(1002.5) == ["2 <- 503 queue_timeout"]
-    assert story.at(1003.0, answer("a")) == ["1 <- 200 from a"]
-
-
-def test_a_forwarded_request_is_not_caught_by_its_queue_timeout() -> None:
-    story = Story("a", queue_timeout_s=2.0)
-    story.at(1000.0, request(1), request(2))
-    assert story.at(1001.0, answer("a"))[-1] == "2 -> a (attempt 1)"
-    assert story.at(1005.0) == []
-
-
-def test_a_request_that_left_the_queue_for_good_has_no_queue_timeout() -> None:
-    story = Story("a", queue_timeout_s=2.0)
-    story.at(1000.0, request(1), request(2, timeout_s=1.0), request(3, "other"))
-    assert story.at(1001.0, leaves("other")) == ["3 forgotten", "2 <- 504 deadline"]
-    assert story.at(1009.0) == []
-
-
-def test_the_wait_for_a_second_worker_has_no_queue_timeout() -> None:
-    story = Story("a", "b", queue_timeout_s=2.0)
-    story.at(1000.0, request(1), request(2))
-    assert story.at(1000.1, empty("a")) == []
-    assert story.at(1009.0) == []
-
-
-def test_a_change_of_the_pool_does_not_prolong_the_queue_timeout() -> None:
-    story = Story("a", "-b", queue_timeout_s=2.0)
-    story.at(1000.0, request(1), request(2))
-    story.at(1001.0, dies("b"), *comes_up("b"), request(3))
-    story.at(1001.5, dies("b"))
-    assert story.at(1003.0) == ["3 <- 503 queue_timeout"]
 
 
 # --- the queue itself --------------------------------------------------------------------------

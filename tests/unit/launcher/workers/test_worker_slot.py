@@ -1,6 +1,5 @@
 """What a worker slot does when its process cannot be started again, and what the log says then."""
 
-from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import Mock
@@ -9,85 +8,14 @@ import pytest
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
-from balancer.launcher.workers.slot_processes import SlotIdentity
 from balancer.launcher.workers.slot_states import SlotState
-from balancer.launcher.workers.worker_slot import WorkerSlot
-from balancer.process.child_process import NoProcess
 from balancer.process.event_loop import Loop
-from balancer.process.restart_policy import FAILED_STARTS_MAX
-
-
-class Log:
-    """Keeps the text of each line."""
-
-    def __init__(self) -> None:
-        self.lines: list[str] = []
-
-    def write(self, source: str, text: str, level: str, **fields: Any) -> None:
-        self.lines.append(text)
-
-
-class FullSystem:
-    """A runtime directory on a system that has no process left."""
-
-    def worker_endpoint(self, slot: int, process: int) -> str:
-        raise NoProcess("no process for it (Cannot allocate memory)")
-
-
-@pytest.fixture
-def loop() -> Iterator[Loop]:
-    loop = Loop()
-    yield loop
-    loop.close()
-
-
-@pytest.fixture
-def log() -> Log:
-    return Log()
-
-
-def new_context(loop: Loop, log: Log, config: Config) -> LauncherContext:
-    context = SimpleNamespace(
-        loop=loop,
-        console=log,
-        config=config,
-        directory=FullSystem(),
-        restore_directories=lambda: None,
-        require_project=lambda: None,
-        send_to_balancer=Mock(),
-        endpoints=Mock(),
-        log=Mock(),
-    )
-    return cast(LauncherContext, context)
-
-
-def new_slot(loop: Loop, log: Log, config: Config) -> WorkerSlot:
-    observer = SimpleNamespace(
-        is_stopping=False,
-        on_restart=lambda restart_cause: None,
-        templates=None,
-        on_failing=lambda slot, error: None,
-        keeps_trying=lambda slot: True,
-        on_not_replaced=lambda slot, trouble: None,
-        on_settled=lambda slot: None,
-        suggest_stop_first=lambda: None,
-    )
-    identity = SlotIdentity("a-1", "a", 1, 0)
-    context = new_context(loop, log, config)
-    return WorkerSlot(identity, "m:a", SlotState.SUPERVISED, context, observer, observer)
+from tests.unit.launcher.workers.slots import Log, new_context, new_slot
 
 
 def with_workers(number: int) -> Config:
     return Config(pools=(PoolConfig(name="a", handler="m:a", workers=number),))
-
-
-def test_a_failed_start_is_repeated_later(loop: Loop, log: Log) -> None:
-    slot = new_slot(loop, log, Config())
-    slot.start()
-    assert slot.restart_at is not None
-    assert log.lines == ["no process for it (Cannot allocate memory); restarting in 0.1 s"]
 
 
 def test_a_busy_process_is_not_replaced_while_the_cluster_stops(loop: Loop, log: Log) -> None:
@@ -131,30 +59,6 @@ def test_no_process_is_started_after_everything_was_killed(loop: Loop, log: Log)
     slot.start()
     slot.kill()
     assert slot.restart_at is None
-
-
-def test_a_slot_is_never_given_up_and_does_not_flood_the_log(loop: Loop, log: Log) -> None:
-    slot = new_slot(loop, log, Config())
-    for _ in range(4 * FAILED_STARTS_MAX):
-        slot.start()
-    assert slot.restart_at is not None
-    assert len(log.lines) == FAILED_STARTS_MAX
-
-
-def test_a_replacement_cancels_the_restart_that_would_start_a_second_process(
-    loop: Loop, log: Log
-) -> None:
-    slot = new_slot(loop, log, Config())
-    slot.start()
-    slot.replace("m:a", "reload")
-    assert slot.restart_at is None
-
-
-def test_the_log_names_the_option_that_forbids_a_restart(loop: Loop, log: Log) -> None:
-    slot = new_slot(loop, log, Config(restart=False))
-    slot.start()
-    assert slot.restart_at is None
-    assert log.lines[-1].endswith("not restarted (--no-restart): 'ready a-1' starts a new process")
 
 
 def test_a_drained_and_retired_worker_returns_if_a_reload_lists_it_again(

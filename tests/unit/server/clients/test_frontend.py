@@ -25,7 +25,7 @@ from balancer.core.events import (
     RequestUnreadable,
 )
 from balancer.net.listener import NO_DESCRIPTORS_PAUSE_S, CannotBind
-from balancer.server.clients import all_connections, client_connection, client_heartbeats
+from balancer.server.clients import all_connections, client_connection
 from balancer.server.clients.all_connections import (
     BYTES_PER_MESSAGE,
     LEAST_SHARE,
@@ -36,7 +36,7 @@ from balancer.wire import size_limits
 from balancer.wire.client_frames import CLAIM_BYTES_MAX
 from balancer.wire.zmtp.zmtp_frames import OLD_FRAMING, Decoder, encode_command
 from tests.support.fakes.zmtp_dealer import GREETING, READY
-from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.server.clients.frontend_loop import LIMITS, Connect, Loop, answer_to
 
 
@@ -609,26 +609,6 @@ def test_answers_on_their_way_leave_before_the_end(
                 loop.frontend.close()
                 reading.result()
             assert client.bodies == sent
-
-
-def test_a_client_gets_pongs_and_is_closed_when_it_is_silent_for_longer_than_it_announced(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    ping = encode_command(b"PING", int(NEVER_S * 10).to_bytes(2, "big"))
-    with closing(Loop()) as loop, socket.socket(socket.AF_UNIX) as client:
-        monkeypatch.setattr(client_heartbeats, "monotonic", loop.now)
-        loop.frontend.bind(f"ipc://{tmp_path}/socket")
-        client.connect(f"{tmp_path}/socket")
-        client.sendall(GREETING + READY + b"\x01\0\0\x01x")
-        request = loop.arrival()
-        for _ in range(3):
-            client.sendall(ping)
-            loop.settle()
-            assert client.recv(1000, socket.MSG_DONTWAIT).endswith(encode_command(b"PONG", b""))
-            loop.skip(NEVER_S / 2)
-            loop.quiet_turn()
-        loop.skip(NEVER_S / 2)
-        assert loop.read() == [ClientGone(request.client)]
 
 
 # --- the address ----------------------------------------------------------------------------------

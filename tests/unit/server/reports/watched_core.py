@@ -7,7 +7,16 @@ from typing import Any
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import ClientId, Outcome, RequestId, WorkerId, WorkerReply
+from balancer.core.events import (
+    ClientId,
+    Outcome,
+    Reconfigured,
+    RequestId,
+    SlotSpare,
+    WorkerId,
+    WorkerReply,
+)
+from balancer.core.pool_settings import PoolSettings, WorkerRange
 from balancer.server.reports.monitoring import Monitoring
 
 CLIENT = ClientId(b"client")
@@ -73,3 +82,12 @@ class Watched:
 
     def advice(self) -> list[str]:
         return [message.text for message in self.monitoring.advice(self.core, self.now)]
+
+
+def watched_with_range():
+    """Return a core whose pool has one worker and the range 0..2, and its monitoring."""
+    watched = Watched(lanes=1)
+    settings = {"a": PoolSettings(range=WorkerRange(0, 1))}
+    watched.tell(Reconfigured(Limits(), ("a",), settings))
+    watched.tell(SlotSpare("a-2", "a"))
+    return watched

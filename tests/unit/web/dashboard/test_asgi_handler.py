@@ -1,7 +1,6 @@
 """What the dashboard answers over real HTTP, and what it refuses to whom."""
 
 import json
-from collections.abc import Iterator
 
 import pytest
 
@@ -9,17 +8,7 @@ from tests.support.fakes.fake_cluster import FakeCluster, event
 from tests.support.fixtures.dashboard import TOKEN
 from tests.support.waiting import wait_until
 from tests.support.web.dashboard import Dashboard
-
-PAGES = ("/", "/page/main.js", "/page/page.css", "/metrics", "/healthz", "/status.json")
-ALL = (*PAGES, "/readyz", "/stream", "/worker/slow-1.json", "/nowhere")
-
-
-@pytest.fixture(scope="module")
-def without_token(cluster: FakeCluster) -> Iterator[Dashboard]:
-    with Dashboard(cluster.name) as dashboard:
-        dashboard.wait_for_status()
-        yield dashboard
-
+from tests.unit.web.dashboard_requests import PAGES
 
 # --- reading -----------------------------------------------------------------------------------
 
@@ -139,24 +128,6 @@ def test_ready_means_that_somebody_is_in_rotation(
 # --- who may ask -------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("host", ["evil.example", "127.0.0.1", "localhost:1", "127.0.0.1.nip.io"])
-def test_an_unknown_host_name_gets_a_421(dashboard: Dashboard, host: str) -> None:
-    for path in ALL:
-        assert dashboard.request("GET", path, {"Host": host}).status == 421, path
-
-
-def test_loopback_and_allowed_host_names_are_served(dashboard: Dashboard) -> None:
-    port = dashboard.port
-    for host in (f"LOCALHOST:{port}", f"[::1]:{port}", f"127.0.0.1:{port}", "dash.example.org"):
-        assert dashboard.request("GET", "/", {"Host": host}).status == 200
-
-
-def test_a_request_without_a_host_header_gets_a_421(dashboard: Dashboard) -> None:
-    with dashboard.connect() as connection:
-        connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
-        assert connection.recv(100).startswith(b"HTTP/1.1 421")
-
-
 @pytest.mark.parametrize(("size_bytes", "status"), [(65_000, 200), (66_000, 431)])
 def test_the_head_of_a_request_may_have_64_kib(
     dashboard: Dashboard, size_bytes: int, status: int
@@ -164,43 +135,6 @@ def test_the_head_of_a_request_may_have_64_kib(
     """Wherever they are: in a header or in the path."""
     assert dashboard.get("/", x_padding="x" * size_bytes).status == status
     assert dashboard.get(f"/?{'x' * size_bytes}").status == {431: 414}.get(status, status)
-
-
-@pytest.mark.parametrize("method", ["GET", "HEAD", "POST"])
-@pytest.mark.parametrize(
-    "headers",
-    [
-        {"Sec-Fetch-Site": "cross-site"},
-        {"Sec-Fetch-Site": "same-site"},
-        {"Sec-Fetch-Site": "whatever comes next"},
-        {"Origin": "http://evil.example"},
-        {"Origin": "null"},
-        {"Origin": "http://127.0.0.1:1"},
-        {"Origin": "http://127.0.0.1:1", "Sec-Fetch-Site": "same-origin"},
-    ],
-    ids=lambda headers: " ".join(headers.values()),
-)
-def test_a_request_from_another_origin_gets_a_403(
-    cluster: FakeCluster, dashboard: Dashboard, method: str, headers: dict[str, str]
-) -> None:
-    for path in (*ALL, "/admin/kill"):
-        asked = {**headers, "Authorization": f"Bearer {TOKEN}"}
-        answer = dashboard.request(method, path, asked)
-        assert answer.status == 403
-        assert method == "HEAD" or answer.text == "requests from other web pages are not allowed\n"
-    assert cluster.asked_for("kill") == []
-
-
-def test_an_address_typed_in_and_our_own_page_are_served(dashboard: Dashboard) -> None:
-    assert dashboard.get("/", sec_fetch_site="none", sec_fetch_mode="navigate").status == 200
-    ours = dashboard.get("/status.json", sec_fetch_site="same-origin", origin=dashboard.url[:-1])
-    assert ours.status == 200
-
-
-def test_our_own_page_behind_a_proxy_that_adds_tls_may_read_and_act(dashboard: Dashboard) -> None:
-    behind = {"Host": "dash.example.org", "Origin": "https://dash.example.org"}
-    assert dashboard.get("/status.json", sec_fetch_site="same-origin", **behind).status == 200
-    assert dashboard.act("ready", {"worker": "slow-1"}, TOKEN, **behind).status == 200
 
 
 @pytest.mark.parametrize(
@@ -243,112 +177,3 @@ def test_every_response_has_the_security_headers(dashboard: Dashboard, path: str
         assert answer.headers["cross-origin-opener-policy"] == "same-origin"
         assert not any(name.startswith("access-control") for name in answer.headers)
         assert "server" not in answer.headers
-
-
-@pytest.mark.parametrize(
-    ("origin", "site", "status"),
-    [
-        ("https://proxy.example", "same-origin", 200),
-        ("https://proxy.example", "same-site", 403),
-        ("https://proxy.example", "", 403),
-        ("http://proxy.example", "same-origin", 403),
-    ],
-)
-def test_a_proxy_may_replace_the_host_name(dashboard, origin, site, status):
-    answer = dashboard.act("ready", {"worker": "slow-1"}, TOKEN, origin=origin, sec_fetch_site=site)
-    assert answer.status == status
-
-
-def test_a_read_from_another_origin_needs_the_confirmation_of_the_browser(dashboard):
-    origin = "https://proxy.example"
-    assert dashboard.get("/", origin=origin, sec_fetch_site="same-origin").status == 200
-    assert dashboard.get("/", origin=origin).status == 403
-
-
-# --- actions -----------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize("action", ["drain", "ready", "restart", "kill"])
-def test_an_action_is_forwarded_with_the_dashboard_as_its_sender(
-    cluster: FakeCluster, dashboard: Dashboard, action: str
-) -> None:
-    before = len(cluster.asked_for(action))
-    answer = dashboard.act(action, {"worker": "slow-1"}, TOKEN)
-    assert answer.status == 200
-    assert answer.json["did"].startswith("slow-1 ")
-    assert answer.json["changed"] in (True, False)
-    asked = cluster.asked_for(action)[before:]
-    assert asked == [{"op": action, "worker": "slow-1", "by": "dashboard"}]
-    dashboard.act("ready", {"worker": "slow-1"}, TOKEN)
-
-
-@pytest.mark.parametrize(("name", "shown"), [("nobody", "nobody"), ("\ud800", r"\ud800")])
-def test_an_action_that_the_cluster_refuses_gets_a_409_with_the_error(
-    dashboard: Dashboard, name: str, shown: str
-) -> None:
-    answer = dashboard.act("drain", {"worker": name}, TOKEN)
-    assert answer.status == 409
-    assert answer.json == {"error": f"there is no worker {shown}: see status"}
-
-
-@pytest.mark.parametrize(
-    ("headers", "status"),
-    [
-        ({"authorization": ""}, 401),
-        ({"authorization": "Bearer"}, 401),
-        ({"authorization": "Bearer wrong"}, 401),
-        ({"authorization": f"Bearer {TOKEN[:-1]}"}, 401),
-        ({"authorization": f"Basic {TOKEN}"}, 401),
-        ({"origin": ""}, 403),
-        ({"origin": "http://evil.example"}, 403),
-        ({"sec_fetch_site": ""}, 403),
-        ({"sec_fetch_site": "none"}, 403),
-        ({"sec_fetch_site": "cross-site"}, 403),
-        ({"host": "evil.example"}, 421),
-        ({"content_type": "text/plain"}, 415),
-        ({"content_type": ""}, 415),
-    ],
-    ids=str,
-)
-def test_an_unauthorized_action_is_refused_and_not_forwarded(
-    cluster: FakeCluster, dashboard: Dashboard, headers: dict[str, str], status: int
-) -> None:
-    before = len(cluster.asked)
-    assert dashboard.act("kill", {"worker": "slow-2"}, TOKEN, **headers).status == status
-    assert [one for one in cluster.asked[before:] if one["op"] == "kill"] == []
-
-
-@pytest.mark.parametrize(
-    ("body", "status"),
-    [
-        ("", 400),
-        ("{", 400),
-        ("[" * 4000, 400),
-        ("[]", 400),
-        ({}, 400),
-        ({"worker": None}, 400),
-        ({"worker": ""}, 400),
-        ({"worker": ["slow-1"]}, 400),
-        ({"worker": "x" * 300}, 400),
-        ({"worker": "slow-1", "padding": "x" * 5000}, 413),
-    ],
-    ids=lambda body: str(body)[:30],
-)
-def test_an_action_with_an_invalid_body_is_refused(
-    dashboard: Dashboard, body: object, status: int
-) -> None:
-    assert dashboard.act("drain", body, TOKEN).status == status
-
-
-def test_without_a_configured_token_every_action_gets_a_404(
-    cluster: FakeCluster, without_token: Dashboard
-) -> None:
-    for action in ("drain", "ready", "restart", "kill", "stop", "scale"):
-        for token in ("", "None", TOKEN):
-            assert without_token.act(action, {"worker": "slow-2"}, token).status == 404
-    assert without_token.get("/status.json").status == 200
-
-
-def test_an_unsupported_action_gets_a_404(cluster: FakeCluster, dashboard: Dashboard) -> None:
-    for action in ("stop", "scale", "status", "events", ""):
-        assert dashboard.act(action, {"worker": "slow-2"}, TOKEN).status == 404

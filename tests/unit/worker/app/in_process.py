@@ -133,3 +133,34 @@ def serving(app, stop_grace_s=NEVER_S):
         finally:
             stop.give()
             worker.result(PATIENCE_S)
+
+
+START = {"type": "http.response.start", "status": 200}
+
+
+def response_of(app, **fields):
+    """Return the status, the headers and the body, from one reply or from a stream."""
+    with serving(app) as balancer:
+        status, headers, body, *text = balancer.begin(**fields)
+        return [status, headers, b"".join([body, *filter(None, balancer.rest())]), *text]
+
+
+def wsgi_of(headers, body, status="200 OK"):
+    def app(environ, start_response):
+        start_response(status, headers)
+        return body
+
+    return app
+
+
+def body_message(body, more_body=False):
+    return {"type": "http.response.body", "body": body, "more_body": more_body}
+
+
+def asgi_of(*messages):
+    async def app(scope, receive, send):
+        assert scope["type"] == "http"
+        for message in messages:
+            await send(message)
+
+    return app

@@ -13,7 +13,6 @@ import psutil
 import pytest
 
 from balancer.net.listener import CannotBind, Listener
-from balancer.process.descriptor_limit import descriptors_for_clients
 from balancer.server.clients import all_connections
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.server.clients.frontend_loop import Loop
@@ -267,19 +266,3 @@ def test_without_free_descriptors_new_clients_wait_until_others_leave() -> None:
             for client in clients[:3]:
                 client.close()
             wait_until(lambda: all(map(is_met, clients[3:])), step=loop.turn)
-
-
-@pytest.mark.parametrize(
-    ("all_of_them", "workers", "clients"),
-    [
-        (1 << 20, 4, (1 << 20) - 4672),
-        (1 << 20, 1000, (1 << 20) - 18_064),
-        (9344, 4, 4672),
-        (4096, 4, 2048),
-        (20, 4, 10),
-    ],
-)
-def test_clients_get_the_descriptors_that_workers_do_not_need_but_at_least_half(
-    all_of_them: int, workers: int, clients: int
-) -> None:
-    assert descriptors_for_clients(all_of_them, workers) == clients

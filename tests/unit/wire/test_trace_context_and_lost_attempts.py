@@ -1,8 +1,5 @@
 """Traces fit into every header, invalid ones are ignored, and a missing package is named."""
 
-import subprocess
-import sys
-
 import msgpack
 import pytest
 
@@ -13,8 +10,6 @@ from balancer.wire.client_request import Header, decode_request, encode_request
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
 from balancer.wire.trace_context import lost_attempts_in
 from balancer.wire.worker_messages import decode_batch, decode_task, encode_batch, encode_task
-from tests.support.processes import PROJECT
-from tests.support.waiting import PATIENCE_S
 
 PARENT = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 LONGEST = {"traceparent": PARENT, "tracestate": "a" * 512}
@@ -91,25 +86,3 @@ def test_a_batch_is_delivered_even_if_its_traces_do_not_fit(route, has_traces):
     headers = [(LONGEST_ID, 1, 1.0, 1.0)] * 64
     tasks = decode_batch(encode_batch(headers, [b"\x01"] * 64, [route] * 64, traces=traces))
     assert [bool(task.trace) for task in tasks] == [has_traces] * 64
-
-
-def run_without_opentelemetry(code):
-    program = f"import sys; sys.modules['opentelemetry'] = None\n{code}"
-    command = [sys.executable, "-c", program]
-    return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S)
-
-
-@pytest.mark.parametrize(
-    "code",
-    [
-        "import balancer; balancer.Client(otel=True)",
-        "from balancer.cli.main import main; sys.exit(main(['--otel']))",
-        "from balancer.worker.__main__ import main; sys.argv += 'a:b', '--check', '--otel'; main()",
-    ],
-    ids=["client", "cluster", "worker"],
-)
-def test_a_missing_package_is_named(code):
-    done = run_without_opentelemetry(code)
-    assert done.returncode
-    assert "failover-cluster[otel]" in done.stderr.splitlines()[-1]
-    assert "install opentelemetry-api" in done.stderr.splitlines()[-1]

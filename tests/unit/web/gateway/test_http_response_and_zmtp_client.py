@@ -4,13 +4,11 @@ import json
 import socket
 from contextlib import closing
 
-import msgpack
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from balancer.client.connection.dealer import _BALANCER_OPENING, PlainDealer
 from balancer.web.gateway.http_response import encode_json
-from balancer.wire.reply import Reply, decode_reply
 from balancer.wire.zmtp.zmtp_client import encode_message
 from balancer.wire.zmtp.zmtp_frames import FRAMING, MORE
 from tests.support.waiting import wait_until
@@ -47,12 +45,6 @@ def test_replies_in_any_pieces(replies, piece_bytes):
                 found += map(tuple, dealer.messages())
             wait_until(lambda: found.extend(map(tuple, dealer.messages())) or found == replies)
     assert {type(frame) for reply in found for frame in reply} == {bytes}
-
-
-def test_the_usual_reply():
-    fields = {"status": 200, "body": [1], "worker": "a-1", "attempts": 2}
-    reply = decode_reply(msgpack.packb(fields))
-    assert (type(reply), reply, reply.request) == (Reply, Reply(**fields), "")
 
 
 @quick

@@ -1,0 +1,53 @@
+"""The bottom lines of ``top``: events, messages and help."""
+
+from balancer.cli.top.worker_table import STYLES
+from tests.support.fakes.fake_cluster import event, worker
+from tests.support.top.screen import NOW, model_of, shown
+from tests.unit.cli.top.screens import five_workers
+
+
+def test_the_latest_events_are_at_the_bottom_and_long_ones_take_two_lines() -> None:
+    model = model_of(*five_workers())
+    for number in range(9):
+        model.on_message(NOW, event(f"event {number}"))
+    model.on_message(NOW, event("request 7f3a-9 lost slow-3, " + "which died, " * 5 + "the end"))
+    *_, before, first, second, gap, _ = shown(model).splitlines()
+    assert before.endswith("slow-1     event 8")
+    assert "request 7f3a-9 lost slow-3" in first
+    assert (second.strip().endswith("the end"), gap) == (True, "")
+
+
+def test_a_stack_is_one_line_that_says_how_long_it_is() -> None:
+    model = model_of(worker("slow-1"))
+    model.on_message(NOW, event("its stack when it hung:\n  File x\n  File y"))
+    assert "its stack when it hung: (and 2 lines)" in shown(model)
+
+
+def test_a_long_answer_is_shown_in_full() -> None:
+    model = model_of(*five_workers())
+    text = "there is no worker 'slow-9' here, but " + ", ".join(f"slow-{n}" for n in range(1, 9))
+    model.on_message(NOW, {"op": "kill", "error": text})
+    assert " ".join(shown(model).split()).endswith(text)
+
+
+def test_a_confirmation_names_the_worker_and_the_key_for_yes() -> None:
+    model = model_of(*five_workers())
+    model.on_key(NOW, "x")
+    assert shown(model).endswith("  kill slow-1? y: yes, any other key: no")
+
+
+def test_help_is_complete_at_80_columns() -> None:
+    model = model_of(*five_workers())
+    model.on_key(NOW, "?")
+    screen = shown(model)
+    assert "…" not in screen
+    for state in STYLES:
+        assert state in screen
+    assert "press any key to return" in screen
+
+
+def test_the_other_requests_of_a_failed_batch_have_no_lines() -> None:
+    model = model_of(*five_workers())
+    model.on_message(NOW, {"op": "event", **event("the first")})
+    model.on_message(NOW, {"op": "event", **event("the second", is_repeat=True)})
+    assert ("the first" in shown(model), "the second" in shown(model)) == (True, False)

@@ -1,0 +1,64 @@
+"""The window of a map grows with quick answers, and shrinks under overload."""
+
+import pytest
+
+from balancer.client.map_plan import WINDOW_AT_START
+from balancer.wire.reply import Reply
+from tests.unit.client.simulated_map import (
+    DONE,
+    EXPIRED,
+    QUEUE_FULL,
+    START,
+    TIMEOUT_S,
+    end,
+    plan_of,
+    sending,
+)
+
+
+def test_the_window_begins_small_and_grows_with_quick_answers_up_to_its_size() -> None:
+    plan = plan_of(64)
+    now = START
+    under_way = sending(plan)
+    assert len(under_way) == WINDOW_AT_START
+    for _ in range(100):
+        now += 0.1
+        end(plan, under_way.pop(0), DONE, now)
+        list(plan.results())
+        under_way += sending(plan, now)
+    assert len(under_way) == plan.window.size == 64
+
+
+def test_the_window_does_not_grow_while_answers_take_more_than_half_of_their_time() -> None:
+    plan = plan_of(64)
+    for number in sending(plan):
+        end(plan, number, DONE, START + 0.6 * TIMEOUT_S)
+    assert plan.window.size == WINDOW_AT_START
+
+
+@pytest.mark.parametrize(
+    "reply",
+    [
+        QUEUE_FULL,
+        EXPIRED,
+        Reply(503, reason="queue_timeout"),
+        Reply(429, reason="client_limit"),
+    ],
+)
+def test_an_overload_failure_halves_the_window_and_the_item_is_sent_again(reply: Reply) -> None:
+    plan = plan_of(8)
+    assert sending(plan) == list(range(8))
+    end(plan, 3, reply, START)
+    end(plan, 2, reply, START)
+    assert plan.window.size == 4, "both were sent before it was halved"
+    assert sending(plan, START + 1) == [2, 3], "the earlier ones first, and at most 8 in all"
+    for number in (4, 5, 6):
+        end(plan, number, DONE, START + TIMEOUT_S)
+    assert sending(plan, START + 1) == [8, 9], "those from before do not count"
+    end(plan, 2, reply, START)
+    assert plan.window.size == 2
+
+
+def test_a_window_of_zero_is_refused() -> None:
+    with pytest.raises(ValueError, match="window"):
+        plan_of(0)

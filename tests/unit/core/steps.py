@@ -1,0 +1,30 @@
+"""Steps that the tests of several modules of the core share."""
+
+from balancer.core.events import WorkerId
+from balancer.core.pools.pool import Pools, Worker
+from balancer.core.pools.worker_states import Signal
+from tests.support.core.story import Story, request
+
+
+def pools_of(*slots: str) -> Pools:
+    pools = Pools(iter(["echo"]))
+    for slot in slots:
+        pools.add(slot, "echo")
+    return pools
+
+
+def up(pools: Pools, slot: str) -> Worker:
+    worker = pools.find_slot_for(WorkerId(slot, 1))
+    assert worker is not None
+    pools.fill(worker, WorkerId(slot, 1))
+    pools.move(worker, Signal.CONNECTED)
+    pools.move(worker, Signal.READY)
+    return worker
+
+
+def overdue_story(*workers: str) -> Story:
+    """Request 1 timed out at a and is being tried at b; a is killed at 1004."""
+    story = Story(*workers, try_timeout_s=1.0, hang_kill_after_s=3.0)
+    story.at(1000.0, request(1))
+    assert story.at(1001.0) == ["1 -> b (attempt 2)"]
+    return story

@@ -1,0 +1,51 @@
+"""Open a link to a worker, and send it requests."""
+
+from collections.abc import Callable
+
+import msgpack
+
+from balancer.core.events import (
+    Outcome,
+    ReplyArrived,
+    WorkerConnected,
+    WorkerId,
+    WorkerLost,
+    WorkerReady,
+    WorkerReply,
+)
+from balancer.net.unix_stream import Stream
+from balancer.server.links.link import Link
+from balancer.server.links.unix_stream_link import StreamLink
+from tests.support.fakes.worker_peers import Peer, StreamPeer
+from tests.support.link_events import read_until
+
+WORKER = WorkerId("w-1", 1)
+MAX_BODY_BYTES = 1000
+TASK = [msgpack.packb({"id": "r1"}), msgpack.packb("do it")]
+
+
+Dial = Callable[..., Link]
+
+
+def ready(link: Link) -> Link:
+    assert read_until(link, WorkerReady) == [WorkerConnected(WORKER), WorkerReady(WORKER)]
+    return link
+
+
+def lost(link: Link) -> WorkerLost:
+    """The last thing that it tells."""
+    event = read_until(link, WorkerLost)[-1]
+    assert isinstance(event, WorkerLost)
+    return event
+
+
+ANSWER = msgpack.packb("done")
+
+
+Streaming = tuple[StreamLink, Peer, StreamPeer, Stream]
+
+
+def answered(link: Link) -> None:
+    assert read_until(link, ReplyArrived) == [
+        ReplyArrived(WORKER, WorkerReply(Outcome.ANSWER, value=ANSWER))
+    ]

@@ -1,0 +1,236 @@
+"""The link to a local worker, which has a Unix stream beside its ZeroMQ socket."""
+
+import select
+import sys
+from contextlib import closing
+
+import msgpack
+import pytest
+
+from balancer.core.events import (
+    BatchReplied,
+    Forward,
+    Outcome,
+    ReplyArrived,
+    RequestId,
+    WorkerConnected,
+    WorkerLost,
+    WorkerReady,
+    WorkerReply,
+)
+from balancer.wire import encoding, worker_messages
+from balancer.wire.unix_stream_frames import encode
+from tests.support.fakes.worker_peers import Peer, StreamPeer
+from tests.support.link_events import read_until
+from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.server.links.linking import (
+    ANSWER,
+    MAX_BODY_BYTES,
+    TASK,
+    WORKER,
+    Dial,
+    Streaming,
+    answered,
+    lost,
+)
+
+LARGE_TASK = [TASK[0], bytes(encoding.LARGE_BYTES)]
+
+
+def test_tasks_go_by_the_stream_and_large_ones_by_zeromq(streaming: Streaming) -> None:
+    link, worker, _, stream = streaming
+    for _ in range(3):
+        assert link.send(TASK)
+        assert stream.receive() == TASK
+        stream.send([ANSWER])
+        answered(link)
+        assert link.send(LARGE_TASK)
+        assert worker.receive() == LARGE_TASK
+        worker.reply(ANSWER)
+        answered(link)
+    assert list(link.read()) == []
+
+
+def test_a_request_sent_by_the_stream_arrives_with_its_id_expiry_and_payload(
+    streaming: Streaming,
+) -> None:
+    link, _, _, stream = streaming
+    assert link.send_request("r1", Forward(WORKER, RequestId(1), 1, 2.5, 1_000.25), ANSWER)
+    task = worker_messages.decode_task(stream.receive() or [])
+    assert (task.id, task.expires_at, task.payload) == ("r1", 1_000.25, ANSWER)
+    stream.send([ANSWER])
+    answered(link)
+
+
+@pytest.mark.parametrize(
+    ("frames", "reply"),
+    [
+        ([b""], WorkerReply(Outcome.EMPTY)),
+        ([b"x"], WorkerReply(Outcome.ANSWER, value=b"x")),
+        ([bytes(MAX_BODY_BYTES)], WorkerReply(Outcome.ANSWER, value=bytes(MAX_BODY_BYTES))),
+        ([bytes(MAX_BODY_BYTES + 1)], WorkerReply(Outcome.GARBLED)),
+        ([b"a", b"b", b"c"], WorkerReply(Outcome.GARBLED)),
+        (worker_messages.encode_error(500, "no"), WorkerReply(Outcome.ANSWER, 500, error="no")),
+    ],
+)
+def test_the_frames_of_a_reply_by_the_stream_decide_its_outcome(
+    streaming: Streaming, frames: list[bytes], reply: WorkerReply
+) -> None:
+    link, _, _, stream = streaming
+    link.send(TASK)
+    stream.receive()
+    stream.send(frames)
+    assert read_until(link, ReplyArrived) == [ReplyArrived(WORKER, reply)]
+
+
+def test_a_part_of_a_reply_that_looks_like_a_whole_message_is_not_taken_for_one(
+    streaming: Streaming,
+) -> None:
+    link, _, _, stream = streaming
+    inner = encode([ANSWER])
+    value = bytes(100) + inner
+    for _ in range(2):
+        link.send(TASK)
+        stream.receive()
+        stream.send_message(encode([value])[: -len(inner)])
+        assert list(link.read()) == []
+        stream.send_message(inner)
+        [reply] = read_until(link, ReplyArrived)
+        assert reply == ReplyArrived(WORKER, WorkerReply(Outcome.ANSWER, value=value))
+        link.send(TASK)
+        stream.receive()
+        stream.send([ANSWER])
+        answered(link)
+
+
+def test_a_single_reply_to_a_batch_is_garbled(streaming: Streaming) -> None:
+    link, _, _, stream = streaming
+    link.send([msgpack.packb({"batch": []}), ANSWER, ANSWER], requests=2)
+    stream.receive()
+    stream.send([ANSWER])
+    [event] = read_until(link, BatchReplied)
+    assert event == BatchReplied(WORKER, (WorkerReply(Outcome.GARBLED),) * 2)
+
+
+def test_the_ping_goes_by_the_stream(dial: Dial, worker: Peer, beside: StreamPeer) -> None:
+    link = dial(worker.address, stream_path=beside.path, must_ping=True)
+    assert read_until(link, WorkerConnected) == [WorkerConnected(WORKER)]
+    with closing(beside.accept()) as stream:
+        assert stream.receive() == worker_messages.PING
+        stream.send([b"whatever"])
+        assert read_until(link, WorkerReady) == [WorkerReady(WORKER)]
+
+
+def test_a_batch_and_its_replies_go_by_the_stream(streaming: Streaming) -> None:
+    link, _, _, stream = streaming
+    batch = [msgpack.packb({"batch": []}), ANSWER, ANSWER]
+    assert link.send(batch, requests=2)
+    assert stream.receive() == batch
+    stream.send(worker_messages.encode_batch_reply([[ANSWER], [ANSWER]], 0.5))
+    [event] = read_until(link, BatchReplied)
+    assert event == BatchReplied(WORKER, (WorkerReply(Outcome.ANSWER, value=ANSWER),) * 2, 0.5)
+
+
+def test_a_worker_that_owes_a_reply_by_the_stream_gets_no_second_task(streaming: Streaming) -> None:
+    link, worker, _, stream = streaming
+    assert link.send(TASK)
+    assert not link.send(TASK)
+    assert not link.send(LARGE_TASK)
+    assert stream.receive() == TASK
+    assert stream.receive() is None
+    assert not worker.has_message(0.02)
+
+
+def test_a_reply_by_the_stream_is_reported_before_the_death(streaming: Streaming) -> None:
+    link, worker, _, stream = streaming
+    link.send(TASK)
+    stream.receive()
+    stream.send([ANSWER])
+    stream.close()
+    worker.close()
+    assert read_until(link, WorkerLost) == [
+        ReplyArrived(WORKER, WorkerReply(Outcome.ANSWER, value=ANSWER)),
+        WorkerLost(WORKER, "its connection closed"),
+    ]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="its kernel tells")
+@pytest.mark.parametrize("has_read", [False, True])
+def test_a_task_that_was_never_read_is_undelivered(streaming: Streaming, has_read: bool) -> None:
+    link, worker, _, stream = streaming
+    link.send(TASK)
+    if has_read:
+        stream.receive()
+    stream.close()
+    worker.close(linger_ms=0)
+    assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=not has_read)
+
+
+def test_the_death_of_an_idle_worker_is_not_marked_as_undelivered(streaming: Streaming) -> None:
+    link, worker, _, stream = streaming
+    stream.close()
+    worker.close(linger_ms=0)
+    assert lost(link) == WorkerLost(WORKER, "its connection closed")
+
+
+def test_a_task_for_a_worker_that_has_closed_its_stream_is_undelivered(
+    streaming: Streaming,
+) -> None:
+    link, _, _, stream = streaming
+    stream.close()
+    assert not link.send(TASK)
+    assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=True)
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_a_link_is_lost_with_its_stream(streaming: Streaming, is_busy: bool) -> None:
+    link, _, _, stream = streaming
+    if is_busy:
+        link.send(TASK)
+        stream.receive()
+    stream.close()
+    assert lost(link) == WorkerLost(WORKER, "its connection closed")
+
+
+def test_the_last_reply_by_the_socket_may_come_after_the_end_of_the_stream(
+    streaming: Streaming,
+) -> None:
+    link, worker, _, stream = streaming
+    link.send(LARGE_TASK)
+    worker.receive()
+    stream.close()
+    select.select(link.filenos(), [], [], PATIENCE_S)
+    assert list(link.read()) == []
+    closed = link.take_closed_stream()
+    assert closed is not None
+    closed.close()
+    assert link.take_closed_stream() is None
+    assert select.select(link.filenos(), [], [], 0.02)[0] == []
+    worker.reply(ANSWER)
+    reply = wait_until(link.read_reply, what="the last reply")
+    assert reply == ReplyArrived(WORKER, WorkerReply(Outcome.ANSWER, value=ANSWER))
+    assert not link.send(TASK), "that was its last"
+    assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=True)
+
+
+def test_a_death_without_a_last_reply_is_reported_by_the_socket(streaming: Streaming) -> None:
+    link, worker, _, stream = streaming
+    link.send(LARGE_TASK)
+    worker.receive()
+    stream.close()
+    worker.close(linger_ms=0)
+    assert read_until(link, WorkerLost) == [WorkerLost(WORKER, "its connection closed")]
+
+
+def test_take_closed_stream_returns_none_while_the_stream_is_open(streaming: Streaming) -> None:
+    link, worker, _, _ = streaming
+    link.send(LARGE_TASK)
+    worker.receive()
+    assert list(link.read()) == []
+    assert link.take_closed_stream() is None
+
+
+def test_a_reply_by_the_stream_without_a_request_loses_the_link(streaming: Streaming) -> None:
+    link, _, _, stream = streaming
+    stream.send([ANSWER])
+    assert lost(link) == WorkerLost(WORKER, "it sent a reply without a request")

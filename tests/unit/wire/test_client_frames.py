@@ -1,0 +1,42 @@
+"""The envelope of a client's message, and the placeholder for an oversized frame."""
+
+import pytest
+
+from balancer.wire import client_request
+from balancer.wire.client_frames import TOO_LARGE
+from balancer.wire.client_request import Header, Unreadable
+from tests.unit.wire.samples import PAYLOAD, Incoming, accepted, read, refused
+
+
+@pytest.mark.parametrize("count", [0, 1, client_request.ENVELOPE_FRAMES_MAX])
+def test_an_envelope_may_be_as_long_as_proxies_make_it(count: int) -> None:
+    envelope = [bytes((65 + number,)) for number in range(count)]
+    assert accepted(PAYLOAD, envelope=envelope) == Incoming(Header(), PAYLOAD)
+
+
+def test_an_envelope_with_too_many_frames_is_refused() -> None:
+    envelope = [b"e"] * (client_request.ENVELOPE_FRAMES_MAX + 1)
+    assert refused(PAYLOAD, envelope=envelope).error.endswith("an envelope may have 7")
+
+
+@pytest.mark.parametrize(("extra", "is_read"), [(0, True), (1, False)])
+def test_an_envelope_frame_above_the_size_limit_is_refused(extra: int, is_read: bool) -> None:
+    envelope = [b"e" * (client_request.ENVELOPE_FRAME_BYTES_MAX + extra)]
+    assert isinstance(read(PAYLOAD, envelope=envelope), Incoming) is is_read
+
+
+def test_a_message_without_an_empty_frame_is_unreadable_and_has_no_envelope() -> None:
+    for body in ([PAYLOAD], [b"a", PAYLOAD], [b"a", b"b", PAYLOAD], [b"a", b"b", b"c", PAYLOAD]):
+        found = client_request.decode_request(body)
+        assert found == Unreadable("no empty frame between envelope and body")
+
+
+def test_a_frame_before_a_valid_header_is_ignored():
+    header = client_request.encode_header(priority=2)
+    found = accepted(b"other", header, PAYLOAD)
+    assert found == Incoming(Header(priority=2), PAYLOAD)
+
+
+def test_a_payload_equal_to_the_too_large_marker_is_an_ordinary_payload() -> None:
+    assert accepted(bytes(bytearray(TOO_LARGE))).header == Header()
+    assert not refused(b"x", bytes(bytearray(TOO_LARGE)), b"x").is_too_large
