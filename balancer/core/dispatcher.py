@@ -189,11 +189,13 @@ class Dispatcher:
             # Scaling comes before overflow. Otherwise a pool that has shrunk to no workers would
             # pass all its requests to its fallback pool, and never start a worker.
             if pools.have_range and not pools.must_reschedule:
-                self._scaling.follow(now)
+                self._scaling.adjust_to_load(now)
             if pools.have_overflow and not pools.must_reschedule:
                 self._overflow.serve(now)
                 if pools.have_range:
-                    self._scaling.follow(now)  # the fallback pool may have no idle worker left
+                    # The overflow may have taken the fallback pool's last idle worker, so the
+                    # fallback pool may have to grow, too.
+                    self._scaling.adjust_to_load(now)
             if not pools.must_reschedule:
                 return
 
@@ -313,7 +315,7 @@ class Dispatcher:
         """Work out again which pools serve each open request, after the pools have changed."""
         self._core.pools.must_reschedule = True
         self._requests.reroute()
-        self._streams.keep_to_workers()
+        self._streams.clear_pools_of_chunk_requests()
 
     # --- drain --------------------------------------------------------------------------------
 

@@ -58,7 +58,7 @@ class Scaling:
         self._workers = workers
         self._own_process = own_process
 
-    def follow(self, now: float) -> None:
+    def adjust_to_load(self, now: float) -> None:
         """Start the workers that the pools need after an event. In each pool that is above its
         lower bound, set the timer that looks for idle workers to stop."""
         for pool in self._core.pools.order:
@@ -86,7 +86,7 @@ class Scaling:
         for request in self._waiting_for(pool):
             if places:
                 places -= 1
-            elif usable := [one for one in free if one not in request.placement.excluded]:
+            elif usable := [slot for slot in free if slot not in request.placement.excluded]:
                 free.remove(usable[0])
                 self._start(pool, usable[0])
                 places = bounds.concurrency - 1
@@ -129,7 +129,7 @@ class Scaling:
 
     def _set_idle_timer(self, pool: Pool, now: float) -> None:
         """Set the pool's timer for when the first of its workers can have been idle long enough."""
-        since = min([one.idle_since for one in _idle_workers(pool)], default=now)
+        since = min((worker.idle_since for worker in _idle_workers(pool)), default=now)
         due_at = max(now, min(since, now) + self._core.limits.scale_down_after_s)
         pool.idle_timer = self._core.timers.set(due_at, IdleDue(pool.name))
 
@@ -149,7 +149,7 @@ class Scaling:
             if worker.idle_since + self._core.limits.scale_down_after_s > now:
                 continue
             if self._is_awaited(worker):
-                self._keep(worker, now)
+                self._restart_idle_time(worker, now)
             elif _has_surplus(pool) and pool in self._core.pools.order:
                 self._core.pools.move(worker, Signal.ASKED)
                 self._await_answer(worker, now)
@@ -166,7 +166,7 @@ class Scaling:
         bounds = pool.settings.range
         is_needed = bounds is None or pool.own_serving < bounds.least or self._is_awaited(worker)
         if is_needed or event.background_work:
-            self._keep(worker, now)
+            self._restart_idle_time(worker, now)
             self._core.pools.move(worker, Signal.READY)
         else:
             self._core.actions.append(StopWorker(worker.id))
@@ -188,7 +188,7 @@ class Scaling:
         due_at = now + worker.pool.limits.first_ping_timeout_s
         worker.timer = self._core.timers.set(due_at, IdleUnanswered(worker.id))
 
-    def _keep(self, worker: Worker, now: float) -> None:
+    def _restart_idle_time(self, worker: Worker, now: float) -> None:
         """Keep an idle worker for now, by starting its idle time again."""
         worker.idle_since = now + max(0.0, ASK_AGAIN_MIN_S - self._core.limits.scale_down_after_s)
 

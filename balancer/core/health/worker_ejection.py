@@ -51,7 +51,7 @@ def count_timeout(worker: Worker, assignment: Assignment) -> None:
         worker.bad_attempts += 1
 
 
-def record_end(core: CoreState, holder: Worker, limits: AttemptLimits) -> None:
+def record_end(core: CoreState, worker_or_lane: Worker, limits: AttemptLimits) -> None:
     """Count against a process with lanes that one of its attempts is ended for taking too long.
     After several such attempts in a row, have the process replaced. Do nothing for a worker without
     lanes.
@@ -59,7 +59,7 @@ def record_end(core: CoreState, holder: Worker, limits: AttemptLimits) -> None:
     The attempt is not counted if the client has shortened its time, if the event loop is blocked,
     or if the process has given a valid reply since the attempt began.
     """
-    worker = holder.process
+    worker = worker_or_lane.process
     usual_s = min(limits.configured.try_timeout_s, limits.task_timeout_s)
     is_shortened = (limits.own_try_timeout_s or usual_s) < usual_s
     if worker.lanes is None or worker.lanes.is_blocked or is_shortened:
@@ -72,11 +72,11 @@ def record_end(core: CoreState, holder: Worker, limits: AttemptLimits) -> None:
         # the lane is kept occupied as if it ignored its cancellation, which gets the process killed
         # once its other requests have ended.
         if must_kill := worker.can_be_killed and not worker.is_ours:
-            worker.lanes.kept = worker.lanes.kept or holder
-        worker_id, hangs, is_ours = worker.id, worker.bad_attempts, worker.is_ours
-        core.actions.append(
-            WorkerFailing(worker_id, hangs, is_ours, has_hung=True, will_be_killed=must_kill)
+            worker.lanes.kept = worker.lanes.kept or worker_or_lane
+        failing = WorkerFailing(
+            worker.id, worker.bad_attempts, worker.is_ours, has_hung=True, will_be_killed=must_kill
         )
+        core.actions.append(failing)
 
 
 def eject_if_bad(core: CoreState, worker: Worker, now: float) -> None:

@@ -28,9 +28,10 @@ class Cancellation:
         request = self._requests.find(event.request)
         if request is None:
             return
-        holders = self._holders(request) if request.runs.attempts and event.stops_work else []
+        must_stop = request.runs.attempts and event.stops_work
+        workers = self._workers_to_kill(request) if must_stop else []
         self._requests.drop(request, is_cancelled=event.stops_work)
-        for worker in holders:
+        for worker in workers:
             self._workers.kill(worker, AttemptFailure.DIED, now, is_unneeded=True)
 
     def on_recalled(self, event: RequestsRecalled, now: float) -> None:
@@ -40,21 +41,17 @@ class Cancellation:
             if not request.has_begun and not request.history.may_have_run:
                 self._requests.refuse(request, Reason.NO_WORKERS, now)
 
-    def _holders(self, request: Request) -> list[Worker]:
+    def _workers_to_kill(self, request: Request) -> list[Worker]:
         """Return the workers and lanes that run this request and no other, and that can be killed
         or cancelled. There are several if a slow attempt is still running after a later attempt has
         begun."""
-        beside = (
-            (request.runs.other_attempt.worker,) if request.runs.other_attempt is not None else ()
-        )
+        runs = request.runs
+        hedged = (runs.other_attempt.worker,) if runs.other_attempt is not None else ()
         # The pools list neither lanes nor the replaced processes that still finish a request. So
         # the workers that the request knows of are looked up by their ids, too.
-        trying = [
-            self._core.pools.find(one)
-            for one in (*request.runs.overdue, *beside, request.runs.worker)
-            if one
-        ]
-        workers = dict.fromkeys([*trying, *self._core.pools.workers()])
+        ids = (*runs.overdue, *hedged, runs.worker)
+        known = [self._core.pools.find(worker_id) for worker_id in ids if worker_id]
+        workers = dict.fromkeys([*known, *self._core.pools.workers()])
         return [one for one in workers if one is not None and _can_be_killed_for(one, request)]
 
 

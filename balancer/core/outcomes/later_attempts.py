@@ -32,10 +32,8 @@ class LaterAttempts:
             return  # the request was hedged, and the second worker goes on with it
         request.move(Step.ATTEMPT_FAILED)
         due_at = now + (reply.delay_s or _delay_s(request))
-        if (
-            request.placement.is_final
-            or due_at + self._core.limits.try_start_min_s > request.deadline
-        ):
+        is_too_late = due_at + self._core.limits.try_start_min_s > request.deadline
+        if request.placement.is_final or is_too_late:
             detail = f"the handler asked for a later attempt: {reply.error}"
             self._requests.refuse(request, Reason.EXHAUSTED, now, detail)
         else:

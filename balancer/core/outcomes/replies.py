@@ -85,9 +85,8 @@ class Replies:
         elif len(assignment.requests) == 1:
             self._take_replies(worker, assignment, (event.reply,), event.took_s, now)
         else:
-            self._take_replies(
-                worker, assignment, (_GARBLED,) * len(assignment.requests), None, now
-            )
+            all_invalid = (_GARBLED,) * len(assignment.requests)
+            self._take_replies(worker, assignment, all_invalid, None, now)
 
     def on_batch_reply(self, event: BatchReplied, now: float) -> None:
         """Handle a worker's replies to a batch. If their number differs from the number of
@@ -159,8 +158,8 @@ class Replies:
         same = pools_with_same_work(pool, request.placement.pools)
         self._requests.recall_overdue(request, same)
         worker_id = request.runs.worker
-        holder = self._core.pools.find(worker_id) if worker_id is not None else None
-        if holder is not None and holder.pool.name not in same:
+        running = self._core.pools.find(worker_id) if worker_id is not None else None
+        if running is not None and running.pool.name not in same:
             return False
         if not no_worker_left(request):
             return False

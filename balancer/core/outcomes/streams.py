@@ -45,7 +45,7 @@ Such records are removed when the number of all records exceeds twice the number
 lanes by this many."""
 
 
-class HeldStream:
+class Stream:
     """The state of a result that a worker is sending to a client chunk by chunk."""
 
     __slots__ = ("assignment", "timer", "worker")
@@ -78,7 +78,7 @@ class Streams:
         self._requests = requests
         self._attempts = attempts
         self._replies = replies
-        self._streams: dict[tuple[ClientId, StreamId], HeldStream] = {}
+        self._streams: dict[tuple[ClientId, StreamId], Stream] = {}
         """The streams that have sent a chunk, by client and stream id. Some of them may not be open
         any more, for example because their worker has died."""
         self._waiting_for_clients = 0
@@ -123,7 +123,7 @@ class Streams:
             self._stop_waiting(stream)
             self._wait_for_client(key, stream, now)
 
-    def _find(self, key: tuple[ClientId, StreamId], now: float) -> HeldStream | None:
+    def _find(self, key: tuple[ClientId, StreamId], now: float) -> Stream | None:
         """Return the stream of which a client wants more, or None if it is over.
 
         A process with lanes that is to stop waits for its streams only for a limited time. After
@@ -158,15 +158,14 @@ class Streams:
             if stream.is_open:
                 self._close(stream.worker, now)
 
-    def _stop_waiting(self, stream: HeldStream) -> None:
+    def _stop_waiting(self, stream: Stream) -> None:
         self._core.timers.cancel(stream.timer)
         stream.timer = None
         self._waiting_for_clients -= 1
-        self._requests.must_read_clients = (
-            self._requests.is_draining or self._waiting_for_clients > 0
-        )
+        is_any_waiting = self._waiting_for_clients > 0
+        self._requests.must_read_clients = self._requests.is_draining or is_any_waiting
 
-    def keep_to_workers(self) -> None:
+    def clear_pools_of_chunk_requests(self) -> None:
         """After a change of routes, keep requests for a stream's next chunk away from the pools,
         because only the worker that began the stream can answer them."""
         for stream in self._streams.values():
@@ -204,12 +203,10 @@ class Streams:
             if request is None or stream is None:
                 self._close(worker, now)
             else:
-                self._wait_for_client(
-                    (request.arrival.client, stream), HeldStream(worker, assignment), now
-                )
-                self._requests.answer(
-                    request, event.worker, event.reply, assignment.limits.started_at
-                )
+                key = request.arrival.client, stream
+                self._wait_for_client(key, Stream(worker, assignment), now)
+                started_at = assignment.limits.started_at
+                self._requests.answer(request, event.worker, event.reply, started_at)
 
     def _on_ended(
         self, worker: Worker, request: Request | None, event: ChunkArrived, now: float
@@ -250,9 +247,7 @@ class Streams:
         elif worker.stalls_at is not None and now >= worker.stalls_at:
             worker.stalls_at = None
 
-    def _wait_for_client(
-        self, key: tuple[ClientId, StreamId], stream: HeldStream, now: float
-    ) -> None:
+    def _wait_for_client(self, key: tuple[ClientId, StreamId], stream: Stream, now: float) -> None:
         """Store a stream that waits for its client to ask for the next chunk, and set its idle
         timer."""
         self._end_other(key, stream, now)
@@ -265,7 +260,7 @@ class Streams:
             for old in [old for old, one in self._streams.items() if not one.is_open]:
                 self._end(old, now)
 
-    def _end_other(self, key: tuple[ClientId, StreamId], stream: HeldStream, now: float) -> None:
+    def _end_other(self, key: tuple[ClientId, StreamId], stream: Stream, now: float) -> None:
         """End an earlier stream for which the client has used the same id."""
         earlier = self._streams.get(key)
         if earlier is not None and earlier.worker is not stream.worker:
@@ -278,6 +273,6 @@ class Streams:
         limits = limits_of_closing(worker.pool.limits, now)
         assignment = Assignment(before.requests, limits, instants(limits), counts_as_sample=False)
         assignment.is_replaced = before.is_replaced
-        self._attempts.hold(worker, assignment)
+        self._attempts.assign(worker, assignment)
         remaining_s = limits.timeout_s if limits.keeps_slow_worker else None
         self._core.actions.append(CloseStream(worker.id, remaining_s))

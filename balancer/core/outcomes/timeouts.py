@@ -114,27 +114,22 @@ class Timeouts:
         run, and how long the pool's longest job took. This can only put off the *replace* that was
         computed when the attempt began.
         """
-        is_awaited = any(
-            worker.id in one.runs.overdue for one in self._requests.open_of(assignment)
-        )
+        limits = assignment.limits
+        requests = self._requests.open_of(assignment)
+        is_awaited = any(worker.id in request.runs.overdue for request in requests)
         longest_s = worker.pool.longest_job.took_s(now)
-        due = instants(
-            assignment.limits, longest_s, is_awaited=is_awaited, paused_s=assignment.late_s or 0.0
-        )
+        due = instants(limits, longest_s, is_awaited=is_awaited, paused_s=assignment.late_s or 0.0)
         if now >= due.end_at and not is_awaited:
             # If the pool has answered other jobs that took as long, this run is probably not
             # hanging. It is killed all the same, but the log calls it unneeded, and not hung.
-            is_usual = (
-                now - assignment.limits.started_at <= longest_s
-                and not assignment.limits.keeps_slow_worker
-            )
-            is_unneeded = assignment.limits.has_overtime and is_usual
-            record_end(self._core, worker, assignment.limits)
+            is_usual = now - limits.started_at <= longest_s and not limits.keeps_slow_worker
+            is_unneeded = limits.has_overtime and is_usual
+            record_end(self._core, worker, limits)
             self._workers.kill(worker, AttemptFailure.DIED, now, is_unneeded=is_unneeded)
             return
         due_at = due.replace_at
         if now >= due.replace_at:
-            if worker.process.is_held_up:
+            if worker.process.can_take_no_request:
                 self._workers.replace(worker)
             due_at = now + LOOK_AGAIN_S
         due_at = min(due_at, due.end_at) if now < due.end_at else due_at

@@ -15,8 +15,8 @@ from balancer.core.scheduling.attempts import count_declined
 def is_last_run(request: Request, worker: Worker) -> bool:
     """Return True if no other worker runs this open request, and none will after this one."""
     runs = request.runs
-    beside = runs.other_attempt.worker if runs.other_attempt is not None else None
-    if any(one not in (None, worker.id) for one in (runs.worker, beside, *runs.overdue)):
+    hedged = runs.other_attempt.worker if runs.other_attempt is not None else None
+    if any(one not in (None, worker.id) for one in (runs.worker, hedged, *runs.overdue)):
         return False
     return request.arrival.once or _has_used_retries(request, worker)
 

@@ -169,7 +169,7 @@ class Workers:
                 if lane.id in request.runs.overdue and not request.suspicion.has_hung:
                     request.placement.excluded -= {worker.slot}
 
-    def replace(self, holder: Worker) -> None:
+    def replace(self, worker_or_lane: Worker) -> None:
         """Ask the launcher for a successor to a slow process, which may meanwhile finish its
         request. The argument is the slow worker, or the slow lane of a process.
 
@@ -177,14 +177,12 @@ class Workers:
         only one process at a time, or if the pool already has as many replaced processes as it has
         slots.
         """
-        worker = holder.process
-        assignment = holder.assignment
+        worker = worker_or_lane.process
+        assignment = worker_or_lane.assignment
         assert assignment is not None
         if worker.state is State.DRAINING or worker.is_replaced:
             assignment.is_replaced = worker.may_have_successor
-        elif worker.may_have_successor and self._core.pools.has_room_for_replaced_worker(
-            worker.pool
-        ):
+        elif worker.may_have_successor and self._core.pools.may_replace_another(worker.pool):
             assignment.is_replaced = True
             self._core.actions.append(Replace(worker.id, assignment.requests))
 
@@ -227,10 +225,9 @@ class Workers:
         waits for it any more."""
         assignment = worker.assignment
         requests = assignment.requests if assignment is not None else ()
-        is_of_task = assignment is not None and assignment.limits.exceeds_task_limit(now)
-        exceeded_s = (
-            assignment.limits.task_timeout_s if assignment is not None and is_of_task else None
-        )
+        exceeded_s: float | None = None
+        if assignment is not None and assignment.limits.exceeds_task_limit(now):
+            exceeded_s = assignment.limits.task_timeout_s
         lanes = worker.process.lanes
         is_blocked = lanes is not None and lanes.is_blocked
         if worker.is_lane:
@@ -239,18 +236,17 @@ class Workers:
             self._cancel(worker, order, now)
             return
         if lanes is not None:
-            requests = tuple(
-                [assignment.requests[0] for assignment in _assignments_of(_causes_of_kill(lanes))]
-            )
+            causes = _assignments_of(_causes_of_kill(lanes))
+            requests = tuple([cause.requests[0] for cause in causes])
         its_requests = self._requests.open_of(assignment) if assignment is not None else []
         may_run_again = [one.id for one in its_requests if not is_last_run(one, worker)]
-        worker_id, position = worker.id, len(self._core.actions)
+        position = len(self._core.actions)
         self._lose(worker, failure, now)
         # The run may unwind, which runs its ``finally`` blocks, only if none of its requests will
         # run again. That is known only now, because ``_lose`` may have ended a request, for example
         # as poison. The kill must still come before the actions that ``_lose`` has added.
         may_unwind = assignment is not None and not any(map(self._requests.find, may_run_again))
-        kill = Kill(worker_id, requests, is_unneeded, exceeded_s, is_blocked, may_unwind)
+        kill = Kill(worker.id, requests, is_unneeded, exceeded_s, is_blocked, may_unwind)
         self._core.actions.insert(position, kill)
         self._promote_successor(worker.slot)
 
@@ -261,9 +257,9 @@ class Workers:
         assert assignment is not None
         limits = lane.pool.limits
         self._core.pools.move(lane, Signal.CANCELLED)
-        lane.assignment = replace(
-            assignment
-        )  # a stream is open only while its worker holds the same object
+        # A stream is open only while its lane has the very same assignment object. So giving the
+        # lane a copy ends the stream, if there is one.
+        lane.assignment = replace(assignment)
         ignored = CancelIgnored(lane.id, order.is_unneeded, now + limits.deadline_s)
         grace_s = 0.0 if order.is_blocked else limits.hang_kill_after_s
         self._core.timers.cancel(lane.attempt_timer)

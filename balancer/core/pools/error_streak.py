@@ -19,9 +19,12 @@ class ErrorStreak:
     """Counts a worker's errors in a row, and the rounds of its probation."""
 
     def __init__(self) -> None:
-        self.length = self.rounds = self.points = 0
-        """The errors in a row, the rounds of the probation that have begun, and the points from
-        failed tests."""
+        self.length = 0
+        """How many errors the worker has had in a row."""
+        self.rounds = 0
+        """How many rounds of the probation have begun."""
+        self.points = 0
+        """The points that the worker has got for failed tests."""
         self.passes_left = 0
         """How many more requests must go to other workers before this worker gets its next test."""
         self.round_successes = self.round_errors = 0

@@ -41,9 +41,10 @@ class Lanes(Generic[Lane]):
         processes would pile up."""
         self.is_blocked = False
         """True while the event loop of the process is blocked."""
-        self.answered_at = self.was_blocked_at = -inf
-        """When the process last gave a valid reply, and when its event loop was last reported as
-        blocked."""
+        self.answered_at = -inf
+        """When the process last gave a valid reply."""
+        self.was_blocked_at = -inf
+        """When the event loop of the process was last reported as blocked."""
         self.blocker: Lane | None = None
         """The lane whose request blocks the loop, if the worker could tell."""
         self.kept: Lane | None = None

@@ -164,7 +164,7 @@ class Worker:
         return self.is_streaming and self.stalls_at is None
 
     @property
-    def is_held_up(self) -> bool:
+    def can_take_no_request(self) -> bool:
         """Return True if the process can take no other request: it runs as many requests as it can,
         its event loop is blocked, or it has left its slot."""
         if self.lanes is None:
@@ -175,9 +175,8 @@ class Worker:
     def is_replaced(self) -> bool:
         """Return True if a replacement was requested for this process because of a slow request,
         which the process is still running."""
-        return any(
-            one.assignment is not None and one.assignment.is_replaced for one in self.at_work()
-        )
+        assignments = [worker.assignment for worker in self.at_work()]
+        return any(assignment is not None and assignment.is_replaced for assignment in assignments)
 
     def at_work(self) -> "list[Worker]":
         """Return the records to which this process's requests are assigned: its occupied lanes, or
@@ -192,12 +191,10 @@ class Worker:
         return timeouts_s.get((route or "").rpartition("/")[2], timeouts_s.get("", inf))
 
     def __repr__(self) -> str:
-        assignment = (
-            f" on {', '.join(map(str, self.assignment.requests))}" if self.assignment else ""
-        )
+        work = f" on {', '.join(map(str, self.assignment.requests))}" if self.assignment else ""
         if self.lanes is not None:
-            assignment = f" with {self.load} of {self.lanes.limit}"
-        return f"{self.slot}#{self.id.incarnation} {self.state.value}{assignment}"
+            work = f" with {self.load} of {self.lanes.limit}"
+        return f"{self.slot}#{self.id.incarnation} {self.state.value}{work}"
 
 
 class OutOfRotation(NamedTuple):
@@ -360,11 +357,11 @@ class Pools:
 
     def count_lanes(self) -> int:
         """Return how many requests all workers take at once, those that are down included."""
-        return sum([len(pool.workers) * pool.concurrency for pool in self.order])
+        return sum(len(pool.workers) * pool.concurrency for pool in self.order)
 
     def count_batch_places(self) -> int:
         """Return how many requests all workers would run at once if each had the largest batch."""
-        return sum([len(one.workers) * one.concurrency * one.limits.batch_max for one in self])
+        return sum(len(pool.workers) * pool.concurrency * pool.limits.batch_max for pool in self)
 
     def derive_limits(self, limits: Limits) -> None:
         """Give each pool its limits: the cluster's ``limits``, overridden by the pool's own
@@ -515,12 +512,12 @@ class Pools:
         """Keep track of a worker that has left its pool until it has finished its requests."""
         self._aside[worker.id] = worker
 
-    def has_room_for_replaced_worker(self, pool: Pool) -> bool:
+    def may_replace_another(self, pool: Pool) -> bool:
         """Return True if one more slow worker of the pool may be replaced while it finishes its
         request. A pool may have as many such extra processes as it has slots."""
         workers = [*pool.workers.values(), *self._aside.values()]
-        beside = [one for one in workers if one.pool is pool and one.is_replaced]
-        return len(beside) < len(pool.workers)
+        replaced = [one for one in workers if one.pool is pool and one.is_replaced]
+        return len(replaced) < len(pool.workers)
 
     # --- lanes ------------------------------------------------------------------------------------
 
@@ -575,9 +572,9 @@ class Pools:
             lane.stalls_at = None
             if before is State.CANCELLED:
                 lanes.is_stuck &= lanes.kept is not None
-            elif (
-                before is State.BUSY and worker.state is State.IDLE
-            ):  # the latest to reply in time is first
+            elif before is State.BUSY and worker.state is State.IDLE:
+                # The process has just replied in time, so it moves to the end of the idle workers,
+                # like a plain worker after its reply.
                 worker.pool.idle[worker.slot] = worker.pool.idle.pop(worker.slot)
             del lanes.running[lane]
             lanes.free.append(lane)
@@ -603,10 +600,10 @@ class Pools:
             idle[worker.slot] = worker
             if signal is Signal.REPLIED and before is State.BUSY:
                 return
-            if (
-                signal is not Signal.REPLIED
-                and worker.pool.settings.policy is not Policy.ROUND_ROBIN
-            ):
+            # A worker that is new or has been paused is asked last. Round robin asks from the front
+            # of ``idle``, and the other policies from its end.
+            asks_from_end = worker.pool.settings.policy is not Policy.ROUND_ROBIN
+            if signal is not Signal.REPLIED and asks_from_end:
                 worker.pool.idle = {worker.slot: worker, **idle}
         self._update_counts(worker, before, state)
 

@@ -125,9 +125,8 @@ class RoundRobin:
         if senders is None:
             self.clients[request.arrival.client] = {request.arrival.sender: request}
         elif senders.setdefault(request.arrival.sender, request) is not request:
-            self._further.setdefault((request.arrival.client, request.arrival.sender), []).append(
-                request
-            )
+            key = request.arrival.client, request.arrival.sender
+            self._further.setdefault(key, []).append(request)
 
     def remove_served(self, requests: Sequence[Request]) -> None:
         """Dequeue the requests that a worker got as a batch. Their clients move to the end of the

@@ -70,7 +70,7 @@ class Queue:
         """Dequeue a request that no worker got. Its client does not lose its turn."""
         part = self.places.pop(request.id)
         part.remove(request, False)
-        self._holder(part).length -= 1
+        self._queue_with(part).length -= 1
         self.size_bytes -= request.arrival.size_bytes
 
     def take(self, request: Request, pool: Pool) -> None:
@@ -85,7 +85,7 @@ class Queue:
         """Remove the requests that a worker of this pool gets together."""
         queue = self._queues[pool.name]
         parts = [self.places.pop(request.id) for request in requests]
-        self.size_bytes -= sum([request.arrival.size_bytes for request in requests])
+        self.size_bytes -= sum(request.arrival.size_bytes for request in requests)
         if parts.count(parts[0]) == len(parts):
             parts[0].remove_served(requests)
         else:
@@ -101,7 +101,7 @@ class Queue:
         if queue is not None:
             queue.order = next(queue.orders)
 
-    def _holder(self, part: RoundRobin) -> PoolQueue:
+    def _queue_with(self, part: RoundRobin) -> PoolQueue:
         return next(queue for queue in self._queues.values() if part in queue.by_urgency)
 
     def first_for(self, worker: Worker) -> Request | None:
@@ -113,7 +113,7 @@ class Queue:
         """Return as many of these new requests as fit within the queue's limits, in order."""
         if not _is_within(limits, len(self) + 1, self.size_bytes):
             return []
-        size_bytes = self.size_bytes + sum([request.arrival.size_bytes for request in requests])
+        size_bytes = self.size_bytes + sum(request.arrival.size_bytes for request in requests)
         if _is_within(limits, len(self) + len(requests), size_bytes):
             return requests
         size_bytes = self.size_bytes
@@ -140,7 +140,7 @@ class Queue:
             # A pool that starts workers on demand gets extra room for what its missing workers
             # would run. A fixed pool of the full size would run these requests at once, and refuse
             # none.
-            extra += sum([pool.count_spare_lanes() for pool in request.placement.pools])
+            extra += sum(pool.count_spare_lanes() for pool in request.placement.pools)
         return _is_within(limits, len(self) + 1, size_bytes, extra)
 
     def all_for(self, worker: Worker) -> Iterator[Request]:
@@ -183,8 +183,9 @@ class Queue:
         own: defaultdict[tuple[object, ...], deque[Request]] = defaultdict(deque)
         waiting = {request.id: request for request in requests}
         for id in self.places:
-            own[_whose(waiting[id])].append(waiting[id])
-        return [own[_whose(request)].popleft() for request in sorted(requests, key=urgency)]
+            own[_urgency_and_sender(waiting[id])].append(waiting[id])
+        turns = sorted(requests, key=urgency)
+        return [own[_urgency_and_sender(request)].popleft() for request in turns]
 
 
 def _is_within(limits: Limits, count: int, size_bytes: int, extra: int = 0) -> bool:
@@ -196,5 +197,5 @@ def _is_within(limits: Limits, count: int, size_bytes: int, extra: int = 0) -> b
     )
 
 
-def _whose(request: Request) -> tuple[object, ...]:
+def _urgency_and_sender(request: Request) -> tuple[object, ...]:
     return urgency(request), request.arrival.client, request.arrival.sender

@@ -164,10 +164,9 @@ class Request:
         attempt. An attempt that was declined or not delivered does not count."""
         if self.phase is not Phase.QUEUED:
             return True
+        without_work = (AttemptFailure.EMPTY, AttemptFailure.UNDELIVERED)
         tried = self.history.tried
-        return bool(tried) and any(
-            one.why not in (AttemptFailure.EMPTY, AttemptFailure.UNDELIVERED) for one in tried
-        )
+        return bool(tried) and any(attempt.why not in without_work for attempt in tried)
 
     def is_too_late_to_try(self, now: float, limits: Limits) -> bool:
         """Return True if the deadline is too near to start an attempt."""

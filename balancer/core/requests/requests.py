@@ -92,9 +92,8 @@ class Requests:
     def tried_by(self, worker_id: WorkerId, assignment: Assignment) -> list[Request]:
         """Return the requests of a worker's assignment that have not ended, and whose attempt in
         this worker has not timed out."""
-        return [
-            request for request in self.open_of(assignment) if request.runs.is_tried_by(worker_id)
-        ]
+        requests = self.open_of(assignment)
+        return [request for request in requests if request.runs.is_tried_by(worker_id)]
 
     # --- how a request begins -----------------------------------------------------------------
 
@@ -257,10 +256,10 @@ class Requests:
             self.recall_overdue(request)
         request.move(step)
         arrival = request.arrival
-        if arrival.once and not (
-            step is Step.ANSWERED or request.history.may_have_run or was_running
-        ):
-            self.once_ids.forget(request)
+        if arrival.once:
+            may_have_run = step is Step.ANSWERED or request.history.may_have_run or was_running
+            if not may_have_run:
+                self.once_ids.forget(request)
         del self._core.open_requests[request.id]
         of_client = self._clients[arrival.client]
         del of_client[request.id]
@@ -280,11 +279,9 @@ class Requests:
             if pools is not None and worker is not None and worker.pool.name not in pools:
                 left.append(worker_id)
                 continue
-            if (
-                worker is not None
-                and worker.assignment is not None
-                and worker.attempt_timer is not None
-            ):
+            if worker is None or worker.assignment is None:
+                continue
+            if worker.attempt_timer is not None:
                 self._core.timers.cancel(worker.attempt_timer)
                 due_at = worker.assignment.instants.move_on_at  # in the past, so it is due at once
                 worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker_id))

@@ -61,7 +61,7 @@ class Attempts:
         may_batch = limits.batch_max > 1 and worker.batching is Batching.EACH
         wants_time = may_batch and worker.pool.service.should_sample(limits.batch_budget_s)
         counts_as_sample = wants_time or not may_batch
-        assignment = self._assignment((request,), worker, now, counts_as_sample)
+        assignment = self._new_assignment((request,), worker, now, counts_as_sample)
         [forward] = self._begin((request,), worker, assignment, wants_time)
         if forward.attempt == 1:
             self._requests.budget.record_first_attempts(now, 1)
@@ -76,7 +76,7 @@ class Attempts:
             worker = self._lane_of(worker)
         slow_s = now - request.runs.started_at
         record_slow(request, slow.id, slow_s)
-        assignment = self._assignment((request,), worker, now, counts_as_sample=False)
+        assignment = self._new_assignment((request,), worker, now, counts_as_sample=False)
         [forward] = self._begin((request,), worker, assignment)
         # The slow attempt stays the current one. If the request is refused while both attempts run,
         # the client's list of attempts then has the earlier attempt first.
@@ -88,37 +88,36 @@ class Attempts:
         """Ask the worker for the next chunk of its stream."""
         before = worker.assignment
         assert before is not None
-        assignment = self._assignment(
-            (request,), worker, now, before.counts_as_sample, may_be_silent
-        )
+        is_sample = before.counts_as_sample
+        assignment = self._new_assignment((request,), worker, now, is_sample, may_be_silent)
         assignment.is_replaced = before.is_replaced
         [forward] = self._begin((request,), worker, assignment)
         self._core.actions.append(Continue(forward))
-        self.hold(worker, assignment)
+        self.assign(worker, assignment)
 
     def start_batch(self, requests: list[Request], worker: Worker, now: float) -> None:
         """Send the requests to this worker in one message."""
         for request in requests:
             if request.arrival.is_item:
                 start_clock(request, self._core.timers, now)
-        assignment = self._assignment(requests, worker, now, counts_as_sample=True)
+        assignment = self._new_assignment(requests, worker, now, counts_as_sample=True)
         forwards = tuple(self._begin(requests, worker, assignment))
         self._requests.budget.record_first_attempts(now, [one.attempt for one in forwards].count(1))
         self._core.actions.append(ForwardBatch(worker.id, forwards))
         self._occupy(worker, assignment)
 
-    def _lane_of(self, worker: Worker) -> Worker:
+    def _lane_of(self, process: Worker) -> Worker:
         """Return a free lane of the process, for a new attempt.
 
         An ejected process, which is paused because of its failures, gets a request only if no other
         worker is left. Its ejection is then ended at once. It cannot last until the reply, because
         the request may be a stream that never ends.
         """
-        if worker.state is State.EJECTED:
-            self._failing.readmit(worker)
-        return self._core.pools.free_lane(worker)
+        if process.state is State.EJECTED:
+            self._failing.readmit(process)
+        return self._core.pools.free_lane(process)
 
-    def _assignment(
+    def _new_assignment(
         self,
         requests: Sequence[Request],
         worker: Worker,
@@ -157,9 +156,8 @@ class Attempts:
             may_be_silent,
         )
         longest_s = worker.pool.longest_job.took_s(now)
-        return Assignment(
-            ids, attempt_limits, instants(attempt_limits, longest_s), counts_as_sample, longest_s
-        )
+        due = instants(attempt_limits, longest_s)
+        return Assignment(ids, attempt_limits, due, counts_as_sample, longest_s)
 
     def _begin(
         self,
@@ -169,7 +167,6 @@ class Attempts:
         wants_time: bool = False,
     ) -> list[Forward]:
         """Record a new attempt for each request, and return the actions that send them."""
-        worker_id = worker.id
         now = assignment.limits.started_at
         move_on_at = assignment.instants.move_on_at
         last_told_at = given_up_at(
@@ -180,7 +177,7 @@ class Attempts:
         for request in requests:
             if request.waits is not NO_WAITS or request.placement.affinity is not None:
                 self._end_waits(request)
-            attempt = request.begin_attempt(worker_id, now, is_batch)
+            attempt = request.begin_attempt(worker.id, now, is_batch)
             expires_at, told_at = move_on_at, last_told_at
             deadline = request.deadline
             if deadline < assignment.limits.deadline:  # another request of the batch has more time
@@ -189,7 +186,7 @@ class Attempts:
             declined = count_declined(request, worker.pool) if request.history.tried else 0
             forwards.append(
                 Forward(
-                    worker_id,
+                    worker.id,
                     request.id,
                     attempt,
                     told_at - now,
@@ -218,12 +215,12 @@ class Attempts:
         if worker.timer is not None:
             self._core.timers.cancel(worker.timer)
             worker.timer = None
-        self.hold(worker, assignment)
+        self.assign(worker, assignment)
         self._core.pools.move(worker, Signal.FORWARDED)
         if worker.pool.streaks:
             self._failing.record_attempt(self._requests[assignment.requests[0]], worker.process)
 
-    def hold(self, worker: Worker, assignment: Assignment) -> None:
+    def assign(self, worker: Worker, assignment: Assignment) -> None:
         """Record what the worker runs now, and make sure that its timer fires no later than the
         attempt times out. An earlier timer from a previous attempt is kept, and is set again when
         it fires."""
@@ -243,6 +240,5 @@ def count_declined(request: Request, pool: Pool) -> int:
     """
     ran = [slot for slot in request.history.returned_nothing if slot in pool.workers]
     declined = [one for one in request.history.tried if one.why in _WITHOUT_WORK]
-    return len(
-        [one for one in declined if not (one.why is AttemptFailure.EMPTY and one.worker in ran)]
-    )
+    worked = [one for one in declined if one.why is AttemptFailure.EMPTY and one.worker in ran]
+    return len(declined) - len(worked)

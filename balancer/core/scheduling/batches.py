@@ -53,9 +53,10 @@ class Batches:
         They stay in the queue until the caller takes them."""
         limits = worker.pool.limits
         queue = self._queue
-        first = (
-            self._first_after_wait(worker, now) if limits.batch_wait_s else queue.first_for(worker)
-        )
+        if limits.batch_wait_s:
+            first = self._first_after_wait(worker, now)
+        else:
+            first = queue.first_for(worker)
         if first is None:
             return []
         if limits.batch_max == 1:

@@ -37,14 +37,14 @@ class Hedging:
                 pool.hedge_rules = None
             if limits.hedge_after is not None:
                 pool.hedge_rules = HedgeRules(limits.hedge_after, limits.tries_per_hedge)
-                self._look(pool, pool.hedge_rules, now)
+                self._hedge_slow_requests(pool, pool.hedge_rules, now)
 
     def on_due(self, event: HedgeDue, now: float) -> None:
         for pool in self._core.pools:
             if pool.name == event.pool and pool.hedge_rules is not None:
-                self._look(pool, pool.hedge_rules, now)
+                self._hedge_slow_requests(pool, pool.hedge_rules, now)
 
-    def _look(self, pool: Pool, rules: HedgeRules, now: float) -> None:
+    def _hedge_slow_requests(self, pool: Pool, rules: HedgeRules, now: float) -> None:
         """Send each request that has run for too long to a second worker, the slowest first, and
         set the timer for the next check."""
         rules.timer = None
@@ -99,9 +99,8 @@ def _may_be_hedged(request: Request) -> bool:
     history = request.history
     arrival = request.arrival
     placement = request.placement
-    is_first = not request.runs.overdue and all(
-        one.why is not AttemptFailure.HEDGED for one in history.tried
-    )
+    is_hedged = any(tried.why is AttemptFailure.HEDGED for tried in history.tried)
+    is_first = not request.runs.overdue and not is_hedged
     is_risky = request.suspicion.is_suspect or request.suspicion.strikes > 0
     is_harmless = not (is_risky or arrival.once or arrival.exclusive)
     return is_first and is_harmless and placement.affinity is None and len(placement.pools) > 0

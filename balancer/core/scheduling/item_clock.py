@@ -40,8 +40,7 @@ def _has_busy_worker(item: Request) -> bool:
         if pool.name not in placement.excluded_pools:
             for worker in pool.workers.values():
                 is_replaced = worker.state is State.OVERDUE and worker.can_be_killed
-                if (worker.state in IN_ROTATION or is_replaced) and (
-                    worker.slot not in placement.excluded
-                ):
+                will_be_free = worker.state in IN_ROTATION or is_replaced
+                if will_be_free and worker.slot not in placement.excluded:
                     return True
     return False

@@ -76,10 +76,8 @@ class OwnProcess:
         """Return the process to reserve, for the first suspect that has a process to run in. If
         that process is empty already, also send the suspect there and add it to ``sent``."""
         for request in suspects:
-            if (
-                request.suspicion.may_have_blocked
-                and _count_processes(pool) + len(pool.spares) == 1
-            ):
+            may_have_blocked = request.suspicion.may_have_blocked
+            if may_have_blocked and _count_processes(pool) + len(pool.spares) == 1:
                 self._leave_pool(request, pool)
                 continue
             worker = self._emptiest_for(request, pool)

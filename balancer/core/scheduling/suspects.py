@@ -100,11 +100,8 @@ class Suspects:
         """
         for request in [*self._waiting, *self._own_process.running]:
             suspicion = request.suspicion
-            if (
-                request is not culprit
-                and suspicion.endangers_neighbours
-                and not suspicion.is_proven
-            ):
+            is_unproven = suspicion.endangers_neighbours and not suspicion.is_proven
+            if request is not culprit and is_unproven:
                 request.suspicion = replace(suspicion, deaths=1, may_have_blocked=False)
 
     def serve(self, now: float) -> None:

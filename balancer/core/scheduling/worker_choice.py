@@ -162,9 +162,8 @@ def has_unasked_pool(request: Request) -> bool:
     tried = {one.worker for one in request.history.tried}
     placement = request.placement
     left = [pool for pool in placement.pools if pool.name not in placement.excluded_pools]
-    return any(
-        slots and not tried & slots for slots in [{*one.workers, *one.spares} for one in left]
-    )
+    slots_of_pools = [{*pool.workers, *pool.spares} for pool in left]
+    return any(slots and not tried & slots for slots in slots_of_pools)
 
 
 def pools_with_same_work(pool: Pool, pools: Collection[Pool]) -> frozenset[str]:

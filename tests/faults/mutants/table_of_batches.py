@@ -68,8 +68,8 @@ BATCHES: dict[str, Slips] = {
     "scheduling/attempts.py": {
         "a batch is over with its first deadline": ("max(requests, key=", "min(requests, key="),
         "company is forgotten": (
-            "worker_id, now, is_batch)",
-            "worker_id, now, request is not requests[0])",
+            "worker.id, now, is_batch)",
+            "worker.id, now, request is not requests[0])",
         ),
     },
     "scheduling/scheduler.py": {

@@ -37,8 +37,8 @@ HEDGES: dict[str, Slips] = {
         ),
         "a request that has killed a worker is hedged": (" or request.suspicion.strikes > 0", ""),
         "a third worker gets a slow request": (
-            "one.why is not AttemptFailure.HEDGED for one in history.tried",
-            "True for one in history.tried",
+            "tried.why is AttemptFailure.HEDGED for tried in history.tried",
+            "False for tried in history.tried",
         ),
     },
     "pools/hedge_rules.py": {

@@ -179,7 +179,7 @@ LANES: dict[str, Slips] = {
     "health/worker_ejection.py": {
         "lanes: a hang counts against the lane": (
             "return\n    worker.bad_attempts += 1",
-            "return\n    holder.bad_attempts += 1",
+            "return\n    worker_or_lane.bad_attempts += 1",
         ),
         "lanes: a short attempt counts as a hang": (" or is_shortened:", ":"),
         "lanes: hangs beside answers count": (
@@ -187,7 +187,10 @@ LANES: dict[str, Slips] = {
             "",
         ),
         "lanes: a late answer is no sign of health": (" and worker.lanes is None\n", "\n"),
-        "lanes: a remote process that hangs is not killed": ("worker.lanes.kept or holder", "None"),
+        "lanes: a remote process that hangs is not killed": (
+            "worker.lanes.kept or worker_or_lane",
+            "None",
+        ),
     },
     "outcomes/streams.py": {
         "lanes: a chunk that crosses a cancellation counts": (

@@ -109,8 +109,8 @@ OVERTIME: dict[str, Slips] = {
             "one.pool is pool and False]",
         ),
         "only half of the slow workers are replaced": (
-            "return len(beside) <",
-            "return 2 * len(beside) <",
+            "return len(replaced) <",
+            "return 2 * len(replaced) <",
         ),
     },
     "requests/requests.py": {
@@ -129,8 +129,8 @@ OVERTIME: dict[str, Slips] = {
             "may_answer",
         ),
         "a second run is killed when the first has answered": (
-            "assignment.limits, longest_s,",
-            "assignment.limits, 0.0,",
+            "instants(limits, longest_s,",
+            "instants(limits, 0.0,",
         ),
     },
     "outcomes/replies.py": {

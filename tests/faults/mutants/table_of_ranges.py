@@ -84,7 +84,7 @@ RANGES: dict[str, Slips] = {
             "is not None or False and any(\n",
         ),
         "range: a worker that stays is asked again at once": (
-            "            self._keep(worker, now)\n            self._core.pools.move",
+            "            self._restart_idle_time(worker, now)\n            self._core.pools.move",
             "            self._core.pools.move",
         ),
         "range: a stopped slot is free at once": ("pool, Spare.STOPPING,", "pool, Spare.FREE,"),
@@ -130,8 +130,8 @@ RANGES: dict[str, Slips] = {
     },
     "dispatcher.py": {
         "range: a fallback pool does not grow after its last idle worker": (
-            "self._scaling.follow(now)  # the fallback pool may have no idle worker left",
-            "pass",
+            "                    self._scaling.adjust_to_load(now)",
+            "                    pass",
         ),
         "range: a pool at zero leaves its requests to the fallback pool": (
             "if pools.have_range and not pools.must_reschedule:",
@@ -143,7 +143,7 @@ RANGES: dict[str, Slips] = {
 RARE_IN_RANGES: dict[str, Slips] = {
     "scaling.py": {
         "range: a slot starts that the request will not use": (
-            "[one for one in free if one not in request.placement.excluded]:",
+            "[slot for slot in free if slot not in request.placement.excluded]:",
             "list(free):",
         ),
         "range: requests that may not use a free slot hide those behind them": (
@@ -158,8 +158,8 @@ RARE_IN_RANGES: dict[str, Slips] = {
             "",
         ),
         "range: a worker is asked although a request waits for it": (
-            "if self._is_awaited(worker):\n                self._keep",
-            "if False:\n                self._keep",
+            "if self._is_awaited(worker):\n                self._restart_idle_time",
+            "if False:\n                self._restart_idle_time",
         ),
         "range: a silent worker is killed while another starts": (
             " and Spare.STARTING not in worker.pool.spares.values()",

@@ -29,8 +29,8 @@ REQUESTS: dict[str, Slips] = {
             "            request.runs.worker = None\n",
         ),
         "a refused once name stays known": (
-            "if arrival.once and not (",
-            "if not arrival.once and not (",
+            "if arrival.once:",
+            "if not arrival.once:",
         ),
         "a drain takes newcomers": (
             "if self.is_draining and event.outer is None:",
@@ -42,8 +42,8 @@ REQUESTS: dict[str, Slips] = {
             "event.size_bytes > limits.max_body_bytes + 1",
         ),
         "a client may ask for any time": (
-            "limits.deadline(now, event.timeout_s)",
-            "max(limits.deadline(now, event.timeout_s), now + (event.timeout_s or 0))",
+            "self._core.limits.deadline(now, event.timeout_s)",
+            "max(self._core.limits.deadline(now, event.timeout_s), now + (event.timeout_s or 0))",
         ),
         "a client that leaves takes the once name along": (
             "request.history.may_have_run or was_running",
@@ -122,8 +122,8 @@ REQUESTS: dict[str, Slips] = {
     },
     "requests/queue.py": {
         "places are kept by pool and not by urgency": (
-            "for request in sorted(requests, key=urgency)]",
-            "for request in requests]",
+            "turns = sorted(requests, key=urgency)",
+            "turns = requests",
         ),
         "bytes leak from the queue": (
             ".length -= 1\n        self.size_bytes -= request.arrival.size_bytes\n",

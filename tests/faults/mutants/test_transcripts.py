@@ -28,7 +28,7 @@ def test_a_transcript_differs(mutant, monkeypatch):
     ("file", "old", "new"),
     [
         ("pools/pool.py", "            lane.is_streaming = False\n", ""),
-        ("scheduling/own_process.py", "len(member.at_work()) > _count_late(member)", "member.load"),
+        ("scheduling/own_process.py", "len(worker.at_work()) > _count_late(worker)", "worker.load"),
     ],
 )
 def test_a_story_of_suspects_differs(file, old, new, monkeypatch):
