@@ -13,9 +13,9 @@ Errors in a row may also come from bad requests, so the worker is tested first:
    not at all if most of them did.
 
 A worker that fails quickly would take all requests that wait for the busy others. So while another
-worker is healthy, it is paused after each error, until its next test is due. The first pause lasts
-at most 125 ms, so a few bad requests delay no good one for long. Each further pause may last twice
-as long, up to ``ejection``.
+worker is healthy, the worker on probation is paused after each error, until its next test is due.
+The first pause lasts at most 125 ms, so a few bad requests delay no good request for long. Each
+further pause may last twice as long, up to ``ejection``.
 
 If the other workers are still busy when a pause ends, no request could pass, and the worker's next
 request counts as a test all the same. So the worker is replaced after nine errors, however long the

@@ -13,9 +13,9 @@ The rule:
    holds only during the wait, because two kills from outside make suspects of all their requests.
 
 Without the quarter, a few bad requests take one worker after another, and good ones fail. The last
-idle worker may be free only between two requests, so it is kept at first; but not for long, or the
-good request of a frozen worker would wait beside it. Without an end of the wait, good requests
-that have hung together would run one after another, and miss their deadlines.
+idle worker may be free only between two requests, so it is kept at first; but not for long, or a
+good request whose worker has frozen would wait although a worker is idle. Without an end of the
+wait, good requests that have hung together would run one after another, and miss their deadlines.
 
 A suspect waits here, but counts towards the limits of the queue. When its turn comes, it is
 scheduled like any retry. ``requests/suspicion.py`` records the evidence for rule 1, and
