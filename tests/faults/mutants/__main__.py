@@ -30,7 +30,7 @@ def main(words: Sequence[str] | None = None) -> int:
     with ProcessPoolExecutor(usable_cores(), get_context("spawn"), prepare_process) as pool:
         hunts = [(mutant, pool.submit(hunt, mutant, arguments.seeds)) for mutant in mutants]
         for mutant, future in hunts:
-            title = f"{mutant.file:30} {mutant.name:62}"
+            title = f"{mutant.file:30} {mutant.name:70}"
             try:
                 catch = future.result()
             except (DoesNotApply, NoVerdict) as error:

@@ -34,6 +34,6 @@ _TABLES = (REQUESTS, SCHEDULING, WORKERS, BATCHES, OVERTIME, SESSIONS, HEDGES, O
 MUTANTS = tuple(
     Mutant(name, file, old, new, needs_lanes=table is LANES, needs_ranges=table is RANGES)
     for table in (*_TABLES, OVERLOAD, FAILING_WORKERS, SLOW_REQUESTS, LANES, RANGES)
-    for file, slips in table.items()
-    for name, (old, new) in slips.items()
+    for file, bugs in table.items()
+    for name, (old, new) in bugs.items()
 )

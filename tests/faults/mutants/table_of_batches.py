@@ -1,14 +1,23 @@
-"""Slips in batches: file of the core, name of the slip, old text, new text."""
+"""Planted bugs in batches."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
 BATCHES: dict[str, Slips] = {
     "scheduling/batches.py": {
-        "who must go alone is taken along": ("            or other.placement.must_run_alone\n", ""),
-        "who must go alone takes others along": (" or first.placement.must_run_alone:\n", ":\n"),
-        "whoever is there gets a batch": ("worker.batching is Batching.NONE or ", ""),
-        "a batch may hold one more": ("len(found) + 1 >= most", "len(found) >= most"),
-        "the bytes of a batch are not counted": (
+        "a request that must run alone joins a batch": (
+            "            or other.placement.must_run_alone\n",
+            "",
+        ),
+        "a request that must run alone begins a batch": (
+            " or first.placement.must_run_alone:\n",
+            ":\n",
+        ),
+        "a worker that takes no batches gets one": ("worker.batching is Batching.NONE or ", ""),
+        "a batch may exceed its limit by one request": (
+            "len(found) + 1 >= most",
+            "len(found) >= most",
+        ),
+        "the bytes of a batch are not added up": (
             "        size_bytes += other.arrival.size_bytes\n",
             "        size_bytes = other.arrival.size_bytes\n",
         ),
@@ -16,107 +25,113 @@ BATCHES: dict[str, Slips] = {
             "            or size_bytes > limits.max_body_bytes\n",
             "",
         ),
-        "the impatient travel with the patient": (
+        "requests with different try_timeouts share a batch": (
             "            or (other.arrival.try_timeout_s or usual_s) != try_timeout_s\n",
             "",
         ),
-        "who has no time left is taken along": (
+        "a request with no time left joins a batch": (
             "            or other.is_too_late_to_try(now, limits)\n",
             "",
         ),
-        "the first of a batch may have no time left": (
+        "a request with no time left begins a batch": (
             "    if first.is_too_late_to_try(now, limits):\n        return []\n",
             "",
         ),
-        "the line is searched for more": (
+        "a batch skips a request that does not fit, and takes later ones": (
             "            break\n        found",
             "            continue\n        found",
         ),
-        "one worker takes all that wait": (
+        "waiting requests are not shared out among the workers": (
             "    return -(-waiting // workers)",
             "    return waiting",
         ),
-        "what is worth sharing is not shared": (
+        "a worker that works one by one always gets a full batch": (
             "max(_share(waiting, pool.serving), pool.service.requests_per_dispatch())",
             "limits.batch_max",
         ),
-        "of whole batches one worker takes all": ("_share(waiting, len(pool.idle))", "waiting"),
-        "whoever waits for company waits for ever": (
+        "one idle worker of a batch handler takes all waiting requests": (
+            "_share(waiting, len(pool.idle))",
+            "waiting",
+        ),
+        "the wait for a batch to fill never ends": (
             " or now >= _wait_ends_at(request, limits):",
             ":",
         ),
-        "who takes one after another is waited for": (
+        "requests wait to fill a batch for a worker that works one by one": (
             "is_open = (\n            worker.batching is Batching.WHOLE",
             "is_open = (\n            worker.batching is not Batching.NONE",
         ),
-        "a full batch is waited for": (" and self._queue.count_in(pool) < limits.batch_max", ""),
-        "who must go alone waits for company": (
+        "requests wait on although they fill a batch": (
+            " and self._queue.count_in(pool) < limits.batch_max",
+            "",
+        ),
+        "a request that must run alone waits for a batch to fill": (
             "return is_whole and not request.placement.must_run_alone\n",
             "return is_whole\n",
         ),
-        "nobody looks when the wait for company is over": (
+        "no timer ends the wait for a batch to fill": (
             "self._core.timers.set(ends_at, BatchWaitEnded(pool.name))",
             "None",
         ),
     },
     "requests/queue.py": {
-        "the room is for one request of each worker": (
+        "retries get extra room for one request per worker, not one batch": (
             "pools.count_batch_places() if",
             "pools.count_lanes() if",
         ),
     },
     "scheduling/attempts.py": {
-        "a batch is over with its first deadline": ("max(requests, key=", "min(requests, key="),
-        "company is forgotten": (
+        "a batch times out at its first deadline": ("max(requests, key=", "min(requests, key="),
+        "the first request of a batch is treated as running alone": (
             "worker.id, now, is_batch)",
             "worker.id, now, request is not requests[0])",
         ),
     },
     "scheduling/scheduler.py": {
-        "whoever goes with others stays in the queue": (
+        "the last request of a batch stays in the queue": (
             "queue.take_batch(batch, pool)",
             "queue.take_batch(batch[:-1], pool)",
         ),
     },
     "requests/request_lifecycle.py": {
-        "a wait for company takes all the time there is": (
+        "the wait for a batch may take all of a request's time": (
             "min(wait_s, (ends_at - since) / 2)",
             "min(wait_s, ends_at - since)",
         ),
-        "once travels in company": ("arrival.once or arrival.exclusive", "arrival.exclusive"),
+        "a once request joins a batch": ("arrival.once or arrival.exclusive", "arrival.exclusive"),
     },
     "requests/failed_attempts.py": {
-        "a death in company is a strike": (
+        "the death of a batch's worker is a strike": (
             "is_strike = is_to_blame and failure in STRIKES",
             "is_strike = failure in STRIKES",
         ),
-        "a timeout in company makes a suspect": (
+        "the timeout of a batch makes its requests suspects": (
             "(is_to_blame and failure is AttemptFailure.TIMEOUT)",
             "failure is AttemptFailure.TIMEOUT",
         ),
-        "a timeout in company excludes the slot": (
+        "the timeout of a batch excludes the slot": (
             "request.runs.was_shared or is_silent or bool(",
             "bool(",
         ),
-        "company is sought again after a death": (
+        "a request joins a batch again after its batch's worker died": (
             "placement.must_run_alone or request.history.may_have_run",
             "placement.must_run_alone or request.history.strikes > 0",
         ),
     },
     "outcomes/workers.py": {
-        "a worker killed with a batch is said to have one request": (
+        "the Kill of a worker with a batch names only one request": (
             "        requests = assignment.requests if assignment is not None else ()\n",
             "        requests = assignment.requests[:1] if assignment is not None else ()\n",
         ),
-        "only the first of a batch that fails goes on": (
+        "only the first request of a failed batch fails over": (
             "self._requests.open_of(assignment):\n            if worker.id in",
             "self._requests.open_of(assignment)[:1]:\n            if worker.id in",
         ),
-        "a batch that fails comes back last first": (
+        "the requests of a failed batch fail over in reverse order": (
             "self._requests.open_of(assignment):\n            if worker.id in",
             "self._requests.open_of(assignment)[::-1]:\n            if worker.id in",
         ),
-        "a worker says anew what it does with a batch": (
+        "a second WorkerReady changes how a worker takes batches": (
             "        if worker is None or worker.state is not State.CONNECTING:\n"
             "            return\n"
             "        self._core.timers.cancel(worker.timer)\n"
@@ -130,20 +145,20 @@ BATCHES: dict[str, Slips] = {
         ),
     },
     "outcomes/replies.py": {
-        "a wrong number of replies is accepted": (
+        "too many replies to a batch are accepted": (
             "        if len(replies) != len(assignment.requests):\n",
             "        if len(replies) < len(assignment.requests):\n",
         ),
-        "replies that are missing leave their requests open": (
+        "too few replies to a batch leave requests open": (
             "            replies = (_GARBLED,) * len(assignment.requests)\n",
             "            replies = (_GARBLED,) * min(len(replies), len(assignment.requests))\n",
         ),
     },
     "pools/batch_budget.py": {
-        "hardly anybody is to be told": ("(23, 29, 37)", "(23, 29, 41)"),
+        "workers are asked too rarely how long a request took": ("(23, 29, 37)", "(23, 29, 41)"),
     },
     "dispatcher.py": {
-        "the end of a wait for company is told to one worker": (
+        "only one worker is served when the wait for a batch ends": (
             "            self._scheduler.serve(worker, now)\n",
             "            self._scheduler.serve(worker, now)\n            return\n",
         ),

@@ -12,7 +12,7 @@ HEDGES: dict[str, Slips] = {
             "(one for one in preferred if one.slot not in request.placement.excluded)",
             "iter(preferred)",
         ),
-        "no hedge is too many": (
+        "hedges have no budget": (
             "        if idle is None or not rules.spend():\n",
             "        if idle is None:\n",
         ),
@@ -20,11 +20,11 @@ HEDGES: dict[str, Slips] = {
             "            due_at = _started_at(worker) + rules.after_s\n",
             "            due_at = _started_at(worker) + rules.after_s / 2\n",
         ),
-        "the next slow request is forgotten": (
+        "no timer is set for the next attempt that will become slow": (
             "            rules.watch(due_at, pool.name, self._core.timers)\n",
             "",
         ),
-        "a new configuration leaves hedging as it was": (
+        "a reload leaves the rules for hedges as they were": (
             "            if pool.hedge_rules is not None:\n"
             "                self._core.timers.cancel(pool.hedge_rules.timer)\n"
             "                pool.hedge_rules = None\n",
@@ -36,7 +36,7 @@ HEDGES: dict[str, Slips] = {
             "is_harmless and",
         ),
         "a request that has killed a worker is hedged": (" or request.suspicion.strikes > 0", ""),
-        "a third worker gets a slow request": (
+        "a request is hedged twice": (
             "tried.why is AttemptFailure.HEDGED for tried in history.tried",
             "False for tried in history.tried",
         ),
@@ -46,20 +46,23 @@ HEDGES: dict[str, Slips] = {
             "        self._unspent -= self.tries_per_hedge\n",
             "        self._unspent -= self.tries_per_hedge - 1\n",
         ),
-        "every second request is slow": ("* 95 // 100", "* 50 // 100"),
-        "a long alarm hides the next slow request": (
+        "hedges begin at the median time, not at the 95th percentile": (
+            "* 95 // 100",
+            "* 50 // 100",
+        ),
+        "a later hedge timer is not moved to an earlier time": (
             "(self.timer is None or self.timer.when > due_at)",
             "self.timer is None",
         ),
     },
     "requests/failed_attempts.py": {
-        "the second worker is forgotten when the first fails": (
+        "the hedge is forgotten when the first attempt fails": (
             "    runs.end_current()\n",
             "    runs.other_attempt = None\n    runs.end_current()\n",
         ),
     },
     "requests/request_parts.py": {
-        "the first worker is taken for the one that failed": (
+        "the failure of a hedge ends the first attempt": (
             "            self.end_current()\n",
             "",
         ),

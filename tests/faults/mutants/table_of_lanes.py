@@ -7,15 +7,15 @@ LANES: dict[str, Slips] = {
         "lanes: a process takes one request too many": ("< self.limit and", "<= self.limit and"),
         "lanes: the last lane is never used": ("< self.limit and", "< self.limit - 1 and"),
         "lanes: a reserved process takes any request": (" and not self.is_reserved", ""),
-        "lanes: a blocked process is back with a late reply": (
+        "lanes: a late reply puts a blocked process back into rotation": (
             "return self.is_blocked or self.is_closing",
             "return self.is_closing",
         ),
-        "lanes: a closing process is back with a reply": (" or self.is_closing", ""),
+        "lanes: a reply puts a closing process back into rotation": (" or self.is_closing", ""),
     },
     "pools/pool.py": {
-        "lanes: two lanes have one number": ("len(lanes.running) + 1)", "1)"),
-        "lanes: a process stays out when its thread returns": (
+        "lanes: two lanes get the same number": ("len(lanes.running) + 1)", "1)"),
+        "lanes: a process stays out of rotation after its stuck thread ends": (
             "                lanes.is_stuck &= lanes.kept is not None\n",
             "                pass\n",
         ),
@@ -33,20 +33,29 @@ LANES: dict[str, Slips] = {
         ),
     },
     "pools/policies.py": {
-        "lanes: requests do not spread": ("if pool.concurrency > 1:", "if False:"),
+        "lanes: requests are not spread over the processes": (
+            "if pool.concurrency > 1:",
+            "if False:",
+        ),
     },
     "scheduling/own_process.py": {
         "lanes: a suspect does not wait for the process to be empty": (
             " or len(worker.at_work()) > _count_late(worker)",
             "",
         ),
-        "lanes: a known cause joins a late request": ("0 if request.suspicion.is_proven else ", ""),
-        "lanes: a process stays reserved": ("before.lanes.is_reserved = False", "pass"),
-        "lanes: nothing goes to a process that was reserved": (
+        "lanes: a proven suspect joins a request that has timed out": (
+            "0 if request.suspicion.is_proven else ",
+            "",
+        ),
+        "lanes: a process stays reserved for suspects": (
+            "before.lanes.is_reserved = False",
+            "pass",
+        ),
+        "lanes: waiting requests are not scheduled when a reservation ends": (
             "update_room(before)\n            self._core.pools.must_reschedule = True",
             "update_room(before)",
         ),
-        "lanes: a process is given back while its suspect runs": (
+        "lanes: a reservation ends while its suspect still runs": (
             "if worker not in self.running.values():",
             "if True:",
         ),
@@ -54,15 +63,18 @@ LANES: dict[str, Slips] = {
             " len(one.at_work()), one is",
             " -len(one.at_work()), one is",
         ),
-        "lanes: the search takes the last process of several": (
+        "lanes: suspects get the last serving process of several": (
             "if pool.serving == 1 < _count_processes(pool):",
             "if False:",
         ),
-        "lanes: the search never gives way": (
+        "lanes: suspects never give a process back to waiting requests": (
             "for arrived_at, half_at in halves]",
             "for arrived_at, half_at in halves[:0]]",
         ),
-        "lanes: the search gives way at once": ("(arrived_at + half_at) / 2", "arrived_at"),
+        "lanes: suspects give a process back to waiting requests at once": (
+            "(arrived_at + half_at) / 2",
+            "arrived_at",
+        ),
     },
     "scheduling/hedging.py": {
         "lanes: a hedge goes to the slow process": (" if one is not slow.process", ""),
@@ -77,7 +89,7 @@ LANES: dict[str, Slips] = {
             "for lane in worker.at_work():\n            its_failure",
             "for lane in worker.at_work()[:1]:\n            its_failure",
         ),
-        "lanes: one lane that was not reached stands for all": (
+        "lanes: one undelivered lane marks all lanes as undelivered": (
             "if lane.id.lane in undelivered else",
             "if undelivered else",
         ),
@@ -100,29 +112,32 @@ LANES: dict[str, Slips] = {
     },
     "outcomes/lane_faults.py": {
         "lanes: a blocked process is never killed": ("if worker.can_be_killed:  #", "if False:  #"),
-        "lanes: a loop that runs again is killed": (
+        "lanes: a process is killed although its loop runs again": (
             "        self._core.timers.cancel(worker.timer)\n        worker.lanes.is_blocked",
             "        worker.lanes.is_blocked",
         ),
-        "lanes: a loop that runs again gets nothing": (
+        "lanes: a process gets no requests after its loop runs again": (
             "        self._core.pools.update_room(worker)\n",
             "",
         ),
-        "lanes: the blocker moves on with its neighbours": ("lane is not lanes.blocker and ", ""),
-        "lanes: all move on if the blocker is unknown": (
+        "lanes: the request that blocks the loop fails over, too": (
+            "lane is not lanes.blocker and ",
+            "",
+        ),
+        "lanes: all requests fail over if the blocking one is unknown": (
             "worker.at_work() if lanes.blocker is not None else ():",
             "worker.at_work():",
         ),
         "lanes: a request marked once leaves a blocked loop": ("may_run_twice and req", "req"),
-        "lanes: a thread is killed with its neighbours": (
+        "lanes: a stuck thread's process is killed while other requests run": (
             "elif any(now < event.streams_end_at or not one.may_never_end for one in others):",
             "elif False:",
         ),
-        "lanes: a thread is killed with a stream at once": (
+        "lanes: a stuck thread's process is killed at once despite a stream": (
             "now < event.streams_end_at or not",
             "not",
         ),
-        "lanes: a thread is looked at only once": (
+        "lanes: a stuck thread is checked only once": (
             "            lane.attempt_timer = self._core.timers.set(now + LOOK_AGAIN_S, event)\n",
             "",
         ),
@@ -150,11 +165,11 @@ LANES: dict[str, Slips] = {
             "lanes.blocker in (None, lane)",
             "lanes.blocker is lane",
         ),
-        "lanes: suspects stay alone when the cause is found": (
+        "lanes: suspects stay isolated after the culprit is found": (
             "suspects.clear_all_but(request)",
             "pass",
         ),
-        "lanes: a blocker shares the next process": (
+        "lanes: a request that is known to block the loop is no suspect": (
             "lanes.blocker in (None, lane)",
             "lanes.blocker is None",
         ),
@@ -165,7 +180,7 @@ LANES: dict[str, Slips] = {
             "if False:",
         ),
         "lanes: a closing process excludes its slot": ("lanes.is_closing or ", ""),
-        "lanes: a cancelled lane gets no next request": (
+        "lanes: a cancelled lane gets no next request when it is free": (
             "        self._serve_next(lane.process, now)\n",
             "",
         ),
@@ -177,23 +192,26 @@ LANES: dict[str, Slips] = {
         ),
     },
     "health/worker_ejection.py": {
-        "lanes: a hang counts against the lane": (
+        "lanes: a hang counts against the lane, not the process": (
             "return\n    worker.bad_attempts += 1",
             "return\n    worker_or_lane.bad_attempts += 1",
         ),
         "lanes: a short attempt counts as a hang": (" or is_shortened:", ":"),
-        "lanes: hangs beside answers count": (
+        "lanes: a hang counts although other lanes have answered since": (
             "worker.lanes.answered_at > limits.started_at or ",
             "",
         ),
-        "lanes: a late answer is no sign of health": (" and worker.lanes is None\n", "\n"),
+        "lanes: a late answer does not reset the count of bad attempts": (
+            " and worker.lanes is None\n",
+            "\n",
+        ),
         "lanes: a remote process that hangs is not killed": (
             "worker.lanes.kept or worker_or_lane",
             "None",
         ),
     },
     "outcomes/streams.py": {
-        "lanes: a chunk that crosses a cancellation counts": (
+        "lanes: a chunk that arrives after a cancellation is passed on": (
             "if worker.state is State.CANCELLED:",
             "if False:",
         ),
@@ -210,11 +228,17 @@ LANES: dict[str, Slips] = {
         "lanes: two deaths make no suspect": ("\nSUSPECT_FROM = 2\n", "\nSUSPECT_FROM = 3\n"),
     },
     "scheduling/suspects.py": {
-        "lanes: a known cause shares again": ("and not suspicion.is_proven", ""),
+        "lanes: a proven suspect is cleared with the other suspects": (
+            "and not suspicion.is_proven",
+            "",
+        ),
         "lanes: a suspect takes any process with room": (
             "elif pool.has_lanes and",
             "elif False and",
         ),
-        "lanes: two deaths give no process of its own": ("now < wait.ends_at or bool", "bool"),
+        "lanes: two deaths do not give a request a process of its own": (
+            "now < wait.ends_at or bool",
+            "bool",
+        ),
     },
 }

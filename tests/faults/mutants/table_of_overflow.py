@@ -1,4 +1,4 @@
-"""Planted bugs in the overflow of full pools: file of the core, name, old text, new text."""
+"""Planted bugs in the overflow of full pools."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
@@ -23,8 +23,11 @@ OVERFLOW: dict[str, Slips] = {
         ),
     },
     "dispatcher.py": {
-        "nothing overflows after an event": ("if pools.have_overflow and not", "if False and not"),
-        "nothing overflows after a timeout": (
+        "no request overflows after an event": (
+            "if pools.have_overflow and not",
+            "if False and not",
+        ),
+        "no request overflows after a timeout": (
             "if not timers.is_due_next(ev.AttemptTimedOut, now):",
             "if type(event) is not ev.AttemptTimedOut:",
         ),

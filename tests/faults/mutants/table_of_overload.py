@@ -1,4 +1,4 @@
-"""Planted bugs in the answer to overload: file of the core, name, old text, new text."""
+"""Planted bugs in the shedding of requests under overload."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
@@ -8,8 +8,11 @@ OVERLOAD: dict[str, Slips] = {
             "waited_s <= backlog.share *",
             "waited_s <=",
         ),
-        "the last request of a priority gives way": (" and one.arrival.priority == priority", ""),
-        "a request that may have run gives way": (
+        "the last waiting request of a priority is shed": (
+            " and one.arrival.priority == priority",
+            "",
+        ),
+        "a request that may have run is shed": (
             "if request.history.may_have_run or waited_s",
             "if waited_s",
         ),
@@ -17,7 +20,7 @@ OVERLOAD: dict[str, Slips] = {
     },
     "pools/backlog.py": {
         "a job that is too long puts its pool behind": ("<= self.share / 2 * timeout_s:", "< 0:"),
-        "an impatient request causes the refusal of patient ones": (
+        "a missed short timeout sheds requests with long timeouts": (
             "return timeout_s <= SIMILAR * self.missed_timeout_s",
             "return True",
         ),

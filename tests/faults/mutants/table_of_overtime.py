@@ -1,4 +1,4 @@
-"""Slips with workers that take long, or return nothing: file, name of the slip, old text, new."""
+"""Planted bugs in the handling of workers that take long, or return nothing."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
@@ -10,13 +10,13 @@ OVERTIME: dict[str, Slips] = {
         ),
     },
     "scheduling/attempts.py": {
-        "an own timeout that is the usual one counts": (
+        "a request's try_timeout counts as its own if it is the usual one": (
             "if own_s and own_s != limits.try_timeout_s else",
             "if own_s else",
         ),
     },
     "requests/failed_attempts.py": {
-        "a worker that may finish is a strike": (
+        "a timeout with overtime is a strike": (
             "failure in STRIKES and not is_overdue",
             "failure in STRIKES",
         ),
@@ -28,41 +28,41 @@ OVERTIME: dict[str, Slips] = {
             "if is_alone and is_late_strike(",
             "if is_late_strike(",
         ),
-        "a late death rules the slot out": (
+        "a late death excludes the slot": (
             "may succeed.\n        request.placement.excluded -=",
             "may succeed.\n        request.placement.excluded |=",
         ),
-        "a late death is still called a timeout": (
+        "a late death stays listed as a timeout": (
             "FailedAttempt(slot, AttemptFailure.DIED, tried.took_s) if is_its_own",
             "FailedAttempt(slot, AttemptFailure.TIMEOUT, tried.took_s) if is_its_own",
         ),
-        "work that is done is done again by a copy": (
+        "a handler without a value runs a request again in the same pool": (
             "if is_done or request.arrival.once:",
             "if request.arrival.once:",
         ),
-        "a once request that returned None goes to a copy": (
+        "a once request that returned None runs again in the same pool": (
             "if is_done or request.arrival.once:",
             "if is_done:",
         ),
-        "what returned None is said not to have run": (
+        "a reply of None does not set may_have_run": (
             "replace(request.history, may_have_run=True)",
             "request.history",
         ),
     },
     "outcomes/failover.py": {
-        "a failure after work that is done is hidden": (
+        "the answer nil hides a later failure of another handler": (
             "replace(request.history, done=None)",
             "replace(request.history, may_have_run=True)",
         ),
-        "a request is refused for want of budget while its first run goes on": (
+        "the retry budget refuses a request whose overdue run goes on": (
             "if not request.runs.overdue:",
             "if True:",
         ),
-        "the budget is not asked for a second run": (
+        "a second run begins although the retry budget is spent": (
             "request.runs.limit = len(request.runs.overdue)",
             "pass",
         ),
-        "the last late death does not stop poison": (
+        "a late death that is the last strike does not stop the request": (
             "is_strike = is_late_strike(request.history, failure)",
             "is_strike = failure is AttemptFailure.TIMEOUT or request.history.overrun is not None",
         ),
@@ -72,27 +72,27 @@ OVERTIME: dict[str, Slips] = {
             "is_starting and limits.revive_grace_s is None",
             "is_starting and limits.revive_grace_s == 0",
         ),
-        "work that is done waits for those that are down": (
+        "the answer nil waits for starting workers of pools already asked": (
             "return is_expected and has_unasked_pool(request)",
             "return is_expected",
         ),
     },
     "pools/policies.py": {
-        "turns are taken by the latest": (
+        "round robin picks the worker that became idle last": (
             "        idle = pool.idle.values()\n",
             "        idle = reversed(pool.idle.values())\n",
         ),
-        "the slowest is preferred": (
+        "the policy fastest prefers the slowest worker": (
             "key=lambda worker: worker.mean_s)",
             "key=lambda worker: -worker.mean_s)",
         ),
-        "a slow worker is never asked again": (
+        "the policy fastest never tries a slow worker again": (
             "        other.mean_s *= 0.99\n",
             "        other.mean_s *= 1.0\n",
         ),
     },
     "scheduling/worker_choice.py": {
-        "work that is done is answered though another handler is busy with it": (
+        "the answer nil is sent while an overdue worker may have a value": (
             "    if request.runs.overdue:\n        return _AWAITS_OVERDUE\n    if is_down",
             "    if request.runs.overdue and request.history.done is None:\n"
             "        return _AWAITS_OVERDUE\n"
@@ -104,7 +104,7 @@ OVERTIME: dict[str, Slips] = {
         ),
     },
     "pools/pool.py": {
-        "those that finish beside their slot are not counted": (
+        "replaced workers that still finish an attempt are not counted": (
             "one.pool is pool and one.is_replaced]",
             "one.pool is pool and False]",
         ),
@@ -114,13 +114,13 @@ OVERTIME: dict[str, Slips] = {
         ),
     },
     "requests/requests.py": {
-        "a worker that no client waits for any more goes on": (
+        "an overdue worker is not recalled when its request ends": (
             "        if request.runs.overdue:\n            self.recall_overdue(request)\n",
             "",
         ),
     },
     "outcomes/timeouts.py": {
-        "a worker is killed that a client waits for": (
+        "a replaced worker is killed although a client waits for it": (
             "is_awaited = any(",
             "is_awaited = not assignment.is_replaced and any(",
         ),
@@ -128,7 +128,7 @@ OVERTIME: dict[str, Slips] = {
             "may_answer and now < request.deadline",
             "may_answer",
         ),
-        "a second run is killed when the first has answered": (
+        "a run that no client waits for ignores the pool's longest job": (
             "instants(limits, longest_s,",
             "instants(limits, 0.0,",
         ),
@@ -138,17 +138,17 @@ OVERTIME: dict[str, Slips] = {
             "if worker.id in request.runs.overdue:",
             "if worker.id in request.runs.overdue and reply.outcome is not Outcome.EMPTY:",
         ),
-        "work that is done late waits for the second copy": (
+        "a late reply without a value does not end the request at once": (
             "Outcome.DONE and self",
             "Outcome.DONE and request.runs.worker == worker.id and self",
         ),
     },
     "time_limits.py": {
-        "a try has no more time than usual, whatever was learned": (
+        "the pool's longest job does not lengthen an attempt": (
             "elif longest_s and has_overtime",
             "elif False and has_overtime",
         ),
-        "an own short timeout does not free the worker": (
+        "a request's own short try_timeout does not free its worker sooner": (
             "replace_at = limit_at +",
             "replace_at = max(limit_at, started_at + limits.try_timeout_s) +",
         ),
@@ -156,16 +156,19 @@ OVERTIME: dict[str, Slips] = {
             "return self.configured.overtime and self.own_try_timeout_s is None",
             "return self.configured.overtime",
         ),
-        "a try may take only as long as the longest": ("LONG_FACTOR = 2\n", "LONG_FACTOR = 1\n"),
+        "an attempt gets only the time of the longest job, not twice that": (
+            "LONG_FACTOR = 2\n",
+            "LONG_FACTOR = 1\n",
+        ),
         "the memory of a long job takes all of a request's time": (
             "(longest_s + time_left_s) / 2",
             "time_left_s",
         ),
-        "a request with less time than the longest job gets more": (
+        "an attempt is lengthened although the longest job would not fit": (
             " and longest_s < time_left_s:",
             ":",
         ),
-        "a run that nobody waits for has only the time that was left": (
+        "a run that no client waits for gets only the time that was left": (
             " if is_awaited else attempt.timeout_s",
             "",
         ),
@@ -178,7 +181,7 @@ OVERTIME: dict[str, Slips] = {
         ),
     },
     "requests/queue.py": {
-        "a request that is waited for is refused for a full queue": (
+        "a full queue refuses a request that has an overdue worker": (
             "if request.runs.overdue:",
             "if False:",
         ),

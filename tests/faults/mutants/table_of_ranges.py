@@ -1,4 +1,4 @@
-"""Planted bugs in pools with a range: file of the core, name, old text, new text."""
+"""Planted bugs in pools with a range of workers."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
@@ -28,11 +28,14 @@ RANGES: dict[str, Slips] = {
             "_COMING = {State.DOWN, State.CONNECTING}",
             "_COMING = {State.DOWN, State.CONNECTING, State.OVERDUE}",
         ),
-        "range: a coming worker has one lane": (
+        "range: a coming worker is counted as one lane": (
             "places = len(coming) * bounds.concurrency",
             "places = len(coming)",
         ),
-        "range: a started worker has one lane": ("places = bounds.concurrency - 1", "places = 0"),
+        "range: a worker that was just started is counted as one lane": (
+            "places = bounds.concurrency - 1",
+            "places = 0",
+        ),
         "range: a fallback pool does not grow": ("if not full.spares:", "if False:"),
         "range: a fallback pool grows before the full one": ("if not full.spares:", "if True:"),
         "range: each request of one key starts a worker": (
@@ -51,7 +54,7 @@ RANGES: dict[str, Slips] = {
             "elif affinity.key_hash not in keys:",
             "elif not keys:",
         ),
-        "range: the idle timer ignores who is idle already": (
+        "range: the idle timer ignores how long workers have been idle": (
             "max(now, min(since, now) + self",
             "max(now, now + self",
         ),
@@ -126,7 +129,10 @@ RANGES: dict[str, Slips] = {
         ),
     },
     "outcomes/workers.py": {
-        "range: a new worker has been idle for ever": ("        worker.idle_since = now\n", ""),
+        "range: a new worker counts as idle for a long time already": (
+            "        worker.idle_since = now\n",
+            "",
+        ),
     },
     "dispatcher.py": {
         "range: a fallback pool does not grow after its last idle worker": (
@@ -146,7 +152,7 @@ RARE_IN_RANGES: dict[str, Slips] = {
             "[slot for slot in free if slot not in request.placement.excluded]:",
             "list(free):",
         ),
-        "range: requests that may not use a free slot hide those behind them": (
+        "range: no slot starts if the first waiting request cannot use it": (
             "                if not free:\n                    return\n",
             "                if not free:\n"
             "                    return\n"
@@ -196,4 +202,4 @@ RARE_IN_RANGES: dict[str, Slips] = {
         "range: a start does not end the shedding": ("pool.backlog = None", "pass"),
     },
 }
-"""Few seeds reach these, so ``test_transcripts.py`` has the scenarios catch them."""
+"""Few seeds reach these bugs, so ``test_transcripts.py`` catches them with transcripts instead."""

@@ -1,4 +1,4 @@
-"""Slips in what becomes of requests: file of the core, name of the slip, old text, new text."""
+"""Planted bugs in how requests are accepted, queued and ended."""
 
 Slips = dict[str, tuple[str, str]]
 
@@ -13,39 +13,42 @@ REQUESTS: dict[str, Slips] = {
             "return 1",
         ),
         "a pool with a weight gets all requests": ("        credits[first] -= sum(weights)\n", ""),
-        "an open request loses its turn when the configuration changes": (
+        "an open request loses its weighted pool at a reload": (
             "if affinity is None and pools and pools[0] in match.sharing:",
             "if False:",
         ),
     },
     "requests/requests.py": {
-        "a request that no pool serves is told that no worker is up": (
+        "a request with an unknown route is refused as no_workers": (
             "request, Reason.NO_ROUTE, now",
             "request, Reason.NO_WORKERS, now",
         ),
-        "a try cut short is left out of the list": (
+        "an attempt that a refusal cuts short is not listed": (
             "            self.record_failed_attempt(request, request.runs.worker, "
             "AttemptFailure.TIMEOUT, now)\n",
             "            request.runs.worker = None\n",
         ),
-        "a refused once name stays known": (
+        "the id of a refused once request stays taken": (
             "if arrival.once:",
             "if not arrival.once:",
         ),
-        "a drain takes newcomers": (
+        "new requests are accepted during a drain": (
             "if self.is_draining and event.outer is None:",
             "if False:",
         ),
-        "a client may have one more": (">= limits.client_limit:", "> limits.client_limit:"),
+        "a client may exceed client_limit by one request": (
+            ">= limits.client_limit:",
+            "> limits.client_limit:",
+        ),
         "a body may be one byte too large": (
             "event.size_bytes > limits.max_body_bytes",
             "event.size_bytes > limits.max_body_bytes + 1",
         ),
-        "a client may ask for any time": (
+        "a request's timeout may exceed deadline_max": (
             "self._core.limits.deadline(now, event.timeout_s)",
             "max(self._core.limits.deadline(now, event.timeout_s), now + (event.timeout_s or 0))",
         ),
-        "a client that leaves takes the once name along": (
+        "the id of a running once request is freed when its client leaves": (
             "request.history.may_have_run or was_running",
             "request.history.may_have_run",
         ),
@@ -55,11 +58,11 @@ REQUESTS: dict[str, Slips] = {
         ),
     },
     "requests/once_ids.py": {
-        "a once name is not remembered": (
+        "the id of a once request is not remembered": (
             "        self._ids[name] = request\n",
             "        self._ids.pop(name, None)\n",
         ),
-        "a once name is forgotten by nobody but its successor": (
+        "a once id is freed by the wrong request": (
             "and self._ids.get(id) == request.id:",
             "and self._ids.get(id) != request.id:",
         ),
@@ -71,16 +74,16 @@ REQUESTS: dict[str, Slips] = {
             "EXCLUDES_SLOT = {AttemptFailure.EMPTY, AttemptFailure.GARBLED, "
             "AttemptFailure.TIMEOUT, AttemptFailure.DIED}",
         ),
-        "once is sent again after a death": (
+        "a once request is sent again after a death": (
             "SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY}",
             "SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY, "
             "AttemptFailure.DIED}",
         ),
-        "once ends after an empty reply": (
+        "a once request ends after an empty reply": (
             "SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY}",
             "SAFE_FOR_ONCE = {AttemptFailure.UNDELIVERED}",
         ),
-        "a garbled reply hides that it ran": (
+        "a garbled reply does not set may_have_run": (
             "MAY_HAVE_RUN = {AttemptFailure.GARBLED, AttemptFailure.TIMEOUT, AttemptFailure.DIED}",
             "MAY_HAVE_RUN = {AttemptFailure.TIMEOUT, AttemptFailure.DIED}",
         ),
@@ -88,17 +91,17 @@ REQUESTS: dict[str, Slips] = {
             "STRIKES = {AttemptFailure.TIMEOUT, AttemptFailure.DIED}",
             "STRIKES = {AttemptFailure.DIED}",
         ),
-        "a death in a request's past is forgotten": (
+        "a later failure clears may_have_run": (
             "history.may_have_run or attempt.why in MAY_HAVE_RUN",
             "attempt.why in MAY_HAVE_RUN",
         ),
     },
     "requests/fair_order.py": {
-        "who comes back waits behind newcomers": (
+        "a retry waits behind new requests": (
             "if request.runs.attempts else rank",
             "if not request.runs.attempts else rank",
         ),
-        "the first in line blocks those behind": (
+        "a free worker finds no request in the queue": (
             "return next(self.all_for(worker), None)",
             "return None",
         ),
@@ -111,32 +114,32 @@ REQUESTS: dict[str, Slips] = {
             "        elif is_served and len(clients) > 1:\n",
             "        elif is_served and len(clients) > 2:\n",
         ),
-        "who shares a connection goes on as long as it likes": (
+        "senders on one connection do not take turns": (
             "            if is_served and len(senders) > 1:\n",
             "            if is_served and len(senders) > 2:\n",
         ),
-        "priority is turned round": (
+        "the order of the priorities is reversed": (
             "= 2 * request.arrival.priority",
             "= 4 - 2 * request.arrival.priority",
         ),
     },
     "requests/queue.py": {
-        "places are kept by pool and not by urgency": (
+        "waiting requests are not sorted by urgency": (
             "turns = sorted(requests, key=urgency)",
             "turns = requests",
         ),
-        "bytes leak from the queue": (
+        "the queue subtracts too few bytes for a request that leaves": (
             ".length -= 1\n        self.size_bytes -= request.arrival.size_bytes\n",
             ".length -= 1\n        self.size_bytes -= request.arrival.size_bytes // 2\n",
         ),
     },
     "scheduling/worker_choice.py": {
-        "a pool's idle worker is asked again": (
+        "an excluded idle worker is asked from the third attempt on": (
             "                if worker.slot not in excluded:\n                    return worker",
             "                if worker.slot not in excluded or request.runs.attempts > 1:\n"
             "                    return worker",
         ),
-        "a busy pool is passed over": (
+        "a busy pool is skipped once a slot is excluded": (
             "return pool.serving > 0 and any(",
             "return not excluded and any(",
         ),
@@ -151,22 +154,28 @@ REQUESTS: dict[str, Slips] = {
             "            return next(_untried(pool.unavailable().ejected, excluded), None) "
             "or _GIVE_UP\n",
         ),
-        "whoever is many was not tried": (
+        "a pool counts as untried although all its workers are excluded": (
             "return len(workers) > len(excluded) or",
             "return len(workers) >= len(excluded) or",
         ),
     },
     "requests/retry_budget.py": {
-        "company costs budget": ("    if request.runs.was_shared:\n        return False\n", ""),
-        "a first death costs budget": (
+        "a retry after a shared attempt is charged to the retry budget": (
+            "    if request.runs.was_shared:\n        return False\n",
+            "",
+        ),
+        "a retry after the first death is charged to the retry budget": (
             "failure in STRIKES and request.suspicion.strikes > 1",
             "failure in STRIKES",
         ),
-        "the budget's window never ends": ("if n > oldest}", "if n > oldest - 5}"),
-        "the budget is not written down": ("        self._second(now)[1] += 1\n", ""),
+        "the retry budget's window is five seconds too long": (
+            "if n > oldest}",
+            "if n > oldest - 5}",
+        ),
+        "retries are not charged to the retry budget": ("        self._second(now)[1] += 1\n", ""),
     },
     "scheduling/suspects.py": {
-        "a suspect goes beside another": ("return has_share and (", "return ("),
+        "suspects may use more than their share of a pool": ("return has_share and (", "return ("),
         "a suspect gives way for ever": ("if now >= wait.ends_at:", "if False:"),
         "a suspect takes the last idle worker": ("kept = 1 if", "kept = 0 if"),
         "a suspect waits long beside an idle worker": ("(ends_at - now) / 10", "(ends_at - now)"),

@@ -1,4 +1,4 @@
-"""Slips with requests that have a key: file of the core, name of the slip, old text, new text."""
+"""Planted bugs in the handling of requests with a key."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
@@ -12,7 +12,7 @@ SESSIONS: dict[str, Slips] = {
             "    if affinity.may_wait:\n        workers = workers[:1]\n",
             "",
         ),
-        "only the worker that is preferred is ever asked": (
+        "a request with a key never goes to another worker": (
             "    if affinity.may_wait:\n        workers = workers[:1]\n",
             "    workers = workers[:1]\n",
         ),
@@ -20,18 +20,21 @@ SESSIONS: dict[str, Slips] = {
             "        return self.awaited_slot in (None, slot)\n",
             "        return slot != self.key_hash\n",
         ),
-        "a worker that is down is waited for": (
+        "a request waits for its key's worker although that is down": (
             "for worker in workers if worker.state in IN_ROTATION]",
             "for worker in workers]",
         ),
-        "every answer comes from home": ("Sticky.HIT if is_home else Sticky.MOVED", "Sticky.HIT"),
+        "every answer to a request with a key is reported as a hit": (
+            "Sticky.HIT if is_home else Sticky.MOVED",
+            "Sticky.HIT",
+        ),
     },
     "scheduling/scheduler.py": {
-        "who could have another worker is refused by a full queue": (
+        "a full queue refuses a request with a key that could move": (
             "self.schedule(request, now)\n",
             "self._requests.refuse(request, Reason.QUEUE_FULL, now)\n",
         ),
-        "a full queue moves who is to wait for ever": (
+        "a full queue moves a request that must keep to its key's worker": (
             " or self._core.limits.sticky_wait_s is None:\n",
             ":\n",
         ),
@@ -43,20 +46,20 @@ SESSIONS: dict[str, Slips] = {
         ),
     },
     "scheduling/wait_timers.py": {
-        "the wait for a worker has no end": (
+        "the wait for a key's worker never ends": (
             "affinity.timer = core.timers.set(ends_at, StickyWaitEnded(request.id))",
             "affinity.timer = None",
         ),
-        "the wait for a worker begins anew with every event": (
+        "the wait for a key's worker restarts with every event": (
             "    if affinity.may_wait and affinity.timer is None:\n",
             "    if affinity.may_wait:\n        core.timers.cancel(affinity.timer)\n",
         ),
-        "who has waited for his worker is not sent to another": (
+        "a request stays queued when the wait for its key's worker ends": (
             "            self._requests.queue.remove(request)\n"
             "            self._attempts.start(request, choice, now)\n",
             "            pass\n",
         ),
-        "who has waited for his worker among batches is not looked at": (
+        "with batches, the end of the wait for a key's worker is ignored": (
             "self._core.pools.must_reschedule = True",
             "pass",
         ),
@@ -68,13 +71,13 @@ SESSIONS: dict[str, Slips] = {
         ),
     },
     "pools/routes.py": {
-        "sessions take turns among pools with weights": (
+        "requests with a key take turns among pools with weights": (
             "_starting_with(pool_of_key(affinity, match.sharing), match)",
             "_starting_with(self._turns.next(match.sharing), match)",
         ),
     },
     "requests/requests.py": {
-        "the wait for a worker outlives its request": (
+        "the timer of the wait for a key's worker outlives its request": (
             "            if request.placement.affinity is not None:\n"
             "                self._core.timers.cancel(request.placement.affinity.timer)\n",
             "",

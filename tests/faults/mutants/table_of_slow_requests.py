@@ -1,4 +1,4 @@
-"""Slips with exclusive requests and kept workers: file, name of the slip, old text, new."""
+"""Planted bugs in the handling of exclusive requests, and of slow workers that are kept."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
@@ -10,11 +10,11 @@ SLOW_REQUESTS: dict[str, Slips] = {
         ),
     },
     "requests/failed_attempts.py": {
-        "slow: an exclusive request leaves a silent host": (
+        "slow: an exclusive request fails over from a silent host": (
             "if is_silent and request.arrival.exclusive and",
             "if False and request.arrival.exclusive and",
         ),
-        "slow: an exclusive request ends with its first worker": (
+        "slow: an exclusive request does not fail over after a death": (
             "if is_silent and request.arrival.exclusive and",
             "if request.arrival.exclusive and",
         ),

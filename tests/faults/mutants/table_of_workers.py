@@ -1,14 +1,14 @@
-"""Slips in what is known of workers: file of the core, name of the slip, old text, new text."""
+"""Planted bugs in the core's handling of workers and timers."""
 
 from tests.faults.mutants.table_of_requests import Slips
 
 WORKERS: dict[str, Slips] = {
     "outcomes/workers.py": {
-        "a killed worker is not said to be": (
+        "the Kill action is missing when a worker is killed": (
             "self._core.actions.insert(position, kill)",
             "pass",
         ),
-        "a ready worker is still waited for": (
+        "the start timer of a worker runs on after it is ready": (
             "self._core.timers.cancel(worker.timer)\n        worker.timer = None\n        worker.i",
             "worker.i",
         ),
@@ -16,39 +16,39 @@ WORKERS: dict[str, Slips] = {
             "        else:\n            self.release(worker)\n",
             "",
         ),
-        "a removed slot's request is forgotten": (
+        "the request in a removed slot does not fail over": (
             "self._lose(worker, AttemptFailure.DIED, now)",
             "self._core.pools.move(worker, Signal.LOST)",
         ),
-        "a retired worker is lost with its request": (
+        "a worker of a retired slot is treated as dead": (
             "remove(slot):\n            self._retire(worker, now)\n",
             "remove(slot):\n            self._lose(worker, AttemptFailure.DIED, now)\n",
         ),
-        "a successor does not retire the older one": (
+        "a successor does not retire a busy predecessor": (
             "        if older is not None:\n            self._retire(older, now)",
             "        if older is not None and older.assignment is None:\n"
             "            self._retire(older, now)",
         ),
-        "a successor does not get the slot of the dead": (
+        "a successor does not get the slot when its predecessor dies": (
             "if newest is not None:",
             "if newest is not None and newest.assignment is not None:",
         ),
-        "a new process leaves the older one's try open": (
+        "a new process marks its predecessor's attempt as undelivered": (
             "self._lose(older, AttemptFailure.DIED, now)",
             "pools.move(older, Signal.LOST) if older.assignment is None else "
             "self._lose(older, AttemptFailure.UNDELIVERED, now)",
         ),
-        "nobody looks after a starting worker": (
+        "a starting worker of ours gets no start timer": (
             "        if worker.is_ours:\n            ends_at",
             "        if not worker.is_ours:\n            ends_at",
         ),
-        "a death gives its request a wrong reason": (
+        "an undelivered attempt is reported as a death": (
             "AttemptFailure.UNDELIVERED if event.undelivered else AttemptFailure.DIED",
             "AttemptFailure.DIED",
         ),
     },
     "outcomes/replies.py": {
-        "who refused in time is asked again": (
+        "a worker that replied expired in time is asked again": (
             "Outcome.EXPIRED and is_turned_away:",
             "Outcome.EXPIRED:",
         ),
@@ -56,7 +56,7 @@ WORKERS: dict[str, Slips] = {
             "    else:\n        request.placement.excluded |=",
             "    elif reply.outcome is not Outcome.EMPTY:\n        request.placement.excluded |=",
         ),
-        "a late bad reply fails the try of another": (
+        "a late bad reply fails another worker's attempt": (
             "        if request.runs.is_tried_by(worker.id):\n",
             "        if request.runs.worker is not None:\n",
         ),
@@ -71,59 +71,68 @@ WORKERS: dict[str, Slips] = {
             "    (State.EJECTED, Signal.FORWARDED): State.LAST_RESORT,\n",
             "    (State.EJECTED, Signal.FORWARDED): State.BUSY,\n",
         ),
-        "who is overdue counts as serving": (
+        "an overdue worker counts as in rotation": (
             "IN_ROTATION = {State.IDLE, State.BUSY}",
             "IN_ROTATION = {State.IDLE, State.BUSY, State.OVERDUE}",
         ),
     },
     "health/worker_ejection.py": {
         "each ejection is as long as the first": ("ejections += 1", "ejections += 0"),
-        "the last that serves may be ejected": ("and pool.serving > 1", "and pool.serving > 0"),
-        "more than half may be ejected": (
+        "the last serving worker of a pool may be ejected": (
+            "and pool.serving > 1",
+            "and pool.serving > 0",
+        ),
+        "more than half of a pool may be ejected": (
             "2 * (pool.ejected + 1) <= len(pool.workers)",
             "2 * pool.ejected <= len(pool.workers)",
         ),
-        "a late good reply clears the record": (
+        "a late good reply resets the count of bad attempts": (
             "elif outcomes & _GOOD and not is_late:",
             "elif outcomes & _GOOD:",
         ),
-        "a good reply leaves the record as it is": ("        worker.bad_attempts = 0\n", ""),
+        "a good reply does not reset the count of bad attempts": (
+            "        worker.bad_attempts = 0\n",
+            "",
+        ),
         "ejections have no cap": (
             "min(limits.ejection_max_s, first_s * factor)",
             "first_s * factor",
         ),
-        "a short try counts against the worker": ("if had_full_timeout and not", "if not"),
+        "the timeout of a shortened attempt counts against the worker": (
+            "if had_full_timeout and not",
+            "if not",
+        ),
     },
     "outcomes/timeouts.py": {
-        "a reply does not stop its timeout": (
+        "the timer of an earlier attempt times out the current one": (
             "if now < assignment.instants.move_on_at:",
             "if False:",
         ),
-        "a hanging static worker is killed": (
+        "a hanging worker that cannot be killed gets a Kill": (
             "if not worker.can_be_killed:\n            return  #",
             "if False:\n            return  #",
         ),
     },
     "pools/pool.py": {
-        "the ejected are not counted back": ("pool.ejected -= 1", "pass"),
-        "a successor keeps the older one's place among the idle": (
+        "the count of ejected workers never goes down": ("pool.ejected -= 1", "pass"),
+        "a worker stays among the idle ones when it becomes busy": (
             "            del idle[worker.slot]\n            if state is State.BUSY:\n",
             "            if state is not State.BUSY:\n"
             "                del idle[worker.slot]\n"
             "            if state is State.BUSY:\n",
         ),
-        "news of an older incarnation is believed": (
+        "a repeated WorkerConnected is taken for a new process": (
             "worker_id.incarnation <= self._newest.get(worker_id.slot, 0):",
             "worker_id.incarnation < self._newest.get(worker_id.slot, 0):",
         ),
-        "a successor that was killed is forgotten": (
+        "the incarnation of a successor is not remembered": (
             "        worker.fill(worker_id)\n"
             "        self._newest[worker_id.slot] = worker_id.incarnation\n",
             "        worker.fill(worker_id)\n"
             "        if worker is self._workers.get(worker_id.slot):\n"
             "            self._newest[worker_id.slot] = worker_id.incarnation\n",
         ),
-        "any incarnation is the one in the slot": (
+        "a worker is looked up by its slot, whatever its incarnation": (
             "Worker | None] = self._up.get",
             "Worker | None] = lambda worker_id: self._workers.get(worker_id.slot)",
         ),
@@ -131,63 +140,63 @@ WORKERS: dict[str, Slips] = {
             "self._in_state(State.OVERDUE, State.CONNECTING,",
             "self._in_state(State.CONNECTING,",
         ),
-        "who comes back is still said to be away": (
+        "a pool's cached unavailable workers survive a change of state": (
             "        self._note_change(pool)\n        if before in",
             "        self.must_reschedule = True\n        if before in",
         ),
-        "who is new is not said to be away": (
+        "adding a slot does not reschedule the waiting requests": (
             "keep up\n            self._note_change(pool)\n",
             "keep up\n",
         ),
-        "who is forgotten is still said to be away": (
+        "removing a slot does not reschedule the waiting requests": (
             "        self._note_change(worker.pool)\n",
             "",
         ),
-        "a new process keeps the old record": (
+        "a new process inherits the bad attempts of its slot": (
             "        self.bad_attempts = 0\n",
             "        self.bad_attempts = getattr(self, 'bad_attempts', 0)\n",
         ),
-        "the order of the pools does not change": (
+        "a reload does not change the order of the pools": (
             "dict.fromkeys([*wanted, *known])",
             "dict.fromkeys([*known, *wanted])",
         ),
-        "who is called idle last is asked first": (
+        "a worker that has just replied is asked last": (
             "            idle[worker.slot] = worker\n",
             "            idle = worker.pool.idle = {worker.slot: worker, **idle}\n",
         ),
     },
     "timers.py": {
-        "a deadline stays behind when its request is over": (
+        "the deadline timer of a request that has ended stays": (
             "requests[0][1] not in self._open_requests:",
             "requests[0][1] is None:",
         ),
-        "the order of dates depends on where they lie in memory": (
+        "timers of the same instant fire in the order of their addresses": (
             "(when, self._order, timer)",
             "(when, id(timer), timer)",
         ),
-        "a date is due a moment too late": (
+        "a timer does not fire at its exact time": (
             "if when is None or when > now:",
             "if when is None or when >= now:",
         ),
-        "all are cancelled but the first": (
+        "a cancelled timer still fires": (
             "        timer.event = None\n        self._cancelled += 1\n",
             "        self._cancelled += 1\n",
         ),
     },
     "dispatcher.py": {
-        "drained while something is open": (
+        "the core counts as drained while an attempt still runs": (
             "return self._requests.is_draining and not self._requests",
             "return self._requests.is_draining and not self.queue",
         ),
-        "a client's leaving ends its first request alone": (
+        "only the first request of a client that leaves is dropped": (
             "            self._requests.drop(request)\n",
             "            self._requests.drop(request)\n            break\n",
         ),
-        "a drain that runs out leaves one behind": (
+        "one request stays open when the time of a drain is over": (
             "for request in self._requests.all():",
             "for request in self._requests.all()[1:]:",
         ),
-        "actions come out twice": (
+        "the actions of a step are returned again in the next": (
             "        self._serve_waiting_requests(now)\n"
             "        actions = self._core.actions\n"
             "        self._core.actions = []\n"
@@ -203,7 +212,7 @@ WORKERS: dict[str, Slips] = {
             "        self._core.limits = event.limits\n",
             "",
         ),
-        "a late worker is free, and those who wait do not hear of it": (
+        "waiting requests are not rescheduled in a step with actions": (
             "if pools.must_reschedule:\n"
             "                pools.must_reschedule = False\n"
             "                self",
@@ -214,8 +223,8 @@ WORKERS: dict[str, Slips] = {
         ),
     },
     "time_limits.py": {
-        "a pause of ours costs the worker its last chance": (" + paused_s\n", "\n"),
-        "a client's impatience kills workers": (
+        "a pause of the balancer does not put off a worker's kill": (" + paused_s\n", "\n"),
+        "a client's short deadline brings a worker's kill forward": (
             "replace_at = limit_at +",
             "replace_at = move_on_at +",
         ),

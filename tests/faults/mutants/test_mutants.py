@@ -19,7 +19,7 @@ def in_each_expiry(statement):
 
 
 def test_the_command_catches_a_mutant(capsys):
-    assert main(["--only", "once is sent again after a death"]) == 0
+    assert main(["--only", "a once request is sent again after a death"]) == 0
     assert "1 of 1 caught" in capsys.readouterr().out
 
 

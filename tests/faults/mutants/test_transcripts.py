@@ -11,8 +11,8 @@ from tests.unit.core.transcripts.transcript import play, transcripts
 
 MUTANTS = [
     Mutant(name, file, old, new)
-    for file, slips in RARE_IN_RANGES.items()
-    for name, (old, new) in slips.items()
+    for file, bugs in RARE_IN_RANGES.items()
+    for name, (old, new) in bugs.items()
 ]
 
 
