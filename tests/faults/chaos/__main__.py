@@ -1,4 +1,33 @@
-"""``python -m tests.faults.chaos``: break a real cluster in every way for a while, and judge it."""
+"""``python -m tests.faults.chaos``: break a real cluster in every way for a while, and judge it.
+
+The faults come in rounds of 12 s. After each round the load pauses until every request has ended.
+A good request that may run again is "patient": it has a deadline of 120 s, and nothing excuses a
+504 for it. Every third round leaves the balancer alone, because a client that sends its calls again
+hides a forgotten one. The simulation judges how soon a request fails over.
+
+The checks look at what happened and in which order, so they also hold on a busy machine. A state
+that must come, such as a whole pool, is awaited for at least a minute. Only these failures are
+allowed:
+
+deadline, unreachable  the request is not patient (it has once, is in a hurry, crashes, hangs, or is
+                       declined by all), and its deadline has come
+queue_full             the request is not patient
+a lost connection      a fault has cut it; three faults, if the client may still send the call again
+exhausted              the reply lists a lost attempt, and the request has once or has been to every
+                       worker that could answer it; or the cluster was stopped
+poisoned               the reply lists three lost attempts
+draining               the cluster was stopped
+
+A cut or a stop no longer counts for a client once a later call of that client has been answered. An
+attempt counts as lost only if it used its whole try_timeout, or after the first fault that takes a
+worker. The run sets revive_grace and retry_budget so high that neither may refuse a request. A
+forgotten request with once is not noticed here, but in the simulation.
+
+With --preload, the template is also killed and frozen, and the run looks for processes and
+descriptors that are left over. With --stop-first, which a quarter of the seeds draw, each slot has
+a lock that no second process may find taken. With --workers-min, the starts and stops of workers
+are counted. --sabotage plants bugs that the checks must find.
+"""
 
 import argparse
 import asyncio
@@ -79,7 +108,11 @@ def _draws_overtime(seed: int, jobs: Jobs) -> bool:
 
 
 def _arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m tests.faults.chaos", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.faults.chaos",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
     parser.add_argument("--seconds", type=float, default=30.0, help="how long to break things (30)")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 16))
     parser.add_argument("--faults", help=f"only these, with commas: {', '.join(FAULTS)}")

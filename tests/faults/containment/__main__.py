@@ -1,6 +1,8 @@
 """See what bad requests leave behind, and measure the limits.
 
-``python -m tests.faults.containment`` needs Linux, and for ``programs`` also ffmpeg and chromium.
+It sends good and bad requests to real ffmpeg and Chromium, and looks for processes and directories
+that are left. It also measures the memory limit, and how long a handler outlives the end of its
+attempt. It needs Linux, and for ``programs`` also ffmpeg and chromium.
 """
 
 import argparse

@@ -57,7 +57,9 @@ DIFFERENCES = {
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m tests.faults.executor.cpython")
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.faults.executor.cpython", description=__doc__
+    )
     parser.add_argument("--only", default="", metavar="REGEX", help="run tests with such names")
     parser.add_argument("--jobs", type=int, default=2, help="tests at a time (default: 2)")
     parser.add_argument(

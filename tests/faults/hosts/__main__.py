@@ -1,6 +1,8 @@
 """Break clusters on several hosts, with a key, while a client sends 50 requests a second.
 
-Half of the requests have `once`. The hosts are network namespaces, so this needs root.
+Half of the requests have `once`. The hosts are network namespaces, so this needs root,
+iproute2 and nftables. The two rows with ssh also need openssh-server. In the row join, a host with
+4 workers joins, gets new and broken code, recycles and leaves. The row 256-workers starts 16 hosts.
 
 lost       requests without their answer, except for the uncertain ones
 twice      repeated runs of requests without once / with once

@@ -1,4 +1,8 @@
-"""Play many seeds of the simulation, show what happens in one seed, or replay a tape."""
+"""Play many seeds of the simulation, show what happens in one seed, or replay a tape.
+
+The seeds are played on all cores. A failure is shortened to a few steps, and printed with the
+command that replays it.
+"""
 
 import argparse
 import math

@@ -11,7 +11,7 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.machines.remote_worker import Worker, linked
 from tests.support.waiting import PATIENCE_S, Gate, wait_until
 
-JOBS = "tests.system.bad_code.spoilt"
+JOBS = "tests.system.bad_code.failing_handlers"
 WHY = r"its handler asked to be replaced: the device\nis gone"
 LARGE = bytes(500_000)
 
@@ -101,7 +101,7 @@ def test_a_worker_without_a_supervisor_answers_and_exits(tmp_path):
 
 
 def test_without_a_process_of_its_own_the_handler_goes_on(capsys, monkeypatch):
-    monkeypatch.setattr(f"{JOBS}.is_spoilt", False)
+    monkeypatch.setattr(f"{JOBS}.is_failing", False)
     with balancer.Cluster(f"{JOBS}:work", workers=0) as cluster:
         assert cluster.call("spoil")
     assert "no effect with workers=0" in capsys.readouterr().err

@@ -8,20 +8,20 @@ from typing import Any
 
 from balancer import replace_worker
 
-is_spoilt = False
+is_failing = False
 
 
 def work(request: Any) -> int:
     """Return the pid. A list is a word, and a file to wait for first."""
-    global is_spoilt
-    if is_spoilt:
+    global is_failing
+    if is_failing:
         raise AssertionError("a spoilt process has got a request")
     if isinstance(request, list):
         request, gate = request
         while not os.path.exists(gate):
             time.sleep(0.005)
     if request in ("spoil", "fail", "linger"):
-        is_spoilt = True
+        is_failing = True
         replace_worker("the device\nis gone")
     if request == "linger":
         threading.Thread(target=threading.Event().wait).start()
@@ -41,7 +41,7 @@ def chunks(request: Any) -> Iterator[int]:
 
 class Whole:
     def batch(self, requests: list[Any]) -> list[int]:
-        if is_spoilt:
+        if is_failing:
             raise AssertionError("a spoilt process has got a batch")
         for request in requests:
             if request == "fail" or isinstance(request, list):
