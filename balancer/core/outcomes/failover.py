@@ -7,8 +7,13 @@ The request then takes the same path as a new one (``scheduling/scheduler.py``),
 workers that would only fail again (``requests/failed_attempts.py``). If it has to wait, it is
 queued ahead of the requests of its priority that have had no attempt yet.
 
-Two terms are used below. An attempt is *overdue* if it has timed out, but its worker goes on and
-may still answer. A *strike* is a worker that the request has certainly killed or hung.
+Two terms are used below:
+
+- A *strike* is a death or a timeout that the request has certainly caused. At ``Limits.strikes``
+  strikes, the request is refused as poison.
+- An attempt is *overdue* if it has timed out, but the request still waits for its late answer. That
+  happens only with ``Limits.overtime``, and such a timeout is no strike. Without overtime, a
+  timeout is a strike at once, and a late answer counts only if the request happens to be open.
 """
 
 from dataclasses import replace
@@ -53,7 +58,7 @@ class Failover:
     ) -> None:
         """Record the failed attempt. Give up if no worker is left, and otherwise ask the next.
 
-        ``is_overdue`` means that the attempt has timed out, but the worker may still answer.
+        ``is_overdue`` means that the attempt has timed out with overtime, and may still succeed.
         ``is_silent`` means that the worker's host has stopped answering, for which the request is
         not to blame.
         """
@@ -71,8 +76,12 @@ class Failover:
     def send_to_next_worker(self, request: Request, now: float) -> None:
         """Send the request to an idle worker that it does not avoid, or queue it for one.
 
-        A request that has hung a worker, or has lost two, is a *suspect*. If the pool has few idle
-        workers, a suspect lets other requests go first for a while.
+        A request that has timed out, or has lost two workers, is a *suspect*: it may hang or kill
+        the next worker, too. So it lets other requests go first, for at most ``try_timeout`` or
+        half of the time that it has left. Meanwhile it stays out of the queue, and gets only an
+        idle worker. In the first tenth of that time it does not get the last idle worker of a pool
+        in which others are busy. Suspects together get at most a quarter of a pool, but at least
+        one worker.
         """
         if not self._suspects.hold_back_if_suspect(request, now):
             self._scheduler.schedule(request, now)

@@ -37,7 +37,7 @@ def record_failure(
     """Record that the request's current attempt has failed.
 
     The request is not blamed if the worker's host has stopped answering (``is_silent``). It gets no
-    strike yet if the worker has timed out, but may still answer (``is_overdue``).
+    strike yet if the worker has timed out, but has overtime (``is_overdue``).
     """
     runs = request.runs
     _add_to_history(request, FailedAttempt(worker_id.slot, failure, took_s))

@@ -115,7 +115,7 @@ class Runs:
         ``started_at`` do not describe. Otherwise None."""
         self.overdue: tuple[WorkerId, ...] = ()
         """The workers whose attempts have timed out, and for whose late answers the request still
-        waits."""
+        waits. Without ``overtime`` this stays empty, although such a worker's state is OVERDUE."""
         self.limit = RUNS_MAX
         """How many workers may run the request at once. When that many are overdue with it, the
         request gets a further attempt only after one of them has ended its run."""

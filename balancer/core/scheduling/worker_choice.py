@@ -102,9 +102,9 @@ def _choose_among_unavailable(request: Request) -> Choice:
     """
     placement = request.placement
     excluded = placement.excluded
-    is_down = False
-    is_alive = False
-    is_starting = False
+    is_down = False  # an untried worker is dead or cannot be reached
+    is_starting = False  # and the launcher starts a new process for it
+    is_alive = False  # an untried worker lives, but is overdue, still connecting or ejected
     for pool in placement.pools:
         if pool.name in placement.excluded_pools:
             continue
@@ -146,6 +146,7 @@ def _untried(workers: Iterable[Worker], excluded: Set[str]) -> Iterator[Worker]:
 
 
 def _has_untried(workers: Collection[Worker], excluded: Set[str]) -> bool:
+    # If there are more workers than excluded slots, one must be untried, and no search is needed.
     return len(workers) > len(excluded) or next(_untried(workers, excluded), None) is not None
 
 
