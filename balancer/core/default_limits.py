@@ -21,8 +21,8 @@ class Limits:
     """How long one attempt may take before the request goes to another worker."""
     overtime: bool = False
     """Whether a worker that exceeds ``try_timeout_s`` may still finish, until the request's
-    deadline. A new process takes the worker's slot meanwhile. A request that brings its own
-    ``try_timeout_s`` never has overtime."""
+    deadline. A new process takes the worker's slot meanwhile. A request that brings its own,
+    different ``try_timeout_s`` never has overtime."""
     keeps_slow_workers: bool = False
     """Whether a slow worker with ``overtime`` keeps its slot for as long as a whole request may
     take, even if no client waits for its answer any more. This is meant for web applications, which
@@ -30,7 +30,8 @@ class Limits:
     try_start_min_s: float = 0.001
     """An attempt starts only if the request has at least this much time left until its deadline."""
     queue_limit: int = 1024
-    """How many requests may wait for a worker, in all pools together."""
+    """How many requests may wait for a worker, in all pools together. Retries, and requests for a
+    pool with a range, get some extra room (``requests/queue.py``)."""
     queue_limit_bytes: int = 64 * 1024 * 1024
     """The limit for the total size of the requests that wait for a worker."""
     queue_timeout_s: float | None = None
@@ -102,13 +103,14 @@ class Limits:
 
     @property
     def reclaim_after_s(self) -> float:
-        """Return how long a worker may be busy or silent before it is replaced."""
+        """Return how long a worker may normally be busy or silent before it is replaced."""
         return self.try_timeout_s + self.hang_kill_after_s
 
     @property
     def first_ping_timeout_s(self) -> float:
         """Return how long a worker may take to answer its first ping. It may still be busy with a
-        request of an earlier balancer."""
+        request of an earlier balancer. The same time applies to a blocked event loop, and to the
+        question whether an idle worker can stop."""
         if self.keeps_slow_workers:
             return self.deadline_s + self.hang_kill_after_s
         return self.reclaim_after_s

@@ -212,7 +212,8 @@ class Dispatcher:
 
     def ends_streams(self, worker_id: ev.WorkerId, now: float) -> bool:
         """Return True if this process with lanes is to stop, and has waited long enough for its
-        streams. They are then ended at their next chunk."""
+        streams. They are then ended at their next chunk, except for responses of known length that
+        still make progress."""
         worker = self._core.pools.find(worker_id)
         return bool(worker and worker.lanes and now >= worker.lanes.streams_end_at)
 

@@ -53,7 +53,8 @@ class Outcome(StrEnum):
     GARBLED = "garbled"
     """The reply is invalid."""
     EXPIRED = "expired"
-    """The worker has not called its handler, because the time of the attempt was already over."""
+    """The worker has not called its handler, because the time of the attempt was already over, or
+    because the worker has lanes and is stopping."""
     RETRY = "retry"
     """The handler could not do its work now, and asks for another attempt later."""
 
@@ -181,8 +182,8 @@ class RequestArrived:
     priority: int = 1
     """0 is high, 1 is normal, and 2 is low."""
     id: bytes | str | None = None
-    """The id that the client has given to the request. If a request that is marked ``once`` is sent
-    again, the balancer recognizes the duplicate by this id."""
+    """For a request that is marked ``once``: a digest of the id that the client has given to it. If
+    the request is sent again, the balancer recognizes the duplicate by this value."""
     route: str | None = None
     """The name by which the client selects a handler. It decides which pools serve the request, if
     the pools have routes."""
@@ -355,8 +356,7 @@ class Reconfigured:
 
 @record
 class WorkerConnected:
-    """Event: a new worker process is alive. It gets no requests until it has answered a first
-    ping."""
+    """Event: a new worker process is alive. It gets no requests until ``WorkerReady``."""
 
     worker: WorkerId
     beside_older: bool = False
@@ -374,7 +374,8 @@ class WorkerConnected:
 
 @record
 class WorkerReady:
-    """Event: a worker has answered its first ping with what it supports, and can take requests."""
+    """Event: a worker can take requests. Usually it has answered a first ping with what it
+    supports. A worker at an endpoint may be ready without a ping, and then has the defaults."""
 
     worker: WorkerId
     batching: Batching = Batching.NONE
@@ -396,7 +397,8 @@ class WorkerLost:
     cause: str = ""
     """Why the worker was lost, as a text for the log. The core does not read it."""
     undelivered: bool = False
-    """True if the request that was last sent to the worker has certainly not reached it."""
+    """True if the request that was last sent to the worker has certainly not reached it. For a
+    worker with lanes, ``undelivered_lanes`` says that instead."""
     is_silent: bool = False
     """True if the worker's whole host has stopped answering. The request that the worker was
     running is then not blamed for the loss."""
@@ -469,8 +471,8 @@ class BatchReplied:
 
 @record
 class DrainStarted:
-    """Event: the cluster begins to stop. The balancer takes no new requests, and refuses the
-    requests that are still open after ``timeout_s``."""
+    """Event: the cluster begins to stop. The balancer takes no new requests except the inner calls
+    of its own workers, and refuses the requests that are still open after ``timeout_s``."""
 
     timeout_s: float
 
@@ -654,7 +656,8 @@ Event = (
 @record
 class Forward:
     """Action: send the request to the worker. If the request cannot be sent, the caller reports
-    ``WorkerLost(undelivered=True)`` to the core."""
+    ``WorkerLost`` to the core, with ``undelivered`` set, or for a lane with the lane's number in
+    ``undelivered_lanes``."""
 
     worker: WorkerId
     request: RequestId
@@ -726,7 +729,8 @@ class Answer:
     tried: tuple[FailedAttempt, ...]
     """The request's attempts that brought no answer."""
     arrived_at: float = field(default=0.0, compare=False)
-    """When the request arrived. Only logs, metrics and other reports use this."""
+    """When the request arrived. Reports use this, and it decides how long the reply is kept for a
+    client that may reconnect."""
     started_at: float = field(default=0.0, compare=False)
     """When the answering worker got the request. Only reports use this."""
     sticky: Sticky | None = None
@@ -763,12 +767,13 @@ class Forget:
     request: RequestId
     arrived_at: float = field(default=0.0, compare=False)
     is_cancelled: bool = False
-    """True if the client has cancelled the request. Otherwise it has disconnected."""
+    """True if the client has cancelled the request. False if the client has disconnected, or has
+    withdrawn the request without stopping its worker."""
 
 
 @record
 class Kill:
-    """Action: kill a worker that hangs in a request or in its first ping, and log its stack.
+    """Action: kill a worker that hangs, or whose run no client needs any more.
 
     The core treats the worker as dead from now on. Otherwise a late reply could make the worker
     idle before the kill takes effect, and the kill would hit the worker's next request.
@@ -816,7 +821,8 @@ class Replace:
 @record
 class WorkerFailing:
     """Action: report a worker whose handler keeps failing where other workers succeed, or keeps
-    hanging in its lanes. If our launcher started the worker, have it replaced."""
+    hanging in its lanes. If our launcher started the worker, have it replaced, unless
+    ``is_repeat``."""
 
     worker: WorkerId
     errors: int
@@ -893,7 +899,8 @@ class AttemptFailed:
     took_s: float
     arrived_at: float = field(default=0.0, compare=False)
     is_overdue: bool = False
-    """True if the attempt has timed out, but the worker continues and may still answer."""
+    """True if the attempt has timed out with ``overtime``, so that the request still waits for the
+    worker's late answer."""
     has_other_attempt: bool = False
     """True if the request was sent to two workers at once (hedged), and the other worker still runs
     it."""

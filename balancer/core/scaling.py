@@ -9,7 +9,8 @@ and gets no request until it has answered.
 
 - A range counts only the pool's *own* workers, which the cluster starts itself. A worker that
   somebody else runs at an endpoint is never stopped, and is not expected back when it is down.
-- No more workers are started than requests wait for them. None is started to hedge a slow request.
+- Above the lower bound, no more workers are started than requests wait for them. None is started to
+  hedge a slow request.
 - If each worker takes several requests at once (it has *lanes*), the workers up to the lower bound
   share the requests. Each further worker gets a request only if all workers before it are full.
 - The queue has extra room for the requests that the workers of the spare slots would run.
@@ -17,7 +18,8 @@ and gets no request until it has answered.
 - A worker that dies is restarted, and is stopped later if it stays idle. If a worker cannot start,
   the launcher keeps trying for ``scale_down_after``.
 - A worker whose event loop is blocked cannot say whether it is idle. If it has no lanes, it is
-  killed only if it has not answered after ``try_timeout``, and a request waits for it.
+  killed only if it has not answered within ``Limits.first_ping_timeout_s``, and a request waits for
+  it.
 """
 
 from collections.abc import Iterator

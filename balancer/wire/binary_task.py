@@ -1,10 +1,10 @@
 """A request as a worker gets it (``Task``), and a fast binary header for it.
 
-The balancer uses the binary ("fixed") header instead of a msgpack map for workers on its own
-machine. For a single request, ``struct`` unpacks this header together with the head of its message,
-in a quarter of the time that decoding msgpack and checking each field takes. For a request in a
-batch it makes no difference. The header can hold an absolute time, because balancer and worker
-share one clock (CLOCK_MONOTONIC). All numbers are little-endian.
+Where its fields suffice, the balancer uses the binary ("fixed") header instead of a msgpack map for
+workers on its own machine. For a single request, ``struct`` unpacks this header together with the
+head of its message, in a quarter of the time that decoding msgpack and checking each field takes.
+For a request in a batch it makes no difference. The header can hold an absolute time, because
+balancer and worker share one clock (CLOCK_MONOTONIC). All numbers are little-endian.
 """
 
 from collections.abc import Iterable, Sequence
@@ -91,7 +91,8 @@ def unpack_task(frames: Sequence[Blob]) -> Task | None:
 
 
 def task_of(message: bytes) -> Task:
-    """Decode the one request in a complete message from the balancer's Unix socket."""
+    """Decode a complete message from the balancer's Unix socket that is known to hold one request
+    with the binary header."""
     payload_at = HEADER_AT + unpack_head(message)[1]
     task = unpack_task((message[HEADER_AT:payload_at], message[payload_at:]))
     assert task is not None

@@ -69,7 +69,8 @@ ZMQ_PROBE_ROUTER sends such a message when it connects, and expects no reply (zm
 
 
 def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
-    """Return the header and payload of a client's message. The payload is not decoded."""
+    """Return the header and payload of a client's message, or ``Unreadable`` if the message is no
+    valid request. The payload is not decoded."""
     # The usual case: an optional request id of the client, the empty frame and a payload.
     count = len(frames)
     if count == 2 or (count == 3 and 0 < len(frames[0]) <= ENVELOPE_FRAME_BYTES_MAX):

@@ -72,8 +72,8 @@ CANCEL_UNNEEDED = [msgpack.packb({"op": "cancel", "why": "unneeded"}), b""]
 
 
 class Notice(NamedTuple):
-    """A message that a worker sends in lane 0. ``op`` is "pulse", "blocked", "sized", "closing" or
-    "spoilt"; the top of this file explains them."""
+    """A message that a worker sends in lane 0. ``op`` is normally "pulse", "probe", "blocked",
+    "sized", "closing" or "spoilt"; the top of this file explains them."""
 
     op: str
     lane: int = 0

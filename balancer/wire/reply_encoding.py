@@ -95,7 +95,7 @@ def encode_unread(
     worker: str, attempts: int, id: ClientRequestId, *, may_have_run: bool = True
 ) -> bytes:
     """Encode the 507 error that a client gets in place of a reply if it has left too many earlier
-    replies unread. It is below 1 KiB, so it can always be kept for the client."""
+    replies unread. It is small, so it can always be kept for the client."""
     fields: dict[str, Any] = {
         "status": UNREAD_STATUS,
         "error": UNREAD_ERROR,

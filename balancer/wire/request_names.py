@@ -14,7 +14,8 @@ _UNSAFE, _ESCAPED = rb"[^\w.=+:-]", rb"%([0-9A-F]{2})"
 
 def suffix_for(caller_id: str) -> str:
     """Return the end of a request's name for this caller's id: "@" and the id, percent-encoded so
-    that it is safe in a log line and in a file name."""
+    that it is safe in a log line and in a file name. The encoded id is cut to
+    CALLER_ID_CHARACTERS_MAX."""
     text = caller_id[:CALLER_ID_CHARACTERS_MAX].encode(errors="replace")
     escaped = re.sub(_UNSAFE, lambda found: b"%%%02X" % ord(found[0]), text)
     return _SEPARATOR + escaped[:CALLER_ID_CHARACTERS_MAX].decode()
@@ -28,8 +29,8 @@ def caller_id_in(name: str) -> str | None:
 
 
 def is_called(name: str, text: str) -> bool:
-    """Return True if ``text`` refers to the request with this name: it is the whole name, the
-    balancer's id in it, or the caller's id in it."""
+    """Return True if ``text`` refers to the request with this name: it is the whole name, the part
+    before the "@", or the caller's id in it."""
     own, separator, callers = name.partition(_SEPARATOR)
     return text in (name, own) or (bool(separator) and suffix_for(text) == separator + callers)
 

@@ -20,8 +20,8 @@ route. No method of a handler has so long a name, and the header of a batch must
 
 
 def frame_bytes_max(max_body_bytes: int) -> int:
-    """Return the size of the largest frame that the balancer keeps from a client. The content of a
-    larger frame is discarded."""
+    """Return the size above which the balancer need not keep a client's frame. The content of a
+    larger frame is discarded, if it has at least 64 KiB and arrives in several reads."""
     return max(2 * max_body_bytes, FRAME_BYTES_MAX_LEAST)
 
 

@@ -47,8 +47,9 @@ BACKGROUND_WORK_CHARACTERS_MAX = 200
 EMPTY_REPLY = [b""]
 """The reply by which a worker declines a request, so that it goes to another worker."""
 EXPIRED_REPLY = [msgpack.packb({"status": 504, "error": "expired before it began"}), b"\xc0"]
-"""The reply to a request whose time was over before the worker could begin it. No user code has
-run."""
+"""The reply to a request whose time was over before the worker could begin it. A worker with lanes
+also sends it while it is stopping, and for the waiting requests of an earlier balancer. The handler
+has not been called for the request."""
 
 DONE_REPLY = [msgpack.packb({"status": 204}), b"\xc0"]
 """The reply if a handler that never returns a value has completed its work."""
@@ -428,8 +429,9 @@ no limit. Both may close a handler's generator, and so run user code that could 
 def time_limit(frames: Sequence[Blob]) -> tuple[float, bool]:
     """Return how many seconds a worker has to answer this message, and whether that limit is final.
 
-    The time is infinite if the message has no limit. A limit is final if the request will not be
-    run again after it, which is always so for a stream that has begun.
+    If the message names no limit, the time is CLEANUP_TIMEOUT_S for an ordinary ping and for the
+    order to close a stream, and otherwise infinite. A limit is final if the request will not be run
+    again after it, which is always so for a stream that has begun.
     """
     fields = _header(frames)
     is_final = fields.get("is_deadline") is True or fields.get("stream") in (NEXT, CLOSE)

@@ -1,8 +1,8 @@
 """Decide which workers are *ejected*: they get no requests for a while, after bad attempts in a
 row.
 
-A bad attempt is an invalid reply or a timeout. Each valid reply resets the worker's count, and a
-new process starts with a count of zero.
+A bad attempt is an invalid reply or a timeout. An answer or an empty reply that comes in time
+resets the worker's count, and a new process starts with a count of zero.
 
 A process with *lanes* runs several requests at once. If one of them hangs, only that request is
 cancelled, so a process in which every request hangs would never be killed. Such a process is
@@ -23,7 +23,7 @@ _EJECTIONS_COUNTED_MAX = 16
 
 
 def update_record(worker: Worker, outcomes: set[Outcome], now: float, *, is_late: bool) -> None:
-    """Count an invalid reply against the worker, or reset the count after a valid reply.
+    """Count an invalid reply against the worker, or reset the count after a reply in ``_GOOD``.
 
     A reply that comes after its attempt has timed out (``is_late``) does neither, because the
     attempt was judged at the timeout. This exception does not apply to a process with lanes.
@@ -57,7 +57,7 @@ def record_end(core: CoreState, worker_or_lane: Worker, limits: AttemptLimits) -
     lanes.
 
     The attempt is not counted if the client has shortened its time, if the event loop is blocked,
-    or if the process has given a valid reply since the attempt began.
+    if ejection is off, or if the process has given a valid reply since the attempt began.
     """
     worker = worker_or_lane.process
     usual_s = min(limits.configured.try_timeout_s, limits.task_timeout_s)
@@ -99,15 +99,15 @@ def doubled_s(first_s: float, ejections: int, limits: Limits) -> float:
 def eject(
     core: CoreState, worker: Worker, duration_s: float, now: float, *, after_errors: bool = False
 ) -> None:
-    """Give a failing worker no requests for ``duration_s``, and report that."""
+    """Give a worker no requests for ``duration_s``, and report that."""
     worker.timer = core.timers.set(now + duration_s, EjectionEnded(worker.id, after_errors))
     core.pools.move(worker, Signal.EJECTED)
     core.actions.append(Ejected(worker.id, duration_s, after_errors))
 
 
 def may_eject(worker: Worker) -> bool:
-    """Return True if the worker is idle, and its pool can do without it for a while. At most half
-    of a pool's workers are ejected, and never its last usable worker."""
+    """Return True if the worker is idle, and its pool can do without it for a while. Bad attempts
+    never get more than half of a pool's workers ejected, nor its last usable worker."""
     pool = worker.pool
     return (
         worker.state is State.IDLE

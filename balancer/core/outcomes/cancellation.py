@@ -23,8 +23,8 @@ class Cancellation:
         self._workers = workers
 
     def on_cancelled(self, event: RequestCancelled, now: float) -> None:
-        """End a cancelled request without a reply, and kill the workers that run only that
-        request."""
+        """End a cancelled request without a reply. With ``stops_work``, also kill the workers that
+        run only that request."""
         request = self._requests.find(event.request)
         if request is None:
             return

@@ -13,7 +13,8 @@ Two terms are used below:
   strikes, the request is refused as poison.
 - An attempt is *overdue* if it has timed out, but the request still waits for its late answer. That
   happens only with ``Limits.overtime``, and such a timeout is no strike. Without overtime, a
-  timeout is a strike at once, and a late answer counts only if the request happens to be open.
+  timeout that no other request can have caused is a strike at once, and a late answer counts only
+  if the request happens to be open.
 """
 
 from dataclasses import replace
@@ -76,12 +77,12 @@ class Failover:
     def send_to_next_worker(self, request: Request, now: float) -> None:
         """Send the request to an idle worker that it does not avoid, or queue it for one.
 
-        A request that has timed out, or has lost two workers, is a *suspect*: it may hang or kill
-        the next worker, too. So it lets other requests go first, for at most ``try_timeout`` or
-        half of the time that it has left. Meanwhile it stays out of the queue, and gets only an
-        idle worker. In the first tenth of that time it does not get the last idle worker of a pool
-        in which others are busy. Suspects together get at most a quarter of a pool, but at least
-        one worker.
+        A request that has timed out on its own, or has lost two workers, is a *suspect*: it may
+        hang or kill the next worker, too. So it lets other requests go first, for at most
+        ``try_timeout`` or half of the time that it has left. Meanwhile it stays out of the queue,
+        and gets only an idle worker. In the first tenth of that time it does not get the last idle
+        worker of a pool in which others are busy. While they wait, suspects together get at most a
+        quarter of a pool, but at least one worker.
         """
         if not self._suspects.hold_back_if_suspect(request, now):
             self._scheduler.schedule(request, now)
@@ -180,8 +181,8 @@ def _forget_finished_work(request: Request, pool: Pool, failure: AttemptFailure)
     """Keep a failure from being answered with None.
 
     A handler that never returns a value may have run this request already, and the client would
-    then get None in the end. But now the handler of another pool has crashed or timed out on the
-    request. None would hide that failure from the client, so the earlier run is forgotten.
+    then get None in the end. But now the handler of another pool has crashed, timed out or sent an
+    invalid reply. None would hide that failure from the client, so the earlier run is forgotten.
     """
     if failure in MAY_HAVE_RUN and pool.name not in request.placement.excluded_pools:
         request.history = replace(request.history, done=None)

@@ -4,8 +4,8 @@ A worker with ``--concurrency`` runs several requests in one process, each in a 
 
 - The worker's event loop is **blocked**. The worker gets no new requests until the loop runs again.
   If the worker names the request that blocks the loop, its other requests fail over at once,
-  provided that another worker has room for them. The times at which the process is replaced and its
-  runs are ended stay the same (``time_limits.py``).
+  provided that they may run twice and another worker has room for them. The times at which the
+  process is replaced and its runs are ended stay the same (``time_limits.py``).
 - A request **ignores its cancellation**, as it must if it runs in a thread or blocks the loop. The
   process is replaced, and is killed when its other requests have ended. A process that cannot be
   killed goes on with its remaining lanes.
@@ -89,9 +89,10 @@ class LaneFaults:
         """Handle a lane that goes on running its request, although it was told to cancel it.
 
         Only a kill can stop that run. The process is killed as soon as that costs no other request
-        its work. Until then, a replacement is requested. If no replacement may start while the
-        process lives, the process gets no new requests, so that it becomes empty. A process that
-        cannot be killed takes requests until all its lanes are stuck.
+        its work, except that a stream which may never end is waited for only until
+        ``streams_end_at``. Until the kill, a replacement is requested. If no replacement may start
+        while the process lives, the process gets no new requests, so that it becomes empty. A
+        process that cannot be killed takes requests until all its lanes are stuck.
         """
         lane = self._core.pools.find(event.worker)
         assert lane is not None

@@ -4,7 +4,8 @@
 2. The worker is judged. After too many invalid replies or errors it gets no requests for a while.
 3. Each request gets its reply. An answer goes to the client, even if it is an error of the handler.
    Any other reply, such as an empty or invalid one, fails the attempt, and ``failover.py`` asks the
-   next worker.
+   next worker. There are two exceptions: ``Retry`` goes to ``later_attempts.py``, and the reply of
+   a handler that never returns a value can end the request with None.
 4. The worker gets its next requests.
 
 A reply is *late* if its attempt has timed out. A late answer still counts if its request is open.
@@ -248,7 +249,8 @@ def _avoid_worker(
     request: Request, worker: Worker, assignment: Assignment, reply: WorkerReply
 ) -> None:
     """Keep the request away from a worker that gave no answer, because it would reply the same
-    again. If the handler has run and returned None, the request may avoid whole pools."""
+    again, unless a process with lanes has turned the request away without running it. If the
+    handler has run and returned None, the request may avoid whole pools."""
     lanes = worker.process.lanes
     is_turned_away = lanes is not None and (lanes.is_closing or assignment.has_timed_out)
     if reply.outcome is Outcome.EXPIRED and is_turned_away:

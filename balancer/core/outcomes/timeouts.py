@@ -12,10 +12,12 @@ lane has such a timer. So ``worker`` below may be a lane.
    and further slow workers are not replaced until there is room.
 3. At *end* the worker is killed, or the request in the lane is cancelled. Without ``overtime`` this
    happens instead of *replace*. With it, the end waits until no client waits for the run any more.
+   A worker that the cluster cannot kill is neither replaced nor ended, and stays overdue until it
+   replies.
 
-If a function exceeds its own ``@task(try_timeout=…)``, its run is ended at once. The attempt fails
-as ``timeout``, and the error names that limit. While the balancer is down, the worker ends itself
-with SIGALRM 1 s after that limit.
+If a function exceeds its own ``@task(try_timeout=…)``, its run is ended at once, if the worker can
+be killed. The attempt fails as ``timeout``, and the error names that limit. While the balancer is
+down, such a worker ends itself with SIGALRM 1 s after that limit, unless it has lanes.
 """
 
 from dataclasses import replace

@@ -175,7 +175,7 @@ class Workers:
 
         No successor is requested if the process is being replaced already, if its slot may have
         only one process at a time, or if the pool already has as many replaced processes as it has
-        slots.
+        workers.
         """
         worker = worker_or_lane.process
         assignment = worker_or_lane.assignment

@@ -30,9 +30,9 @@ class ServiceTime:
 
     On a loaded machine, the time from sending a request to reading its reply can be many times the
     handler's own time. By that measure requests would always seem too slow for a batch, and no
-    batch would ever correct the estimate. So if a worker can take batches, a request that is sent
-    alone counts only if the worker was asked to measure it. If the worker then reports no time, the
-    whole time from sending to reply counts.
+    batch would ever correct the estimate. So if a worker can take batches and calls its handler for
+    each request, a request that is sent alone counts only if the worker was asked to measure it. If
+    the worker then reports no time, the whole time from sending to reply counts.
     """
 
     __slots__ = (

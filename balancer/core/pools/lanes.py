@@ -1,8 +1,8 @@
 """The lanes of a worker with ``--concurrency``: each runs one request at a time.
 
 The pool sees only the process, as one worker. The process is chosen, avoided, paused and counted
-like any other worker, and counts as idle for as long as it has a free lane. But no request is
-assigned to the process itself. Each attempt runs in a lane, which has a ``Worker`` record of its
+like any other worker, and normally counts as idle for as long as it has a free lane. But no request
+is assigned to the process itself. Each attempt runs in a lane, which has a ``Worker`` record of its
 own, with its own id, state and timers.
 """
 

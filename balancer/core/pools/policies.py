@@ -66,9 +66,9 @@ def assume_slowest(worker: Worker) -> None:
 def record_speed(
     worker: Worker, assignment: Assignment, replies: Iterable[WorkerReply], now: float
 ) -> None:
-    """Update the worker's moving average of the time for a request. After an error, the worker is
-    rated twice as slow as the slowest other worker. Otherwise a worker that always fails at once
-    would look the fastest.
+    """Update the worker's moving average of the time for a request. After an error or any other
+    reply without a result, the worker is rated at least twice as slow as the slowest other worker,
+    up to ``try_timeout``. Otherwise a worker that always fails at once would look the fastest.
 
     With each successful reply, the averages of the other idle workers shrink by 1 %. So a worker
     that was slow is asked again now and then, and can show that it has become faster.

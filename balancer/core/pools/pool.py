@@ -134,8 +134,8 @@ class Worker:
         the worker ejected. In a process with lanes, a timeout counts only when the run is
         cancelled."""
         self.ejections = 0
-        """How often the worker was ejected since its last good reply. Each ejection doubles the
-        next."""
+        """How often the worker was ejected for ``bad_attempts`` since its last good reply. Each
+        ejection doubles the next."""
         self.mean_s = 0.0
         """The worker's average time for a request, or 0 if that is not known yet. It is updated
         only in a pool with the policy ``fastest``."""
@@ -203,7 +203,8 @@ class OutOfRotation(NamedTuple):
     down: tuple[Worker, ...]
     unresponsive: tuple[Worker, ...]
     """The workers that are alive, but whose reply is awaited: they have timed out, are asked
-    whether they can stop, or are still connecting."""
+    whether they can stop, or are still connecting. A process with lanes that is blocked, stuck or
+    closing is listed here, too."""
     ejected: tuple[Worker, ...]
     last_resorts: tuple[Worker, ...]
     """The workers that were ejected, but now run a request that had no other worker left."""
@@ -514,7 +515,7 @@ class Pools:
 
     def may_replace_another(self, pool: Pool) -> bool:
         """Return True if one more slow worker of the pool may be replaced while it finishes its
-        request. A pool may have as many such extra processes as it has slots."""
+        request. A pool may have as many such extra processes as it has workers."""
         workers = [*pool.workers.values(), *self._aside.values()]
         replaced = [one for one in workers if one.pool is pool and one.is_replaced]
         return len(replaced) < len(pool.workers)

@@ -31,8 +31,9 @@ class Routes:
     """Maps each route to the pools that serve it.
 
     A pattern is a whole route, or has one ``*`` for any text, ``/`` included. A request without a
-    route goes to the pools without patterns. While no pool has patterns, a route that is the name
-    of a handler skips the pools of the other handlers, and any other route is ignored.
+    route goes to the pools without patterns, and to those with the pattern NO_ROUTE. While no pool
+    has patterns, a route that is the name of a handler skips the pools of the other handlers, and
+    any other route is ignored.
     """
 
     def __init__(self, pools: tuple[Pool, ...]) -> None:
@@ -71,8 +72,9 @@ class Routes:
     def reassign(
         self, route: str | None, affinity: Affinity | None, pools: tuple[Pool, ...]
     ) -> tuple[Pool, ...]:
-        """Return the pools that serve an open request after a change of the configuration. The
-        request keeps its first pool if that may still serve it."""
+        """Return the pools that serve an open request after a change of the configuration. A
+        request without a session key keeps its first pool, if that is still among the pools that
+        share the route by weight."""
         match = self._match(route)
         if affinity is None and pools and pools[0] in match.sharing:
             return _starting_with(pools[0], match)

@@ -1,8 +1,8 @@
 """The state machine of a worker process.
 
 A worker runs one request or one batch at a time. That is the loop of IDLE and BUSY, in which a
-healthy worker stays. ``Pools.move`` keeps the IDLE workers in ``Pool.idle``, and requests go only
-to those. A worker in these two states is *in rotation*: requests wait for it. ::
+healthy worker stays. ``Pools.move`` keeps the IDLE workers in ``Pool.idle``, and requests normally
+go only to those. A worker in these two states is *in rotation*: requests wait for it. ::
 
     DOWN --CONNECTED--> CONNECTING
                             | READY

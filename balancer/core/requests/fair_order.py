@@ -31,11 +31,11 @@ class PoolQueue:
         """The parts of the queue, indexed by ``urgency``. Each priority has two parts: one for
         retries, and one for requests that have had no attempt yet."""
         orders = [parts] * SHARE
-        """The endless sequence of the values of ``order``, which advances whenever a worker is
-        served."""
         orders[SHARE // 2 - 1] = parts[2:4] + parts[:2] + parts[4:]
         orders[SHARE - 1] = parts[4:6] + parts[:4]
         self.orders = cycle(orders)
+        """The endless sequence of the values of ``order``, which advances whenever a worker is
+        served."""
         self.order = next(self.orders)
         """The parts of the queue in the order in which the next idle worker searches them."""
         self.length = 0

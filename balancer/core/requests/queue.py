@@ -178,8 +178,9 @@ class Queue:
 
     def _merge(self, requests: list[Request]) -> list[Request]:
         """Sort the requests from the queues of several pools by urgency. The clients keep their
-        order of turns from each pool. Each sender's turns are filled with its requests in the order
-        in which they were queued, whichever pool they waited for."""
+        order of turns from each pool. The turns that a sender has at one urgency are filled with
+        its requests of that urgency, in the order in which they were queued, whichever pool they
+        waited for."""
         own: defaultdict[tuple[object, ...], deque[Request]] = defaultdict(deque)
         waiting = {request.id: request for request in requests}
         for id in self.places:

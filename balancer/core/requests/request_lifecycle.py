@@ -19,8 +19,9 @@ may be *hedged*, which sends it to a second worker. It then stays RUNNING until 
 failed.
 
 QUEUED means that the request has no such attempt. It waits for a busy worker, for the replacement
-of a dead worker, or for the delay after a handler's ``Retry``. It takes an idle worker at once,
-unless it waits for a batch to fill, or is held back because it may kill or hang workers.
+of a dead worker, or for the delay after a handler's ``Retry``. It takes an idle worker that it does
+not avoid at once, unless it waits for a batch to fill, for the usual worker of its session key or
+for a late answer, or is held back because it may kill or hang workers.
 
 The steps, and the files that take them:
 

@@ -14,7 +14,8 @@ from balancer.core.pools.session_affinity import Affinity
 from balancer.core.timers import Timer
 
 RUNS_MAX = 2
-"""How many workers may be busy with one request at the same time, overdue ones included."""
+"""The first value of ``Runs.limit``: how many workers may run one request at the same time. A
+worker that has timed out counts only while the request waits for its late answer."""
 _NONE: frozenset[str] = frozenset()
 
 
@@ -36,7 +37,8 @@ class Placement:
     ) -> None:
         self.pools = pools
         """The pools that serve the request's route, in the order in which to ask them. It is empty
-        for a request for the next chunk of a stream, which only the stream's worker can answer."""
+        if no pool serves the route, and for a request for the next chunk of a stream, which only
+        the stream's worker can answer."""
         self.affinity = affinity
         """The request's session key and its wait for the usual worker of that key, or None if the
         request has no key."""

@@ -185,8 +185,8 @@ class Requests:
         )
 
     def give_up(self, request: Request, now: float) -> None:
-        """End a request that has no worker left to try: with a 503, or with the result None if a
-        handler without a return value has run it."""
+        """End a request that has no worker left to try: with a 503, with a 404 if no pool serves
+        its route, or with the result None if a handler without a return value has run it."""
         history = request.history
         if history.done is not None:
             self.answer(request, history.done.worker, _NIL, history.done.started_at)

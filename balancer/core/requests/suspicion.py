@@ -19,7 +19,7 @@ class Suspicion:
 
     deaths: int = 0
     """How many workers have died while they ran the request, even if they also ran other requests
-    in other lanes."""
+    in other lanes. The number is set back to 1 if another request turns out to be the cause."""
     has_hung: bool = False
     """True if an attempt of the request has timed out, and no other request can be the cause."""
     may_have_blocked: bool = False

@@ -12,7 +12,7 @@ duration is estimated from the pool's recent requests, with a margin for the slo
 are sent alone if they take more than half of that budget on average, or if some of them take long.
 The estimate lags: after thousands of quick requests, the first slow requests may share a batch. If
 three or more requests arrive together, and their work takes at most 0.2 ms in all, one worker gets
-them all even if other workers are idle.
+them as a batch even if other workers are idle.
 """
 
 from collections.abc import Sequence
@@ -64,9 +64,10 @@ class Batches:
         return [first, *_rest_of_batch(first, worker, queue, limits, now)]
 
     def _first_after_wait(self, worker: Worker, now: float) -> Request | None:
-        """Return the first request for this worker, if a batch is full or a request has waited
-        ``batch_wait_s``. Otherwise return None, and set the timer for the end of the wait. A
-        request that must run alone does not wait, and is returned at once."""
+        """Return the first request for this worker, if a batch is full, a request has waited
+        ``batch_wait_s``, or the worker's handler does not take whole batches. Otherwise return
+        None, and set the timer for the end of the wait. A request that must run alone does not
+        wait, and is returned at once."""
         limits = worker.pool.limits
         pool = worker.pool
         is_open = (

@@ -2,7 +2,8 @@
 
 A pool's setting ``overflow`` names its fallback pool. A request still waits in the queue of its own
 pool. Only if a worker of the fallback pool is idle after an event has been handled does that worker
-take the request, alone and never in a batch. So the fallback pool serves its own requests first.
+take the request, alone and never in a batch. So the fallback pool serves its own requests first. A
+request that finds the queue full goes to an idle worker of the fallback pool at once.
 """
 
 from balancer.core.core_state import CoreState

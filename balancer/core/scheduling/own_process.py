@@ -5,8 +5,8 @@ blocked, any of these requests may be the cause. The requests that may be to bla
 (``suspects.py``). A suspect is *proven* once it is known to have cost a process.
 
 One process of the pool is *reserved* for the suspects. It finishes its running requests, and then
-takes the suspects one at a time. The newest suspect goes first, because most requests that crash a
-process do so at once.
+takes the suspects one at a time. Among suspects with the same kind of evidence, the newest goes
+first, because most requests that crash a process do so at once.
 
 Other requests matter more than the suspects, which may therefore miss their deadlines:
 

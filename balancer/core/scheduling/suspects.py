@@ -3,9 +3,10 @@
 The rule:
 
 1. A request is a *suspect* once it has hung or blocked a worker, or two workers have died with it.
-2. For one ``try_timeout`` of its next pool, a suspect lets other requests go first. During this
-   wait it gets only an idle worker, and all suspects together get at most a quarter of the pool. In
-   the first tenth of the wait, a suspect does not get the last idle worker of a busy pool.
+2. For one ``try_timeout`` of its next pool, but at most half of its remaining time, a suspect lets
+   other requests go first. During this wait it gets only an idle worker, and all suspects together
+   get at most a quarter of the pool, but at least one worker. In the first tenth of the wait, a
+   suspect does not get the last idle worker of a busy pool.
 3. While a worker that has timed out still runs the suspect, its second run keeps to the quarter
    even after the wait.
 4. A worker with *lanes* runs several requests in one process. There, a suspect that may kill or

@@ -9,10 +9,11 @@ CPU's caches. With 64 workers and load for 4, that costs a third less than takin
 have another policy (``pools/policies.py``), and a request with a session key prefers the usual
 worker of that key.
 
-A request avoids each worker that has declined it, sent an invalid reply or timed out. All other
-workers are called *untried* below, including the process that replaces a dead worker. An *ejected*
-worker is paused because of its failures, and is asked only if no idle or busy untried worker is
-left. An *overdue* worker has timed out, but still runs its request.
+A request avoids each worker that has declined it or sent an invalid reply, and normally each that
+has timed out on it. All other workers are called *untried* below, including the process that
+replaces a dead worker. An *ejected* worker is paused because of its failures, and is asked only if
+no idle or busy untried worker is left. An *overdue* worker has timed out, but still runs its
+request.
 
 A request that must wait for a pool may go to a fallback pool instead: see ``overflow.py``.
 """
@@ -29,12 +30,14 @@ from balancer.core.requests.request_lifecycle import Request
 
 @record
 class AwaitWorker:
-    """The decision that a request waits, although no untried worker is idle or busy. Such a worker
-    may come back, or an overdue worker may still answer the request."""
+    """The decision that a request waits, but not for a busy pool. Either no untried worker is idle
+    or busy, but such a worker may come back or an overdue worker may still answer. Or the request
+    may have no further attempt while an overdue worker runs it (``Request.awaits_overdue``), even
+    if untried workers are idle."""
 
     is_alive: bool
     """True if one of the awaited workers has a living process, for example because it is overdue or
-    still connecting. That worker will either reply or be killed."""
+    still connecting. The request may then wait until its deadline."""
     is_starting: bool = False
     """True if one of the awaited workers is down, and our launcher will start it."""
 
@@ -54,8 +57,9 @@ _AWAITS_OVERDUE = AwaitWorker(is_alive=True)
 def choose(request: Request) -> Choice:
     """Return where the request should go now, regardless of other requests.
 
-    Find the first pool with an idle or busy worker that the request does not avoid. If such a
-    worker is idle, the request goes to it. Otherwise the request waits for that pool.
+    Provided that the request may have another attempt now, find the first pool that has an idle or
+    busy worker which the request does not avoid, or that can start one. If such a worker is idle,
+    the request goes to it. Otherwise the request waits for that pool.
     """
     placement = request.placement
     if request.awaits_overdue:

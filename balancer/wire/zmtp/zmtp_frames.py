@@ -188,7 +188,7 @@ class Decoder:
     def __init__(self, framing: Framing, frame_bytes_max: int, frames_max: int) -> None:
         """Create a decoder. It keeps only the first ``frames_max`` frames of a message, and further
         ones only if they may belong to its envelope. It discards the content of a frame that is
-        larger than ``frame_bytes_max`` and arrives in several reads."""
+        larger than ``frame_bytes_max``, has at least LARGE_BYTES, and arrives in several reads."""
         self.framing = framing
         self.commands: list[bytes] = []
         """The protocol commands, such as PING, that have been received. The caller removes them."""

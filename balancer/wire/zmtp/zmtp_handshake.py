@@ -81,8 +81,8 @@ class Peer:
     )
 
     def __init__(self, frame_bytes_max: int, frames_max: int) -> None:
-        """Start a handshake. Frames above ``frame_bytes_max`` are discarded, and only the first
-        ``frames_max`` frames of a message are kept."""
+        """Start a handshake. ``frame_bytes_max`` and ``frames_max`` limit the size and the number
+        of the frames that are kept of a message, as ``Decoder`` describes."""
         self.to_send = _SIGNATURE
         """The bytes of the greeting and of commands that are to be sent. The caller removes
         them."""
