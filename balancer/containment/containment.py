@@ -122,8 +122,9 @@ class Containment:
         self._process.kill_group()
 
     def clear(self) -> bool:
-        """Kill the programs and remove the temporary directories that the ended worker has left.
-        Return False if that is not finished yet; then call this again after CLEAR_INTERVAL_S."""
+        """Remove the temporary directories that the ended worker has left, and kill its programs
+        unless it has stopped as it was asked to. Return False if that is not finished yet; then
+        call this again after CLEAR_INTERVAL_S."""
         return self._leftovers.clear(self._process.exit_code or 0)
 
     @property

@@ -45,8 +45,8 @@ class Leftovers:
         self._has_failed = True
 
     def clear(self, exit_code: int) -> bool:
-        """Kill the programs of the worker, which has ended, and then remove its directories.
-        Return False while a program is still dying or files are left; then call this again."""
+        """Kill the programs of the ended worker, unless it has stopped as it was asked to, and then
+        remove its directories. Return False while that is not finished; then call this again."""
         mark = self.handover.mark
         if self._dying is None:
             self._dying = set() if self._has_stopped(exit_code) else kill_all_marked(mark)

@@ -32,7 +32,8 @@ class Resident(NamedTuple):
     anonymous_bytes: int
     unclear_bytes: int
     """Resident memory that may or may not count. It is shared memory, which is either anonymous or
-    a mapped file in /dev/shm, and only the exact measurement tells which."""
+    a mapped file in /dev/shm, and only the exact measurement tells which. In a sandbox that reports
+    only the total resident size, it is that total."""
 
 
 class Activity(NamedTuple):

@@ -18,8 +18,8 @@ PAUSE_FACTOR = 2
 took, so that slow checks leave the event loop time for its other work."""
 
 Check = Callable[[set[int]], None]
-"""A function that checks the memory of one worker. It gets the pids of all processes that have the
-worker's mark."""
+"""A function that checks the memory of one worker. It gets the pids of the processes that have the
+worker's mark, except those that are new since the previous check."""
 
 
 class MemoryWatch:

@@ -14,7 +14,8 @@ _STANDARD_FRAME = re.compile(r'  File "(<frozen |.*/lib(64)?/python3\.\d+t?/(?!\
 
 def own_stack(lines: Sequence[str]) -> list[str]:
     """Return the stacks of the threads and asyncio tasks that run user code, the main thread first,
-    with only the user's frames. If none runs user code, return all stacks in full."""
+    without the worker's own frames and the outer ones that only lead to the user's code. If none
+    runs user code, return all stacks in full."""
     threads, tasks = _parse(lines)
     names = ["The main thread", *["Another thread"] * len(threads)]
     # faulthandler writes the newest thread first, so the main thread is the last one.

@@ -15,8 +15,8 @@ _USUAL_PARENTS = ("/tmp", "/var/tmp")
 
 
 def new_prefix(environment: Mapping[str, str]) -> str:
-    """Return a new random path prefix inside the temporary directory that this environment
-    names."""
+    """Return a new random path prefix inside the temporary directory that this environment names.
+    If it names no usable one, the prefix is in /tmp or /var/tmp."""
     parents = [*(environment.get(name, "") for name in _VARIABLES), *_USUAL_PARENTS]
     usable = (one for one in parents if os.path.isdir(one) and os.access(one, os.W_OK | os.X_OK))
     parent = os.path.abspath(next(usable, _USUAL_PARENTS[0]))

@@ -42,9 +42,9 @@ class Acceptor:
     """Accept connections and pass each socket to ``on_accepted``.
 
     The listener is registered in ``selector``; ``after`` schedules a delayed call. ``room()``
-    returns how many more connections the server may have. While that is 0 or less, new connections
-    wait in the kernel's backlog, and ``on_full`` is called at most once a minute. If the file of a
-    Unix socket is removed, the socket is bound again.
+    returns how many more connections the server may have. While that is 0 or less, or no file
+    descriptor is left, new connections wait in the kernel's backlog, and ``on_full`` is called at
+    most once a minute. If the file of a Unix socket is removed, the socket is bound again.
     """
 
     def __init__(
@@ -223,7 +223,7 @@ def listen_tcp(host: str, port: int) -> socket.socket:
 
 
 def listen_unix(path: str, mode: int) -> socket.socket:
-    """Return a Unix socket that listens at this path, or at ``@NAME``, with these permissions.
+    """Return a Unix socket that listens at this path with these permissions, or at ``@NAME``.
 
     The file of a socket that nobody listens on is replaced. Raise OSError if binding fails: with
     EADDRINUSE if a process may listen there, and with ENOTSOCK if another kind of file is there.

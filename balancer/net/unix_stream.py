@@ -2,7 +2,7 @@
 
 ZeroMQ wakes two threads on each side for every message; this stream wakes only the receiver. The
 ZeroMQ connection to the same worker stays open. It does the handshake, detects a frozen peer and
-carries large messages.
+carries large requests and their replies.
 
 Only ``_socket`` is imported, not ``socket``. This saves each worker a third of a megabyte. It also
 keeps the stream independent of user code that replaces Python's socket class.

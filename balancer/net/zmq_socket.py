@@ -2,9 +2,9 @@
 
 pyzmq's ``send`` and ``recv`` are Python wrappers around C functions. They double the cost of a
 frame; ``send_multipart`` and ``recv_multipart`` triple it. ``ZmqSocket`` calls the C functions
-directly. It receives frames without copying them: such a frame tells whether another follows, and
-the content of a large one is never copied. Together this saves 4 of the 15 µs that a request
-and its reply cost on the socket of a worker that has no Unix stream.
+directly. It receives ``Frame`` objects instead of bytes: such a frame tells whether another
+follows, and ``receive`` need not copy the content of a large one. Together this saves 4 of the 15
+µs that a request and its reply cost on the socket of a worker that has no Unix stream.
 """
 
 import struct
@@ -96,8 +96,9 @@ class ZmqSocket:
 
 
 class Monitor:
-    """Reports the connects and disconnects of one ZeroMQ socket. Read all events: unread ones
-    eventually block libzmq's I/O thread (https://github.com/zeromq/libzmq/issues/3575)."""
+    """Reports chosen events of one ZeroMQ socket, such as connects and failed handshakes. Read all
+    events: unread ones eventually block libzmq's I/O thread
+    (https://github.com/zeromq/libzmq/issues/3575)."""
 
     def __init__(
         self, context: zmq.Context[zmq.Socket[bytes]], watched: zmq.Socket[bytes], events: int

@@ -7,8 +7,8 @@ msgpack has no ``float16``, so such numbers are sent as ``float32``. A ``StringD
 missing values if its ``na_object`` is None, NaN or a str. With any other, such as ``pandas.NA``,
 the array cannot be sent.
 
-The reader limits the memory that the arrays of a payload may take. Only arrays of text can reach
-that limit, because NumPy pads each text to the same width.
+The reader limits the memory that the arrays of a payload may take. Only arrays of text or bytes can
+reach that limit, because NumPy pads each of their items to the same width.
 """
 
 import math

@@ -2,6 +2,7 @@
 
 pydantic's mode "json" converts these parts. But it also makes text of dates and bytes, and refuses
 arrays and bytes that are not UTF-8. So only the parts that cannot be sent are taken from that mode.
+The whole model is taken from it only if that fails.
 """
 
 import sys

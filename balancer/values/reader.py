@@ -49,8 +49,8 @@ class _Reader:
         self._plain = plain
         self._array_bytes_left = max(ARRAY_BYTES_LEAST, ARRAY_GROWTH_MAX * len(plain))
         self._keeps_tuples = False
-        """True while the content of a registered class is read. Only there do tuples stay tuples;
-        elsewhere they arrive as lists."""
+        """True while the content of a registered class is read. Tuples stay tuples there. Elsewhere
+        they arrive as lists, except as keys of a map or items of a set."""
 
     def read(self, description: Any, depth: int) -> Any:
         """Read the next msgpack value, and convert it to the type that ``description`` names."""

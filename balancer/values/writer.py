@@ -9,7 +9,8 @@ The description is msgpack, too. It is one of these:
 - ``["date"]``, also ``timedelta``, ``decimal``, ``uuid``, ``complex``, ``path``, ``posix_path`` or
   ``windows_path``: a value of this type.
 - ``["datetime"]`` or ``["datetime", zone or nil, fold]``, also with ``time``: a value of this type.
-- ``["object", name, description]``: an encoded object of a registered class.
+- ``["object", name, description]``: an encoded object of a registered class, or a dataclass, enum
+  or named tuple.
 - ``["ndarray", dtype, shape]``, also with ``numpy_scalar``: a NumPy value. Every number has the
   msgpack format of the dtype, and every array its shortest head.
 - ``["ndarray", "T", shape, options]``: an array of ``StringDType`` with these arguments. The name
@@ -119,7 +120,8 @@ class _Writer:
 
     def _write_converted(self, value: Any, depth: int) -> Description:
         """Convert an object with its own ``model_dump()`` or ``tolist()``, as for a pydantic model
-        or a tensor, and append the result. Raise Unsendable if it has neither."""
+        or a tensor, and append the result. Raise Unsendable if it has neither, or is part of a
+        map's key."""
         cls = type(value)
         if self._is_in_key:
             raise refusal_of(value)
@@ -220,7 +222,8 @@ def _encoded(value: Any, encode: Callable[[Any], Any]) -> Any:
 
 
 def _entry_for(cls: type) -> registry.Registered | None:
-    """Return how a class is serialised: as registered, by default for dataclasses, or None."""
+    """Return how a class is serialised: as it was registered, or else in the default form of a
+    dataclass, enum or named tuple. Return None for any other class."""
     if cls in _ALL_PLAIN:
         return None
     for base in cls.__mro__:

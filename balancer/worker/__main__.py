@@ -1,9 +1,9 @@
 """One worker process, from its start to its exit: ``failover-cluster worker HANDLER --bind ADDR``.
 
-With ``--check`` in place of ``--bind`` it only imports the handler. With ``--key`` or
-``--log-format json`` the process becomes a supervisor, which starts this program again as its
-child. With ``--fork-workers`` it is a *template*: it loads the handler once, and forks workers from
-itself.
+With ``--check`` in place of ``--bind`` it only imports the handler. If it is started by hand with
+``--key`` or ``--log-format json``, the process becomes a supervisor, which starts this program
+again as its child. With ``--fork-workers`` it is a *template*: it loads the handler once, and forks
+workers from itself.
 
 The exit codes are:
 
@@ -73,8 +73,9 @@ from balancer.worker.sockets.inbox import Poll
 from balancer.worker.unwinding import unwind_on_signal
 
 ALARM_DELAY_S = 1.0
-"""How long after a ``@task(try_timeout=…)`` the worker ends itself by SIGALRM. Normally the
-balancer has the worker killed at that timeout. The alarm is for the case that the balancer is down.
+"""How long after a ``@task(try_timeout=…)`` a worker that the launcher started ends itself by
+SIGALRM, unless it has ``--concurrency``. Normally the balancer has the worker killed at that
+timeout. The alarm is for the case that the balancer is down.
 """
 
 

@@ -1,8 +1,9 @@
 """Run async handlers, on one event loop for the life of the process.
 
 In a worker the loop also runs between requests, so connections stay open and background tasks go
-on. If the worker hangs, it prints where each of its tasks waits.
-Only a process with an async handler imports this module, because asyncio takes long to import.
+on. If the worker hangs, it prints where each of its tasks waits. This module is imported only where
+it is needed, because asyncio takes long to import: for an async handler, an ASGI application, or
+``--concurrency``.
 """
 
 import asyncio
@@ -78,7 +79,9 @@ class EventLoop:
         self._lock = threading.Lock()
         self._pid = os.getpid()
         self.request_task: asyncio.Task[Any] | None = None
-        """The task of the current request."""
+        """The task that ``run`` waits for, which is normally that of the current request. An ASGI
+        worker puts the task of its latest request here, and a worker that runs several requests as
+        tasks puts None."""
         atexit.register(self._close)
 
     def run(self, awaitable: Awaitable[Any], context: Context | None = None) -> Any:

@@ -3,7 +3,8 @@
 A handler is a function that takes one request or its items, or a class. A class is instantiated
 once per process; ``setup()`` is then called if it exists. The instance is called for each request,
 and ``close()`` at the end. If the class has ``batch()``, that is called instead, with a list of
-requests. If it has neither, each of its public methods serves the route of its name.
+requests. If it has neither ``__call__`` nor ``batch()``, its public methods serve the routes of
+their names (``routes_of`` says which).
 
 Each of these functions may be ``async def``. They all run on one event loop.
 
@@ -146,7 +147,8 @@ class CurrentRequest:
         self.set_task_timer: Callable[[float], object] = set_alarm
         """A function that arranges for this process to be ended after the given seconds; 0 cancels
         that. It enforces ``@task(try_timeout=…)`` when no balancer does. By default it sets an
-        alarm. In a worker with ``--key`` it tells the supervisor instead."""
+        alarm. In a worker with ``--key`` it tells the supervisor instead, and with
+        ``--concurrency`` it does nothing."""
         self.task_ends_at: float | None = None
         """The time at which the running function reaches its ``@task(try_timeout=…)``, or None. The
         deadline that ``current()`` reports is no later than this."""
@@ -160,7 +162,8 @@ class CurrentRequest:
         ``finally`` blocks, and the process exits without a reply."""
         self.temp_dir_owner: TempDirOwner | None = None
         """The owner of the running attempt's temporary directory, or None if the attempt has not
-        asked for ``temp_dir``. A worker with ``--concurrency`` does not use this."""
+        asked for ``temp_dir``. With ``--concurrency`` or a web application, each request has an
+        owner of its own, and this stays None."""
 
     def remove_temp_dir(self) -> None:
         """Remove the directory of the attempt that has just ended, if it has one."""
@@ -327,7 +330,8 @@ def load(spec: str, built: tuple[Any, Any] | None = None, *, keeps_limits: bool 
 
     ``built`` is the result of an earlier ``build``, which saves the import. If ``keeps_limits`` is
     False, the ``try_timeout`` and ``retries`` of ``@task`` are ignored. Raises what
-    ``import_handler`` raises.
+    ``import_handler``, the constructor or ``setup()`` raises, and UnknownHandler if
+    ``@task(validate=True)`` cannot be applied.
     """
     target, instance = built or build(spec)
     if not isinstance(target, type):

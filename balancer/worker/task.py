@@ -12,15 +12,15 @@ Mark = TypeVar("Mark")
 
 _LIMITS, _UNPACK, _VALIDATE = "_failover_limits", "_failover_unpack", "_failover_validate"
 TRY_TIMEOUT_MAX_S = 1e8
-"""The upper limit of ``try_timeout``; a larger value is reduced to it. The system's timer accepts
-only slightly longer times."""
+"""The upper limit of ``try_timeout``; a larger value is reduced to it. The system's timer refuses
+very long times."""
 
 
 class TaskLimits(NamedTuple):
     """The timeout and the number of retries that ``@task(...)`` sets for a function."""
 
     try_timeout_s: float | None
-    """Seconds after which a worker that still runs the function is killed."""
+    """Seconds after which a call is ended, usually by killing its worker."""
     retries: int | None
     """How many more workers may run a request after the first one has; None for no limit."""
 

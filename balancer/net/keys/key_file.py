@@ -6,7 +6,8 @@ lines that begin with ``#`` are ignored.
 The file may have a second key, so that the key can be changed while the cluster runs. Clients
 switch to the new key as soon as it is added; their open calls and streams stay on the old
 connection. The balancer's connections to workers switch when the old key is removed. A worker
-closes any remaining connections that use the removed key after 2 s.
+closes any remaining connections that use the removed key after 2 s, or after up to 30 s while a
+request is still open.
 """
 
 import os
@@ -114,7 +115,8 @@ def _read_text(path: str) -> str:
 def _may_show_secret(path: str) -> bool:
     """Return True if the supposed path of the key file may really be a key that was given by
     mistake, and so must not appear in an error message. That is assumed if it contains the start of
-    a key line, or ends in characters that occur in keys but are rare in paths."""
+    a key line, or if one of its last 40 characters is a symbol that occurs in keys but is rare in
+    paths."""
     return f"{FORMAT} " in path or re.search(r"[]:+=^!*?&<>()[{}@%$#]", path[-40:]) is not None
 
 

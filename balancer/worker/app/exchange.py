@@ -7,8 +7,8 @@ one message of a stream, which may hold several parts.
 
 **Worker and balancer take turns** (``Turn``). The worker has the first turn. Each chunk or question
 that it sends gives the turn to the balancer. The balancer gives it back when the client has room
-for more, or has left. The worker's last reply ends the exchange. If the worker stops or has lost
-its balancer, no answer will come, and the exchange ends without a last reply. ::
+for more, or has left. The worker's last reply ends the exchange. If the worker stops or loses its
+balancer while it waits for an answer, the exchange ends without a last reply. ::
 
     WORKER --SENT--> BALANCER --ANSWERED--> WORKER
     WORKER --FINISHED--> OVER <--ABANDONED-- BALANCER
@@ -41,14 +41,15 @@ When it has the turn, the worker sends the first of these that applies:
 
 The application's thread sends as it writes. If that thread is busy while parts wait, the *ticker*
 sends them, which runs every TICK_S. So no part waits more than about 20 ms for a later one, unless
-native code holds the GIL. The head of server-sent events waits for half a second at most. The
-application has to wait while CHUNK_BYTES_MAX of its parts are unsent.
+native code holds the GIL. With ASGI, the head of server-sent events waits for half a second at
+most. The application has to wait while CHUNK_BYTES_MAX of its parts are unsent.
 
 Parts that nobody will read, because the client has left or has its whole response, are dropped.
 After DROPPED_BYTES_MAX, or after the time limit of a request, the application gets a
 BrokenPipeError, and the log says so. Until then, a HEAD request for an endless WSGI stream keeps
-its worker busy, and an ASGI call counts as a background task. A client that leaves after the
-complete body of a WSGI response has no effect.
+its worker busy, and an ASGI call counts as a background task. If a client leaves before the body of
+a WSGI response is complete, the next write raises that error at once. If it leaves later, that has
+no effect.
 """
 
 from contextlib import AbstractContextManager
@@ -74,14 +75,15 @@ from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
 from balancer.worker.temp_dir import TempDirOwner
 
 CHUNK_BYTES_MAX = 2 * 1024 * 1024
-"""The largest chunk of a stream. An application has to wait while this many bytes of its response
-are unsent."""
+"""The largest chunk of a stream, except for a first chunk that holds the whole body. An application
+has to wait while this many bytes of its stream are unsent."""
 DROPPED_BYTES_MAX = 1024**3
 HOLD_S = TICK_S
 SILENCE_S = 0.25
 RECEIVE_INTERVAL_S = 0.001
 """While the worker waits for the balancer's answer to a chunk, the application may write many small
-parts. ``write`` checks the sockets for that answer at most this often."""
+parts. ``write`` checks the sockets for that answer at most this often, unless CHUNK_BYTES_MAX are
+unsent."""
 STOP_WAIT_S = 1.0
 """How long a stopping worker waits for the balancer's answer after it has asked whether the client
 still waits."""
@@ -307,8 +309,9 @@ class Exchange(TempDirOwner):
         self._lane.ticker.start()
 
     def fail(self, error: BaseException) -> None:
-        """Log an exception of the application. If the response is not complete yet, the exception
-        also becomes the error reply that ends it."""
+        """Handle an exception of the application, and ignore NoReader. If the response is not
+        complete and has not failed yet, the exception becomes the reply that ends it, as a
+        handler's would. Otherwise it is only logged."""
         if isinstance(error, NoReader):
             return
         if self.is_ended or self.response.is_complete or self.error_reply is not None:

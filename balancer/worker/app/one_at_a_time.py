@@ -52,8 +52,9 @@ class Lane:
 
     @property
     def has_lost_balancer(self) -> bool:
-        """True if a message has arrived that is not about the open exchange. Only a new balancer
-        sends that, so nobody will read the rest of the response."""
+        """True if a message has arrived that is not about the open exchange. The balancer of that
+        exchange sends no such message, so it counts as replaced, and the rest of the response is
+        dropped."""
         return self._other_message is not None
 
     def begin_exchange(self, timeout_ms: int) -> Exchange | None:

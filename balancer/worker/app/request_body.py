@@ -25,7 +25,8 @@ _DESCRIPTOR_BYTES = 4
 
 def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO:
     """Return the body as a file. The caller closes it. Raise BadRequest if the gateway has dropped
-    the body, because its client has left."""
+    the body, because its client has left. With ``is_at_endpoint``, raise Decline if the gateway's
+    socket cannot be reached."""
     if "body" in request:
         return io.BytesIO(request["body"])
     waits_until = time.monotonic() + SOCKET_WAIT_S

@@ -115,8 +115,9 @@ def _answer_request(task: Task, handler: Handler, max_body_bytes: int) -> list[b
 
 
 def last_reply(reply: list[bytes], *, is_for_balancer: bool) -> list[bytes] | None:
-    """Mark the reply as the last one of a process whose handler has called ``replace_worker``.
-    Return None for a chunk of a stream, because the stream is finished first."""
+    """Mark the reply as the last one of a process whose handler has called ``replace_worker``. A
+    reply that is not for a balancer gets no mark. Return None for a chunk of a stream, because the
+    stream is finished first."""
     if len(reply) > 1 and reply[0] == worker_messages.CHUNK_HEADER:
         return None
     return worker_messages.mark_as_last(reply) if is_for_balancer else reply
@@ -170,8 +171,9 @@ def _respond_together(
 def _respond_to_batch(
     batch: list[Task], handler: Handler, max_body_bytes: int, logged: set[str] | None = None
 ) -> list[list[bytes]]:
-    """Answer all requests with one call of the handler's ``batch()``. ``logged`` holds the
-    tracebacks that were already logged for this batch, which are not logged in full again."""
+    """Answer all requests with one call of the handler's ``batch()``, or, if that call fails, with
+    a further call for each. ``logged`` holds the tracebacks that were already logged for this
+    batch, which are not logged in full again."""
     replies = [worker_messages.EMPTY_REPLY] * len(batch)
     requests: dict[int, Any] = {}
     """The decoded requests by their position in the batch, without those that were refused."""
@@ -267,7 +269,8 @@ def _log_batch_error(batch: list[Task], error: BaseException) -> str:
 
     If the requests will be tried again one by one, log only a warning, and return the traceback.
     Those calls normally raise the same exception, and log it for the request that causes it. If
-    none does, the caller logs the returned traceback. Return "" if nothing is left to log.
+    none does, the caller logs the returned traceback. Return "" if nothing is left to log. Decline,
+    Retry, BadRequest and the exception of an attempt that was ended are not logged at all.
     """
     let_child_exit(error)
     if isinstance(error, Decline | Retry) or is_bad_request(error) or is_from_unwinding(error):

@@ -93,11 +93,12 @@ def reply_to_too_large(task: Task, size_bytes: int, max_body_bytes: int) -> list
 
 
 def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = None) -> list[bytes]:
-    """Log an exception of the handler and return the error reply.
+    """Return the reply to an exception of the handler, and log the exception if it is a failure.
 
-    Every exception gets a reply, including SystemExit and an uncaught CancelledError. ``logged``
-    holds the tracebacks that were already logged for the same batch. If this one is among them,
-    only a warning of one line is logged.
+    Decline, Retry, BadRequest and the exception of an attempt that was ended are no failures. Even
+    SystemExit and CancelledError get a reply, except SystemExit in a child that the handler forked.
+    ``logged`` holds the tracebacks that were already logged for the same batch. If this one is
+    among them, only a warning of one line is logged.
     """
     if isinstance(error, Decline) or is_from_unwinding(error):
         return worker_messages.EMPTY_REPLY

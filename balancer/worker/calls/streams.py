@@ -134,8 +134,8 @@ def answer_without_stream(task: Task) -> list[bytes]:
     """Answer a message about a stream that is not open."""
     if task.stream == worker_messages.CLOSE:
         return worker_messages.END_REPLY
-    # The balancer asks for the next chunk, but the stream was ended, because another balancer has
-    # used this worker in between.
+    # The balancer asks for the next chunk, but the stream was ended, for example because another
+    # balancer has used this worker in between.
     return worker_messages.RETURNED_NONE_REPLY
 
 
@@ -161,7 +161,8 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
 
 
 def first_reply(generator: Any, task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
-    """Open a stream of what the generator yields, and return the reply with its first chunk."""
+    """Open a stream of what the generator yields, and return the first reply: a chunk, or what ends
+    the request if no chunk can be sent."""
     chosen = handler if task.route is None else handler.for_route(task.route)
     stream = GeneratorStream(task, iterator_of(generator), chosen)
     return _next_reply(stream, task, handler, max_body_bytes)

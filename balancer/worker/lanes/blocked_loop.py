@@ -64,8 +64,8 @@ class Watchdog:
     def _check_running_task(self, tasks: list[int]) -> None:
         task = asyncio.current_task(self._loop)
         if task is None:
-            # No task blocks the loop. It runs its own code, and is only late because other threads
-            # leave it little time.
+            # No task blocks the loop. It runs its own code or a plain callback, and may only be
+            # late because other threads leave it little time.
             return
         tasks.append(id(task))
         if len(tasks) == CHECKS_MAX:

@@ -189,8 +189,9 @@ class Lane(TempDirOwner):
             self.in_loop(self._owner.report_length, self)
 
     def finish(self, reply: list[bytes] | None) -> None:
-        """Send the last reply, and free the lane. ``reply`` is None if nobody waits for one. While
-        a thread still works for the cancelled request, both are put off."""
+        """Send the last reply, and free the lane. If ``reply`` is None, the router sends a reply of
+        its own where the balancer still waits for one. While a thread still works for the cancelled
+        request, both are put off."""
         exit_if_forked()
         if self.has_work_left():
             self._loop.call_later(WORK_CHECK_S, self.finish, reply)

@@ -307,10 +307,10 @@ class Router:
     # --- a new balancer, and the end of the worker ------------------------------------------------
 
     def _on_ping(self, address: Address) -> None:
-        """Handle the ping of a new balancer: end the streams of the earlier one, and answer the
-        ping once a lane is free."""
-        # Refuse the requests that have not begun. They belong to an earlier balancer, so nobody
-        # would get their results.
+        """Handle the ping of a new balancer: end all open streams, and answer the ping once a lane
+        is free."""
+        # Refuse the requests that have not begun. Unless a plain client has sent them, they belong
+        # to an earlier balancer, so nobody would get their results.
         while self._waiting:
             self.finish(self._waiting.popitem()[0], worker_messages.EXPIRED_REPLY)
         self._pinged_by = address

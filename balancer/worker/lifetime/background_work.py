@@ -1,8 +1,8 @@
 """Find the background work of an idle worker, which would be lost if the worker were stopped.
 
 Background work is an unfinished asyncio task or gevent greenlet, or a running thread that is no
-daemon, if it began after the worker was ready. A thread of a thread pool counts only while it has a
-job.
+daemon, if it began after the worker was ready. A thread of a thread pool counts while it has a job,
+whenever it began.
 
 This module imports none of those libraries. If user code has not imported a library, that library
 cannot have started any work.
@@ -19,14 +19,15 @@ from balancer.worker.logs.exception_text import describe
 
 _from_start: WeakSet[Any] = WeakSet()
 """The tasks and threads that already ran when the worker became ready. They belong to the handler's
-import, constructor or lifespan, or to the worker itself, and do not count as background work."""
+import, constructor or lifespan, or to the worker itself, and do not count as background work,
+except for a pool's thread while it has a job."""
 _greenlets: WeakSet[Any] = WeakSet()
 """The greenlets that gevent has started since the worker became ready."""
 
 
 def note_ready() -> None:
-    """Record that the worker is ready. The tasks and threads that run at this point never count as
-    background work."""
+    """Record that the worker is ready. The tasks and threads that run at this point do not count as
+    background work, except for a pool's thread while it has a job."""
     _from_start.update([*_tasks(), *_threads()])
     if "gevent" in sys.modules:
         sys.modules["gevent"].Greenlet.add_spawn_callback(_note_greenlet)

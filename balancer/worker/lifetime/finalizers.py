@@ -60,9 +60,9 @@ def end_forked_worker() -> None:
             if _flush_rank(file) != 1:
                 file.flush()
             elif file.writable() and file.fileno() > 2:
-                # This is a compressed file, which all workers may append to. Close it without a
-                # flush before, so that its data and the end of its stream are written together.
-                # Another worker's data could otherwise land between the two.
+                # This is a wrapper such as a compressed file, which all workers may append to.
+                # Close it without a flush before, so that its data and the end of its stream are
+                # written together. Another worker's data could otherwise land between the two.
                 file.close()
 
 

@@ -38,8 +38,8 @@ class LauncherPipe:
 
     def report_asking_for_replacement(self, why: str) -> None:
         """Report that this process ends now at its handler's request, and needs a replacement."""
-        # Print the reason, too. The supervisor of a remote worker and the Dask engine log only the
-        # worker's output, and not its reports.
+        # Print the reason, too. The supervisor of a remote worker logs the worker's output, but not
+        # this report, and a worker that was started by hand sends none.
         with contextlib.suppress(Exception):  # user code may have closed stderr
             print(f"the worker ends: {why}", file=sys.stderr, flush=True)
         if self._fd is not None:

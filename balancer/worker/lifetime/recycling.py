@@ -22,9 +22,9 @@ takes longer to measure, and so is measured less often."""
 
 
 class RecycleLimits:
-    """Checks ``max_requests`` and ``max_rss`` after each message. When the worker first exceeds one
-    of them, ``report`` is called with the reason. The worker continues to serve until the launcher
-    replaces it.
+    """Checks ``max_requests`` and ``max_rss`` each time that ``record_requests`` is called. When
+    the worker first exceeds one of them, ``report`` is called with the reason. The worker continues
+    to serve until the launcher replaces it.
 
     With ``counts_shared=False``, memory that the worker shares with other processes does not count
     against ``max_rss``.

@@ -48,7 +48,8 @@ class SharedRequest:
     @property
     def deadline(self) -> float:
         """The time at which the supervisor ends the worker as hung, by ``time.monotonic()``. It is
-        infinite while the worker is idle."""
+        infinite while the worker is idle, except with ``--concurrency``: such a worker keeps moving
+        it forward."""
         return self._deadline[0]
 
     @deadline.setter
@@ -58,8 +59,8 @@ class SharedRequest:
     @property
     def sender(self) -> bytes:
         """The ZeroMQ identity of the connection that the request came from, cut or padded to
-        TOKEN_BYTES. The supervisor compares it with the token in a balancer's order to kill the
-        worker."""
+        TOKEN_BYTES. With ``--concurrency`` it is that of the current balancer. The supervisor
+        compares it with the token in a balancer's order to kill the worker."""
         return self._memory[_DOUBLE_BYTES:_UNWIND_AT]
 
     @sender.setter

@@ -67,7 +67,7 @@ class StopSignal:
     The descriptor becomes readable after any signal that this process handles. Call ``clear``, then
     check ``is_given``.
 
-    After the signal the worker receives no further message. If a request is already waiting in its
+    After the signal the worker accepts no further request. If a request is already waiting in its
     socket, the balancer sends that request to another worker. Reading one more message before the
     exit would not avoid this, because another could always arrive right after it.
     """

@@ -35,8 +35,8 @@ _REQUESTS, _ANSWERS = Schemas(is_answer=False), Schemas(is_answer=True)
 
 def describe_handler(spec: str) -> str:
     """Return a handler's docstrings and JSON schemas for the HTTP gateway's API description. The
-    JSON object has an entry for each method that serves a route, and one named "" for the
-    handler."""
+    JSON object has an entry for each method that serves a route, and one named "" for the handler.
+    Above BYTES_MAX, only the first line of each docstring is kept, or else nothing."""
     module, _, path = spec.partition(":")
     found: dict[str, Json] = {}
     # Describing runs user code, and an error there must not keep the worker from starting.
@@ -69,7 +69,9 @@ def _method(owner: Any, name: str) -> Any:
 
 
 def _own_text(target: Any) -> str:
-    """Return the docstring of a class or an instance, but none that Python has supplied."""
+    """Return the docstring of a class or an instance. Return "" for a ``partial``, and for a class
+    whose docstring ``@dataclass`` has generated. An instance of such a class gives that
+    docstring."""
     text = inspect.cleandoc(target.__doc__ or "")
     is_generated = is_dataclass(target) and text.startswith(f"{getattr(target, '__name__', '')}(")
     return "" if is_generated or isinstance(target, partial) else text

@@ -44,8 +44,8 @@ class UnknownHandler(Exception):
 def import_handler(spec: str) -> Any:
     """Import the handler ``module:attribute`` and return the callable or class without calling it.
 
-    Raises UnknownHandler if the name does not lead to a usable handler. Any other exception comes
-    from the import of user code.
+    Raises UnknownHandler if the name does not lead to a usable handler, and TypeError for a class
+    whose constructor needs arguments. The import of user code may raise anything.
     """
     target = import_object(spec)
     if takes_batches(target):
@@ -81,8 +81,9 @@ def routes_of(target: type) -> list[str]:
     """Return the routes of a handler class: the names of the methods that clients may call.
 
     A class with ``__call__`` or ``batch`` has none. In any other class they are the public methods
-    that take one request or have ``@task``. Methods that require several parameters are then taken
-    for helpers, which clients must not reach. They are the routes only if the class has no other.
+    that take one request or have ``@task``, except ``setup`` and ``close``. Other methods that
+    require several parameters are then taken for helpers, which clients must not reach. They are
+    the routes only if the class has no other.
     """
     if takes_batches(target) or attribute_of_class(target, "__call__") is not None:
         return []

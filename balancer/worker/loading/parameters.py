@@ -1,15 +1,16 @@
 """Find the parameters of a handler, and take their arguments from a request.
 
-A function that requires several parameters, or a keyword-only one, gets its request *unpacked*. A
-list fills the parameters by position, and a map by name. None stands for no arguments, and any
-other value is the first argument.
+A function that requires several parameters, or a keyword-only one, gets its request *unpacked*,
+unless it has ``@task(unpack=False)``. A list fills the parameters by position, and a map by name.
+None stands for no arguments, and any other value is the first argument.
 
 A function that can be called with one argument gets the whole request, unless it has
-``@task(unpack=True)``. If such a function has further, optional parameters, the worker logs a hint
-about that option when it starts. There is no hint with ``unpack=False``, or if the first parameter
-is named ``request`` or ``payload``.
+``@task(unpack=True)``. With ``validate=True``, a map may still be unpacked (``named_parameters`` in
+``call_arguments.py``). If a function that gets every request whole has further, optional
+parameters, the worker logs a hint about ``unpack=True`` when it starts. There is no hint with
+``unpack=False``, or if the first parameter is named ``request`` or ``payload``.
 
-``inspect`` is slow to import, so a worker does not load this module for a plain function with a
+``inspect`` is slow to import, so a worker does not use this module to call a plain function with a
 single parameter.
 """
 
@@ -60,7 +61,8 @@ class Parameters:
 
     def arguments_from(self, request: Any) -> tuple[list[Any], dict[str, Any]]:
         """Return the positional and the keyword arguments for a request. Raise BadRequest if they
-        do not fit. A value that is neither a map nor a list is the first argument."""
+        do not fit. None stands for no arguments, and any other value that is neither a map nor a
+        list is the first argument."""
         if type(request) is dict:
             return self._by_name(request)
         if request is None:

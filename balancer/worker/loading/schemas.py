@@ -17,8 +17,8 @@ _BYTES_IN_ANSWER = {"contentEncoding": "base64"}
 
 _JSON_TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", NoneType: "null"}
 _DEPTH_MAX = 3
-"""How deeply classes within classes are described. A deeper class is shown as an object without
-properties, which also ends the description of a recursive type."""
+"""How deeply nested dataclasses and TypedDicts are described. A deeper class is shown as an object
+without properties, which also ends the description of a recursive type."""
 
 
 @dataclass(frozen=True)

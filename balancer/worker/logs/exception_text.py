@@ -57,7 +57,8 @@ def _bounded(text: str) -> str:
 
 
 def format_traceback(error: BaseException) -> str:
-    """Return the traceback as Python prints it, shortened and without the worker's own frames."""
+    """Return the traceback as Python prints it, shortened, and without the worker's own frames that
+    lead to the user's code."""
     # The module is slow to import, and most workers never need it.
     import traceback
 

@@ -1,7 +1,7 @@
 """Receive a worker's messages encrypted (``--key``), on one socket per secret in the key file.
 
-Handshakes are completed only between requests. So a balancer that reconnects sends no request to a
-worker that is still busy with an earlier one.
+Handshakes are completed only while the worker waits for a message. So a balancer that reconnects
+sends no request to a worker whose handler is still in the call for an earlier one.
 
 A worker with a key has a *supervisor*, a parent process that ends it if it hangs. For each request
 the inbox writes a deadline into memory that the supervisor reads (``SharedRequest``). It also

@@ -19,9 +19,10 @@ from balancer.worker.sockets.rep_socket import RouterSocket
 
 KEY_CHECK_MS = 250
 REMOVED_KEY_GRACE_S = 2.0
-"""How long the socket of a secret stays open after the secret was removed from the key file. During
-this time the worker refuses new requests with a reply. If it only disconnected, the balancer could
-not know that its request had not begun."""
+"""How long the socket of a secret stays open after the secret was removed from the key file; while
+a request is still open, REMOVED_KEY_STREAM_GRACE_S applies instead. During this time the worker
+refuses new requests with a reply. If it only disconnected, the balancer could not know that its
+request had not begun."""
 REMOVED_KEY_STREAM_GRACE_S = 30.0
 STOP_GRACE_S = 0.1
 """How long a stopping worker keeps its sockets open, to refuse late requests with a reply. The

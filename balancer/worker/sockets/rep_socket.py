@@ -56,7 +56,7 @@ class RepSocket:
         self._socket.setsockopt(zmq.IPV6, int("[" in address))
         configure(self._socket)
         self.refusals = None
-        # Keys are only used over tcp, so an ipc socket needs no log of peers that use one.
+        # ``KeyedPeerLog`` advises ``--key``, which needs a tcp address. So an ipc socket has none.
         if address.startswith("tcp:"):
             self.refusals = KeyedPeerLog(self._socket)
         # Only this user may connect to an ipc socket. The umask gives the socket's file that mode
