@@ -118,7 +118,7 @@ class VacateSlot(TypedDict):
 
 
 class RemoveSlot(TypedDict):
-    """Tells the balancer that no worker will come for this slot any more."""
+    """Tells the balancer to expect no worker in this slot, so that no request waits for one."""
 
     op: Literal["removed"]
     slot: str
@@ -145,7 +145,7 @@ class Dial(AboutWorker):
     """The path of the worker's plain Unix socket, a faster way than ZeroMQ for small requests. It
     is empty if the worker has no such socket."""
     beside: bool
-    """True if the slot's old process keeps serving until this new process is ready."""
+    """True if the slot's old process, if any, keeps serving until this new process is ready."""
     has_lanes: NotRequired[bool]
 
 
@@ -166,8 +166,8 @@ class Exited(AboutWorker):
 
 
 class RestartEndpoints(TypedDict):
-    """Tells the balancer to restart the workers at endpoints in these ``slots``, one after another,
-    and to answer with ``EndpointsRestarted``.
+    """Tells the balancer to restart the workers at endpoints in these ``slots``, one at a time in
+    each pool, and to answer with ``EndpointsRestarted``.
 
     ``since`` is the time of the user's command, and identifies the restart: the balancer ignores a
     second message with the same value.
@@ -194,7 +194,7 @@ class TraceQuery(TypedDict):
 
     op: Literal["trace"]
     troubled: bool
-    """True if ``last`` counts only requests that had a failed attempt or were refused."""
+    """True if ``last`` counts only requests with trouble, such as a failed attempt or a refusal."""
     request: NotRequired[str]
     last: NotRequired[int]
     id: int
@@ -261,7 +261,7 @@ class Ready(AboutWorker):
     op: Literal["ready"]
     why_no_orders: NotRequired[str]
     """Why the balancer cannot order this worker to restart, for example ``NO_SUPERVISOR``. The key
-    is present only for a worker at an endpoint that takes no such orders."""
+    is present only for a worker at an endpoint, and is empty if that worker takes such orders."""
 
 
 class EndpointsRestarted(TypedDict):
@@ -326,8 +326,9 @@ class ReplaceRequest(_RestartRequest):
 
 
 class RecycleRequest(_RestartRequest):
-    """Asks the launcher to start a replacement for the worker. The old process keeps serving until
-    the new one is ready."""
+    """Asks the launcher to start a replacement for the worker. Unless the pool has ``stop_first``,
+    the old process keeps serving until the new one is ready.
+    """
 
     op: Literal["recycle"]
     why: str
@@ -336,8 +337,9 @@ class RecycleRequest(_RestartRequest):
 class ScaleRequest(TypedDict):
     """Asks the launcher to start a worker in a spare slot, or to stop the idle worker of a slot.
 
-    The launcher answers with ``AddSlot`` or ``SpareSlot``. It may have changed the slot while this
-    request was on its way, so its answer decides what the slot is, whatever was asked.
+    The launcher answers with ``AddSlot`` or ``SpareSlot``. If it has changed the slot while this
+    request was on its way, its message about that change may be the only answer. So the launcher's
+    messages decide what the slot is, whatever was asked.
     """
 
     op: Literal["start", "stop"]

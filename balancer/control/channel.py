@@ -1,7 +1,8 @@
 """Send and receive JSON messages, one per line, over a non-blocking Unix socket.
 
-The launcher exchanges them with its balancer over an inherited socket pair, and with commands over
-``control.sock``. ``balancer_protocol.py`` and ``queries.py`` describe these messages.
+The launcher exchanges them with its balancer and its auxiliary processes over inherited socket
+pairs, and with commands over ``control.sock``. ``balancer_protocol.py`` and ``queries.py`` describe
+the messages of the balancer and of commands.
 """
 
 import json

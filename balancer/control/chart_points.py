@@ -39,7 +39,8 @@ class ChartPoints:
     def add_status(self, now: float, status: Mapping[str, Any]) -> None:
         """Add a point computed from this ``status`` reply and the one before.
 
-        While the balancer does not respond, the status has no totals. Then no point is added.
+        While the balancer does not respond, the status has no totals. Then no point is added, nor
+        is one added for the first status.
         """
         totals = status["totals"]
         if not totals:

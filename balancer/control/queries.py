@@ -1,9 +1,9 @@
 """Connect to a running cluster, send it commands, and follow its events.
 
 Each message is a JSON object whose key ``op`` names its kind. A reply has the ``op`` of its
-request. If the request was refused, the reply has an ``error`` that says what to do. A client may
-name itself in the key ``by``, for the log. The table lists each ``op``, and after the colon the
-further keys of its request.
+request. If the request was refused, the reply has an ``error`` that says why. A client may name
+itself in the key ``by``, for the log. The table lists each ``op``, and after the colon the further
+keys of its request.
 
 ============================================  =====================================================
 request                                       reply
@@ -16,6 +16,9 @@ request                                       reply
 both may be null                              again until ``done`` is true; perhaps ``left_out``
 ``scale``: ``pool``, ``workers``, which is    ``did`` and ``changed``
 a number or a range like ``"1..8"``
+``endpoints``: ``pool``, ``endpoints``        ``did`` and ``changed``
+``reload``: ``begins``, which is true to      ``done``; perhaps ``left_out``
+start a reload, and false to ask again
 ``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.reports.traces``
 ``troubled``
 ``events``: ``last``, ``follow``              an ``event`` for each; then ``events`` with ``count``,

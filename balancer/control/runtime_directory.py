@@ -160,9 +160,10 @@ class RuntimeDirectory:
             os.close(lock)
 
     def worker_endpoint(self, place: int, incarnation: int) -> str:
-        """Return the ipc address for a worker process. ``place`` is the number of the worker's
-        slot, and ``incarnation`` counts the processes of that slot. Each process gets a new
-        address, so that messages meant for a dead process cannot reach its replacement."""
+        """Return the ipc address for a worker process. ``place`` is a number that only the worker's
+        slot has, and ``incarnation`` counts the processes of that slot. Each process gets a new
+        address, so that messages meant for a dead process cannot reach its replacement.
+        """
         return f"ipc://{self.path}/w{place}.{incarnation}"
 
     def stream_path(self, endpoint: str) -> str:

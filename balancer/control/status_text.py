@@ -36,8 +36,10 @@ _MEMORY = {"own_memory_bytes", "shared_memory_bytes"}
 _OPTIONAL = {"endpoint", "running", *_MEMORY}
 """The columns that are left out if no worker has a value for them."""
 _NOT_COUNTED = dict.fromkeys(("served", "empty", "timeout", "died", "garbled", "busy_ms"))
-"""A None for each of a worker's counters. While the balancer does not answer, the status has zeros
-for them, which would be misleading. They are replaced with None, and so shown as "-"."""
+"""A None for each of the balancer's counters that always has a column. While the balancer does not
+answer, the status has zeros for them, which would be misleading. They are replaced with None, and
+so shown as "-".
+"""
 _TEXTS = {"name", "state", "endpoint", "why"}
 _DURATIONS_MS = {"busy_ms", "request_age_ms"}
 """The fields that are durations: a worker's total busy time, and the age of its request."""

@@ -71,7 +71,9 @@ class Host:
 
     async def serve(self, client: Any, on_report: Callable[[Message], None]) -> None:
         """Start the agent that runs worker processes in this Dask worker, and pass on its reports.
-        Raise OSError when the connection ends, and ImportError if this package is missing there."""
+        Raise OSError when the connection ends, and ImportError if this package is missing there or
+        has another ``PROTOCOL``.
+        """
         operation = f"failover-cluster-{os.urandom(8).hex()}"
         async with asyncio.timeout(agent.SILENCE_MAX_S):
             await self._check_package(client)
@@ -111,8 +113,8 @@ class Host:
 class SchedulerWatch:
     """Asks the Dask scheduler for its workers at intervals, and keeps a ``Host`` for each.
 
-    If the scheduler or all hosts are unusable at the start, the cluster ends. Later problems are
-    only logged.
+    The cluster ends if, at the start, no scheduler answers or no host has a matching version of
+    this package. Other problems are only logged.
     """
 
     def __init__(
@@ -140,7 +142,8 @@ class SchedulerWatch:
         self._is_closed = False
 
     async def run(self) -> None:
-        """Poll the scheduler for ever, and connect again after an error.
+        """Poll the scheduler, and connect again after an error. If no scheduler has ever answered,
+        end the cluster instead.
 
         Our workers keep running while the scheduler is frozen or cannot be reached from here. If
         the scheduler ends, Dask closes its own workers, and ours end with them.

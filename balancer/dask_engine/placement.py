@@ -24,7 +24,7 @@ from balancer.launcher.workers.arguments_and_environment import common_arguments
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 
 RETRY_S = 5.0
-"""After a worker has failed to start on a host, no other worker is started there for this long."""
+"""After a worker has failed to start on a host, its pool starts no other there for this long."""
 UNREACHED_MAX_S = 15.0
 
 
@@ -107,9 +107,10 @@ class PoolPlacement:
     """Keeps all workers of one pool running, spread evenly over the Dask hosts.
 
     A replaced worker stops only after its replacement is ready and the balancer has released it.
-    The exception is a worker on a host that is shutting down (retiring). It leaves its slot at
-    once, so that it gets no new request shortly before the host closes. In a pool with a range, the
-    launcher says which slots are spare and so must have no worker.
+    But a worker on a host that is shutting down (retiring) leaves its slot at once, so that it gets
+    no new request shortly before the host closes. So does a worker on a silent host, if the
+    balancer does not use it. In a pool with a range, the launcher says which slots are spare and so
+    must have no worker.
     """
 
     def __init__(
@@ -417,7 +418,7 @@ class PoolPlacement:
             self.use(self._proven)
 
     def _record_failure(self, worker: PlacedWorker, error: str) -> bool:
-        """Record a failure on this worker's host, so that no worker starts there for RETRY_S.
+        """Record a failure on this worker's host, so that the pool avoids the host for RETRY_S.
         Return True if every host has now had a failure.
         """
         self._failed_at[worker.host] = time.monotonic()

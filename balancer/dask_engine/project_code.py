@@ -19,7 +19,7 @@ _THIS_PACKAGE = Path(__file__).resolve().parents[1]
 
 @dataclass(frozen=True, eq=False)
 class ProjectVersion:
-    """One snapshot of the configuration and the project's code, with which Dask workers start."""
+    """One snapshot of the configuration and the project's code, for our workers on Dask."""
 
     config: Config
     archive: bytes
@@ -29,8 +29,9 @@ class ProjectVersion:
 
 
 def pack(config: Config, directory: str) -> ProjectVersion:
-    """Zip the Python files in the directory, to send them to the Dask machines. Raise ValueError if
-    the project is too large, and OSError if a file cannot be read.
+    """Zip the Python files in the directory, to send them to the Dask machines. Hidden files,
+    virtual environments and installed packages are left out. Raise ValueError if the project is too
+    large, and OSError if a file cannot be read.
     """
     root = Path(directory).resolve()
     packed = io.BytesIO()

@@ -12,8 +12,8 @@ from balancer.web.address import address_of, describe_address
 
 QUIET_START_S = 2.0
 """How long the log is held back at the start, unless the cluster becomes ready or a pool fails
-earlier. A start with a wrong configuration fails within this time, so the user sees only that error
-and no other log lines.
+earlier. A start with a wrong configuration usually fails within this time, so the user sees only
+that error and no other log lines.
 """
 
 
@@ -110,10 +110,11 @@ class Announcements:
 
     @property
     def starting_pools(self) -> list[str]:
-        """The names of the pools that still wait for their first ready worker.
+        """The names of the pools that have workers or endpoints, but have had no ready worker yet.
 
-        Once the list has been empty, it stays empty. Otherwise a pool that a reload adds would make
-        a cluster that already serves look as if it were not ready.
+        Once a worker has become ready and no such pool is left, the list stays empty. Otherwise a
+        pool that a reload adds would make a cluster that already serves look as if it were not
+        ready.
         """
         if self._is_start_over:
             return []

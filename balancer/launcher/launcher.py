@@ -243,7 +243,8 @@ class Launcher:
                 self._supervisor.on_balancer_message(message)
             case "hung" | "unneeded" | "replace" | "recycle":
                 # Pass the request to whoever has started the worker. A message with an address is
-                # about a worker on Dask, and any other is about a local worker.
+                # about a worker on Dask or at an endpoint, and is dropped if no Dask process runs.
+                # Any other is about a local worker.
                 address: str | None = message.get("address")
                 if address is not None:
                     self._dask.send(message)

@@ -10,8 +10,9 @@ therefore counts as only one missed ping, and no process is killed for it.
 
 A process may take ``startup_timeout`` to start, but always at least 60 s. A process that was ready
 for less than 1 s is restarted with a backoff that grows from 0.1 s to 5 s, or to 1 s for the
-balancer. The templates that preloaded workers are forked from are supervised in this way, too. If a
-template is frozen, a dead worker is not replaced until the template has been.
+balancer. The templates that preloaded workers are forked from are supervised in this way, too.
+Their backoff ends at 0.5 s. If a template is frozen, the dead workers of its pool are replaced only
+after the template has been restarted.
 """
 
 import signal
@@ -178,7 +179,7 @@ class SupervisedProcess(Generic[Sent, Received]):
         """
 
     def _fail_cluster(self, error: str, exit_code: int) -> None:
-        """Start no further process, and end the cluster with this error."""
+        """Do not restart this process, and end the cluster with this error."""
         self.is_wanted = False
         self._context.fail(error, exit_code)
 

@@ -28,7 +28,7 @@ class NoProcess(Exception):
 
 
 class Process:
-    """A child process in a session of its own, with a socket to it and a pipe for its output.
+    """A child process in a session of its own, with a socket to it and optional output pipes.
 
     Start the child from the main thread only. The child asks the kernel to kill it when its parent
     dies, and the kernel already does so when the thread that started the child ends (prctl(2)).

@@ -17,8 +17,9 @@ _MACOS_OPEN_MAX = 10_240
 
 
 def raise_descriptor_limit() -> int:
-    """Raise the soft limit of open files as far as the system allows, and return it. Child
-    processes inherit it."""
+    """Raise the soft limit of open files as far as the system allows, up to DESCRIPTORS_MAX, and
+    return it. Child processes inherit it.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
         return DESCRIPTORS_MAX
@@ -49,8 +50,8 @@ def descriptors_for_clients(descriptors: int, workers: int) -> int:
 
     The rest is reserved for workers. Otherwise clients could take all descriptors, and the balancer
     could not connect to a restarted worker until a client disconnects. The reserve is twice what
-    the workers need, because during a reload old and new workers are connected at the same time.
-    Clients always get at least half of all descriptors.
+    the workers (at least WORKERS_MIN) need, because during a reload old and new workers are
+    connected at the same time. Clients always get at least half of all descriptors.
     """
     for_workers = 2 * DESCRIPTORS_PER_WORKER * max(workers, WORKERS_MIN)
     return max(descriptors - for_workers - OTHER_DESCRIPTORS, descriptors // 2)

@@ -13,7 +13,9 @@ from balancer.process.child_process import Process
 from balancer.process.event_loop import Loop
 
 _NOT_STARTED = 1
-"""The exit code that is recorded for a process whose start has failed."""
+"""The exit code that is recorded for a process whose start has failed, or whose own exit code is
+lost.
+"""
 
 
 class ForkedProcess(Process):

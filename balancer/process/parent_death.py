@@ -62,7 +62,8 @@ def watch(fd: int) -> None:
     """Start a thread that kills this process, and any process group it leads, when the other end of
     ``fd`` closes.
 
-    ``fd`` is a stream socket on which the launcher sends nothing. Data that arrives is dropped.
+    ``fd`` is a stream socket or a pipe on which the parent sends nothing. Data that arrives is
+    dropped.
     """
     # Use ``_thread``, because gevent cannot patch a process in which ``threading`` knows of a
     # second thread. ``start_new_thread``, ``poll`` and ``read`` are imported by name to keep the

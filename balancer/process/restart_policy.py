@@ -42,8 +42,9 @@ class RestartPolicy:
         """Record a death, and return the backoff before the next start.
 
         ``ready_for_s`` is how long the process was ready, or None if it never became ready.
-        ``held_request`` says that it died while it ran a request. Delays vary at random, so that
-        workers which failed together do not restart together.
+        ``held_request`` says that it died while it ran a request, or for another reason that does
+        not blame its code. Delays vary at random, so that workers which failed together do not
+        restart together.
         """
         self.failed_starts = self.failed_starts + 1 if ready_for_s is None else 0
         is_due = now >= self._logged_at + LOG_INTERVAL_S

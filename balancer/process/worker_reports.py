@@ -1,4 +1,4 @@
-"""Read the reports that a worker sends to the launcher: JSON lines, each of which is validated."""
+"""Read the reports that a worker sends to its parent: JSON lines, each of which is validated."""
 
 import json
 import selectors

@@ -41,8 +41,9 @@ class MemoryReadings:
         self._thread = start_launcher_thread(self._run, "memory")
 
     def refresh(self, pids: Iterable[int], then: Callable[[], None]) -> None:
-        """Measure the processes if that is due. Call ``then`` on the event loop when ``by_pid`` has
-        their values, or after WAIT_S at the latest."""
+        """Measure the processes if that is due. Call ``then`` on the event loop as soon as no
+        measurement is running, or after WAIT_S at the latest.
+        """
         now = time.monotonic()
         if not self._is_measuring and now >= self._due_at:
             known = self.by_pid if now < self._due_at + OUTDATED_AFTER_S else {}

@@ -2,7 +2,7 @@
 
 A *slot* is a worker's place in its pool, and has one row in the status. An *endpoint* is a worker
 that the launcher knows only by its address. A pool with a *range* (``-w 0..8``) has *spare* slots,
-which get a worker only on demand.
+which get a worker only on demand. A spare slot without a process has no row.
 """
 
 import os
@@ -302,7 +302,7 @@ def why_not(slot: WorkerSlot, state: str, figures: WorkerFigures, now: float) ->
 
 
 def why_not_endpoint(figures: WorkerFigures) -> str:
-    """Return why a worker that the launcher did not start gets no requests, for the status."""
+    """Return why the worker at an endpoint gets no requests, or "" if it does get them."""
     state = _reported_state(figures)
     if state in _UP or "why" in figures:
         return _why_not_up(state, figures)

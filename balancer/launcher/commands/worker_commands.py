@@ -132,7 +132,7 @@ class Operations:
         """Restart the named worker, or all workers, if their processes are older than ``since``.
 
         ``restart --wait`` calls this repeatedly. Return True when no older process is left. Raise
-        CommandRefused if a new process could not start.
+        CommandRefused if a new process could not start, or if there is nothing to restart.
         """
         if self._context.config.on is not None:
             self._check_on_engine(worker)

@@ -1,13 +1,13 @@
 """Reload the configuration, or only the handlers' code. First test that the handlers can be
-imported, then replace the workers.
+imported, then replace the workers. The test is skipped on Dask, and for pools with ``stop_first``.
 
 New pools and workers are added. Those that the configuration no longer names are removed at the
 end. If a pool changes both its handler and its routes, its old workers get requests for the new
 routes until they are replaced.
 
 When a file is saved under ``--reload``, all workers are replaced at once, except in pools with a
-range of workers, where they are replaced in turn. With a slow import, the user waits twice for it:
-once in the test, and once in the new workers.
+range of workers or with ``stop_first``, where they are replaced in turn. With a slow import, the
+user waits twice for it: once in the test, and once in the new workers.
 """
 
 from collections.abc import Callable
@@ -86,7 +86,7 @@ class SourceWatcher(SupervisedProcess[Message, Message]):
 class Reload:
     """Check a new configuration or new code, and apply it if it can be used.
 
-    If anything is wrong, an error is logged and the workers continue as they are.
+    If the check fails, an error is logged and the workers continue as they are.
     """
 
     def __init__(
@@ -179,7 +179,9 @@ class Reload:
             self._check.kill()
 
     def _conclude(self, new_config: Config | None, results: list[CheckResult]) -> None:
-        """Finish a reload after the check of its handlers: apply it, or log why it is refused."""
+        """Finish a reload after the check of its handlers: apply it, or log why it is refused. If
+        another reload was requested meanwhile, begin again instead.
+        """
         self._check = None
         if self._must_start_again:
             self._must_start_again = False

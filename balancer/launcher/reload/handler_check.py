@@ -33,7 +33,9 @@ class CheckResult:
     error: str = ""
     """Why the handler cannot be used, in one line; empty if it can."""
     is_unknown: bool = False
-    """True if the handler does not exist, which means that the configuration has a wrong name."""
+    """True if the handler does not exist or cannot be used as configured, for example because its
+    name is wrong, or because it has ``batch()`` and a concurrency above 1.
+    """
     traceback: str = ""
     """Traceback of the exception that user code raised, if any."""
     import_s: float = 0.0
@@ -93,7 +95,8 @@ class HandlersCheck:
                     template = ["--template"]
             arguments = [what_to_load(config, handler), *options, *template]
             # Pass the highest concurrency of the handler's pools, so that the check also finds a
-            # handler with ``batch()``, which a worker refuses to run concurrently.
+            # handler with ``batch()``, which a worker refuses to run concurrently. A check with
+            # ``--template`` does not look for that.
             arguments += concurrency_arguments(max(map(config.concurrency_of, pools)))
             return Process(
                 [*python("balancer.worker", executable), *arguments],

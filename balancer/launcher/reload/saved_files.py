@@ -57,7 +57,8 @@ def reports(project: Path, folders: Sequence[Path]) -> Iterator[Message | None]:
     caller can answer the launcher's pings.
 
     The system keeps watching a folder that is renamed or deleted, not its path. So if a deploy puts
-    another folder at a watched path, watching begins again, and that folder is reported as saved.
+    another folder at a watched path, watching begins again, and the watched folders are reported as
+    saved.
     """
     is_first = True
     while True:

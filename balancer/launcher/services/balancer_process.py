@@ -19,17 +19,17 @@ class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
     new balancer process, and must send it everything that it needs to know.
 
     A ``once`` request must not run twice, even if its client sends it again after the balancer has
-    died. So the launcher keeps the ids of the ``once`` requests that were given to workers, and the
-    next balancer refuses them. These ids are lost when the launcher ends. Clients therefore learn
-    the id of this run of the cluster (``life``), and never resend a ``once`` request to a cluster
-    with another id.
+    died. So the launcher keeps the ids of the latest ``once`` requests that were given to workers,
+    and the next balancer refuses them. These ids are lost when the launcher ends. Clients therefore
+    learn the id of this run of the cluster (``life``), and never resend a ``once`` request to a
+    cluster with another id.
     """
 
     name = "balancer"
     log_event = "balancer"
     module = "balancer.server"
     effect_of_restart = "the workers go on"
-    # Give up on the balancer early: its loop never has a reason to be busy for long, and all
+    # Kill a silent balancer early: its loop never has a reason to be busy for long, and all
     # requests wait while it hangs.
     missed_pings_max = 5
     backoff_max_s = 1.0

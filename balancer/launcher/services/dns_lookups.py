@@ -15,8 +15,8 @@ INTERVAL_S = 1.0
 
 
 CHANCE_MIN = 1e-7
-"""A known address is dropped when the probability is below this value that it still exists and
-random answers have merely missed it all this time.
+"""An address may be missing from several answers by chance, although it still exists. It is dropped
+when the probability of that many misses in a row falls below this value.
 """
 SHARE_MIN = 0.01
 """The lowest probability that we assume for an existing address to appear in an answer. Without

@@ -219,7 +219,7 @@ class CurveProcess(SupervisedProcess[Message, Message]):
     name = "gateway"
     module = "balancer.remote.curve_gateway"
     effect_of_restart = "and its clients connect again"
-    # Give up on the gateway early: it only copies bytes, so its loop is never busy for long.
+    # Kill a silent gateway early: it only copies bytes, so its loop is never busy for long.
     missed_pings_max = 5
 
     def __init__(self, context: LauncherContext, on_listening: Callable[[], None]) -> None:

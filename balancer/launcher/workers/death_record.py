@@ -15,7 +15,7 @@ class DeathRecord:
         self.died_at = 0.0
         self.down_since = time.monotonic()
         """When the worker last lost a process that had been ready. Before the first such death, it
-        is the time at which the worker was added.
+        is the time at which the worker was added. A start on demand sets it, too.
         """
         self.restart_cause = RestartCause.STARTUP
         """Cause of the last death. Restarts are counted by cause."""
@@ -25,9 +25,9 @@ class DeathRecord:
         """
         self.policy = RestartPolicy()
         self.successor_policy = RestartPolicy()
-        """The backoff for replacements that start beside a running process. It is separate from
-        ``policy``, because when such a replacement fails, the worker is not down: its current
-        process keeps serving.
+        """The backoff before another attempt to recycle a running process, after its replacement
+        could not start. It is separate from ``policy``, because when such a replacement fails, the
+        worker is not down: its current process keeps serving.
         """
         self._ready_for_s: float | None = None
         self._held_request = False
@@ -44,7 +44,7 @@ class DeathRecord:
         if booted_at is not None:
             self.down_since = process.end.died_at
         if process.end.restart_cause is RestartCause.BY_HAND or process.end.recycle_reason:
-            # A process that was killed by hand, or that had asked to be replaced, is no sign that
+            # A process that was killed by hand, or that was to be replaced anyway, is no sign that
             # the worker cannot start or keep running. So the next one starts without a delay.
             self._ready_for_s = READY_LONG_ENOUGH_S
 

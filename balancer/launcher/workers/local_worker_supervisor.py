@@ -254,8 +254,8 @@ class WorkerSupervisor:
         """Return the latest configuration, with each pool's current routes and endpoints.
 
         A pool without configured ``routes`` gets the routes that its workers have reported for
-        their functions. If functions are served over HTTP, a pool that has no named function gets
-        its own name as its route.
+        their functions. If functions are served over HTTP and there are several pools, a pool that
+        has no named function gets its own name as its route.
         """
         config = self._context.config
         # Leave out the environment variables. Only workers need them, and they may be large or
@@ -364,7 +364,8 @@ class WorkerSupervisor:
     def is_new_error(self, traceback: str) -> bool:
         """Return True if no error from the same lines of code was logged in the last minute, and
         count this error as logged. Errors are compared by their files and line numbers, because the
-        message may differ each time, for example if it contains a memory address.
+        message may differ each time, for example if it contains a memory address. Also return False
+        after too many different errors in that minute.
         """
         places = re.findall(r'File ".*", line [0-9]+', traceback)
         return self._tracebacks.allows("".join(places) or traceback, monotonic())

@@ -1,9 +1,10 @@
 """Replace workers while the others serve: to recycle them, on request, or for a new configuration.
 
 A *slot* is a worker's place in its pool. To *recycle* a worker is to replace it because it has
-reached a limit such as ``max_requests``. A *successor* is the new process that takes over a slot. A
-pool with a *range* (``-w 0..8``) has *spare* slots, which get a worker only on demand; any other
-pool is *fixed*. A *template* is the process from which a pool's preloaded workers are forked.
+reached a limit such as ``max_requests``, or for a similar reason. A *successor* is the new process
+that takes over a slot. A pool with a *range* (``-w 0..8``) has *spare* slots, which get a worker
+only on demand; any other pool is *fixed*. A *template* is the process from which a pool's preloaded
+workers are forked.
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator
@@ -23,8 +24,10 @@ _LEFT_EMPTY = (SlotState.VACANT, SlotState.FAILED)
 class RollingRestart:
     """Replaces worker processes without an outage, one worker at a time in each pool.
 
-    There is one exception. During a reload of a cluster that runs with ``--reload``, all workers of
-    a fixed pool are replaced at once, unless the pool has ``stop_first``.
+    There are exceptions. The next replacement does not wait for an old process that stays busy for
+    long, and ``scale`` starts its new workers together. During a reload of a cluster that runs with
+    ``--reload``, all workers of a fixed pool are replaced at once, unless the pool has
+    ``stop_first``.
 
     A reload or restart normally starts no process in a spare slot. It does so only if no other slot
     of the pool has got a new process, because one worker must show that the new code starts, and
@@ -88,7 +91,9 @@ class RollingRestart:
         self._is_stopped = True
 
     def on_recycle_requested(self, slot: WorkerSlot) -> None:
-        """Replace a process that has reached ``max_requests`` or ``max_rss``."""
+        """Queue the slot for recycling, for example because its process has reached
+        ``max_requests`` or ``max_rss``, keeps failing, or got SIGTERM.
+        """
         self._queue.add(slot.pool, slot.name)
         self._begin_next()
 
@@ -149,7 +154,9 @@ class RollingRestart:
         return 0 if slot.stops_first and slot.is_down else 1
 
     def scale(self) -> None:
-        """Start the workers that the configuration has added, and remove those that it dropped."""
+        """Start the workers that the configuration has added, and remove those that it dropped. In
+        a pool with a range, the added slots become spare instead.
+        """
         wanted = self._context.config.worker_slots()
         for name, pool, handler in wanted:
             if name not in self._slots:
@@ -256,7 +263,7 @@ class RollingRestart:
                     self._queue.end(name)
 
     def _begin(self, name: str) -> bool:
-        """Begin to replace a worker's process. Return False if that is no longer needed."""
+        """Begin to replace a worker's process. Return False if that is not needed or must wait."""
         was_requested = name in self._requested
         self._requested.discard(name)
         slot = self._slots.get(name)
@@ -355,7 +362,9 @@ class RollingRestart:
 
 
 class ReplacementQueue:
-    """The queue of workers that wait for a new process: one at a time in each pool, in order."""
+    """The queue of workers that wait for a new process. Normally each pool replaces one worker at a
+    time, in order.
+    """
 
     def __init__(self) -> None:
         self._waiting: dict[str, dict[str, None]] = {}

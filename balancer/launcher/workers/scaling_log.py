@@ -12,7 +12,7 @@ from balancer.text.number_format import plural
 from balancer.text.units import format_duration_s
 
 QUIET_S = 1.0
-"""A burst ends when the pool has kept its size for this long."""
+"""A burst ends when the pool has kept its size for this long, or BURST_MAX_S after it began."""
 BURST_MAX_S = 10.0
 
 

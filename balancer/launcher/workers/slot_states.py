@@ -5,9 +5,10 @@ question: who starts its next process?
 
     SUPERVISED  The slot itself, whenever its process dies.
     VACANT      A reload or a command. The slot was just added, or --no-restart left it empty.
-    FAILED      A reload or a command. The last one's process could not start.
+    FAILED      A reload or a command. An earlier one has failed to start a process here.
     DRAINED     Only the command ``ready``. A user has emptied the slot.
-    SPARE       The balancer, when a request waits. Only a pool with a range has such slots.
+    SPARE       The balancer, when a request waits, or a reload or restart that must test new code.
+                A slot becomes spare in a pool with a range.
     RETIRED     Nobody. The slot has left its pool, and is forgotten when its processes have ended.
 
     first configuration                added by a reload or ``scale``
@@ -24,7 +25,8 @@ question: who starts its next process?
                                          +--------+
 
     SUPERVISED --UNNEEDED--> SPARE --NEEDED--> SUPERVISED
-    VACANT     --UNNEEDED--> SPARE
+    VACANT and FAILED --UNNEEDED--> SPARE
+    in a pool with a range, slots of the first configuration can also begin as SPARE
     the command ``drain`` moves SUPERVISED, VACANT, FAILED and SPARE to DRAINED
     a configuration without the worker moves every state to RETIRED
 
@@ -35,8 +37,8 @@ when it is ready. A pool with a *range* (``-w 0..8``) grows and shrinks on deman
 
 Rule 1: every change of a slot's state is a row of SLOT_TRANSITIONS; a missing row is our bug.
 Rule 2: only ``WorkerSlot`` changes its state. Others tell it what has happened.
-Rule 3: only a SUPERVISED slot has a current process. Any other slot gets one through a successor,
-so a slot stays VACANT or FAILED until its successor is ready.
+Rule 3: only a SUPERVISED slot has a current process. A VACANT or FAILED slot starts a successor
+instead, and keeps its state while that successor is starting.
 
 Two things are not states of a slot. What its process is doing, such as being busy, is known to the
 balancer (``core/pools/worker_states.py``). The end of the cluster concerns all slots at once, so

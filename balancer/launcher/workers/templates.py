@@ -36,8 +36,8 @@ class TemplateProcess(SupervisedProcess[Message, Message]):
     log_event = "template"
     effect_of_restart = "the workers go on"
     backoff_max_s = 0.5
-    """The longest delay before a dead template is restarted. It is short, because no dead worker
-    can be replaced until the template is back.
+    """The longest delay before a dead template is restarted. It is short, because no dead worker of
+    its pool can be replaced until the template is back.
     """
 
     def __init__(

@@ -65,8 +65,9 @@ class WorkerLog:
         self.write(f"{_describe_end(process)}; it was leaving", "warning")
 
     def publish_stack(self, stack: str, request: str | None) -> None:
-        """Publish the stack of a hung process as an event. It is not written to the log here,
-        because it has already been logged as output of that process.
+        """Publish as an event the stack of a process that has hung or passed its memory limit. It
+        is not written to the log here, because it has already been logged as output of that
+        process.
         """
         self._console.publish(
             self._worker, stack, "warning", worker=self._worker, event="stack", request=request

@@ -77,7 +77,9 @@ class BalancerLink:
     incarnation: int = 0
     """Number of the latest link; 0 before the first. Each new link gets a higher one."""
     is_open: bool = False
-    """True from when the balancer was told to connect until it has lost or released the link."""
+    """True from when the balancer was told to connect until it has lost or released the link, or
+    has asked for the process to be killed.
+    """
     in_rotation_at: float | None = None
     """When the latest link became ready for requests."""
     was_ever_in_rotation: bool = False
@@ -361,8 +363,9 @@ class WorkerProcess:
         self._timer.cancel()
 
     def on_lost(self, request: str | None) -> None:
-        """Handle the balancer's report that it lost the connection to this worker. The worker is
-        dead or frozen, or the balancer was frozen."""
+        """Handle the balancer's report that it lost the connection to this worker. The worker may
+        be dead or frozen, or only the connection may have broken.
+        """
         self.end.held_request = request or self.end.held_request
         now = time.monotonic()
         lasted_s = now - (self.link.in_rotation_at or now)

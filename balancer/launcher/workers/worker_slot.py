@@ -4,9 +4,9 @@ A slot is a worker's place in its pool. Its state says who starts its next proce
 ``_change_state`` changes the state, by a row of the table in ``slot_states.py``:
 
     SUPERVISED      the slot itself, whenever its process dies
-    VACANT, FAILED  a reload or a command; FAILED if the last one's process could not start
+    VACANT, FAILED  a reload or a command; FAILED if an earlier one has failed to start a process
     DRAINED         only the command ``ready``
-    SPARE           the balancer, when a request waits in a pool with a range (-w 0..8)
+    SPARE           normally the balancer, when a request waits in a pool with a range (-w 0..8)
     RETIRED         nobody: the slot has left its pool
 
 A process of a slot has one of three roles. At most one is *current*, and gets the requests; only a
@@ -30,9 +30,9 @@ becomes VACANT, unless the process has exited in order to be replaced.
 
 **Replacement.** The current process serves until its successor is ready, and keeps serving if the
 successor cannot start. If the successor fails and there is no current process, a SUPERVISED slot
-starts one, even with --no-restart. A VACANT or FAILED slot does so only if its handler is known to
-work, and otherwise becomes FAILED. With ``stop_first`` the current process leaves first, and the
-successor starts when the current process has ended.
+starts one, even with --no-restart. A VACANT or FAILED slot does so only if restarts are on and its
+handler is known to work, and otherwise becomes FAILED. With ``stop_first`` the current process
+leaves first, and the successor starts when the current process has ended.
 
 **The balancer** lets requests wait for a slot that is *added*, and not for one that is *removed*. A
 slot is removed while it waits for a reload or a command. It is also *removed until boot* when its
@@ -340,8 +340,9 @@ class WorkerSlot:
                 self.log.write_ready(process, self.death_record, was_in_rotation=was_in_rotation)
 
     def on_recycle_requested(self, process: WorkerProcess) -> None:
-        """Queue the slot for a replacement, because its current process has reached a limit of
-        requests or memory. If a successor asks for this, ``_take_over`` queues the slot later.
+        """Queue the slot for a replacement, because its current process should be recycled, for
+        example at a limit of requests or memory. If a successor asks for this, ``_take_over``
+        queues the slot later.
         """
         if process is self.processes.current:
             self._rolling_restart.on_recycle_requested(self)
@@ -508,7 +509,7 @@ class WorkerSlot:
             self.status_note = f"not started: the reload stopped at {failed_worker}"
 
     def _on_left(self, process: WorkerProcess) -> None:
-        """Handle the end of a process that was replaced, drained or retired."""
+        """Handle the end of a process that was replaced, drained, retired or stopped as idle."""
         if process.end.kill_reason or not process.end.is_stopping:
             self.log.write_death_while_leaving(process)
         if process is self.processes.unneeded:

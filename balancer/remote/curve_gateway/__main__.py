@@ -1,4 +1,4 @@
-"""Run the gateway, as the launcher starts it: ``python -m balancer.remote.curve_gateway``."""
+"""Run the gateway for encrypted clients. The launcher starts this module as a process."""
 
 import os
 import signal

@@ -80,7 +80,9 @@ class CurveRouter:
 
 class Tunnel:
     """Relays one accepted client: decrypts its requests for the balancer, and encrypts the replies.
-    ``on_closed`` is called at the end, with a cause if the client broke a limit."""
+    ``on_closed`` is called at the end, with a cause if there is one to log, such as a broken limit
+    or a frozen balancer.
+    """
 
     def __init__(
         self,
@@ -233,7 +235,9 @@ class Tunnel:
             self._router.socket.close(round(linger_s * 1000))
 
     def close(self, cause: str = "") -> None:
-        """Disconnect the client at once. The balancer then drops its requests."""
+        """Disconnect the client at once. The balancer then drops its requests, unless the client
+        has its own ZeroMQ identity, with which it can come back.
+        """
         if not self._is_closed:
             self._is_closed = True
             self._close_router(0.0)

@@ -1,4 +1,5 @@
-"""Run the supervisor. ``python -m workers --key FILE`` replaces itself with this program.
+"""Run the supervisor. A worker that is started with ``--key`` or ``--log-format json`` replaces
+itself with this program.
 
 The first argument holds the worker's options as JSON. The other arguments are the command that
 starts the worker.

@@ -14,6 +14,9 @@ So the supervisor also kills a worker that is still busy at one of these times:
 - At the time limit of a task. The attempt then ends as ``died``, or as ``timeout`` in a pool with
   ``probe = true``.
 
+A worker with ``--concurrency`` has a single deadline instead, which it keeps moving forward. It is
+killed if its event loop stays blocked, or if a request of an earlier balancer hangs.
+
 Before it is killed, the handler may *unwind*, that is, run its ``finally`` blocks. It does so if
 the kill order allows it, or if the balancer has said that the request cannot run again after the
 time limit.
@@ -109,12 +112,14 @@ class KeyedWorker:
         encrypted connection, so the worker decrypts them and passes them on.
         """
         self.last_bytes = b""
-        """A notice for the balancer that says why the worker has ended. It is sent on each
-        connection after the worker has closed it.
+        """A notice for the balancer if the worker was told to stop or has passed its memory limit;
+        otherwise empty. It is sent on each connection after the worker has closed it.
         """
         self.frozen_checks = 0
         self.held_request = False
-        """True if the process has ended in the middle of a request."""
+        """True if the process has ended with a deadline set, which normally means in the middle of
+        a request. A worker with ``--concurrency`` has a deadline even while it is idle.
+        """
         self._loop = loop
         self._pass_on = on_report
         self._write_output = on_output or log
