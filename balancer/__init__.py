@@ -7,7 +7,7 @@ later, and ``BadRequest`` to tell the client that the request is wrong. ``curren
 ``Current`` request. ``replace_worker`` asks for a new process in place of the handler's worker.
 ``task`` marks functions that clients call by their names.
 ``register_type`` lets objects of a class be sent.
-A failed call of a client raises a subclass of ``ClusterError``.
+A failed call of a client raises a ``ClusterError``, usually one of its subclasses.
 """
 
 from importlib import import_module

@@ -66,7 +66,8 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         self._executor: Executor
 
     def configure(self, n_jobs: int | None = 1, parallel: object = None, **options: Any) -> int:
-        """Take the options of a ``joblib.Parallel``, and return the number of workers."""
+        """Take the options of a ``joblib.Parallel``, and return the number of workers. If that
+        would be 1, have joblib run the calls in this process instead."""
         workers: int = self.effective_n_jobs(n_jobs)
         if workers == 1:
             raise FallbackToBackend(SequentialBackend(nesting_level=self.nesting_level))

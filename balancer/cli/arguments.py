@@ -152,7 +152,8 @@ def _add_option(add_argument: Callable[..., object], option: Option) -> None:
 
 
 class _CommandParser(argparse.ArgumentParser):
-    """An argument parser that raises ConfigError instead of exiting, and sets no defaults."""
+    """An argument parser that raises ConfigError or NothingToRun instead of exiting. An argument
+    that is not given is left out of the result, unless it has a default of its own."""
 
     def __init__(self, usage: str, description: str, epilog: str = "", command: str = "") -> None:
         self._help_command = f"{TO_TYPE} {command}".rstrip() + " --help"
@@ -235,7 +236,8 @@ def _refuse_unknown(arguments: Sequence[str]) -> None:
 
 
 def _refuse_stray_word(word: str) -> None:
-    """Raise ConfigError if an argument in the place of a handler is not ``module:attribute``."""
+    """Raise ConfigError if an argument in the place of a handler lacks the colon of
+    ``module:attribute``."""
     if word in COMMANDS:
         raise ConfigError(f"{word!r} must be the first word: {TO_TYPE} {word} [options]")
     if ":" not in word:

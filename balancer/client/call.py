@@ -189,7 +189,8 @@ class PackedRequest:
 
     @property
     def needs_welcome(self) -> bool:
-        """Return True if the request must wait for the balancer to tell its limits and run id."""
+        """Return True if the request is large or has ``once``, and so must wait for the balancer to
+        tell its limits and run id."""
         return self.once or len(self.payload) > WELCOME_BYTES
 
     @property
@@ -218,7 +219,8 @@ class Call(Generic[Owner]):
     """The run id of the cluster that the call was sent to; empty if the call did not wait for a
     welcome, or the welcome had no run id."""
     losses: int = 0
-    """The number of connections that ended while the call was in flight on them."""
+    """How often the call was taken back although it may have run: its connection ended, a signal
+    handler interrupted its sending or its reply, or a stopping cluster gave it up."""
     refusal: bytes | None = None
     """The latest reply with which a stopping cluster has refused this call. It becomes the call's
     answer if no other cluster takes the call in time."""
@@ -301,8 +303,8 @@ class Call(Generic[Owner]):
         return [self.id, b"", *client_request.encode_request(None, hello=True, **fields)]
 
     def reply(self) -> Reply:
-        """Decode the answer of an ended call, and return it as a ``Reply``. The caller's own thread
-        does this, so that the thread that reads the socket is not delayed."""
+        """Decode the answer of an ended call, and return it as a ``Reply``. The call's owner does
+        this, so that the reading of the socket is not delayed."""
         if isinstance(self.answer, Reply):
             return self.answer
         assert self.answer is not None

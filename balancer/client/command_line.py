@@ -60,7 +60,8 @@ class Style:
             raise ValueError(f"{shown} is not JSON: {error}{hint}") from error
 
     def answer(self, reply: Reply) -> str:
-        """Return the text to print for a reply: its body, or its error if it has none."""
+        """Return the text to print for a reply: its body if the status is 200, else its error. With
+        ``is_verbose``, the text has the reply's details, too."""
         if reply.status != 200:
             text = printable_block(reply.error or f"Error {reply.status}")
         else:
@@ -71,7 +72,8 @@ class Style:
 
 
 def main(arguments: Sequence[str] | None = None, program: str = "python -m balancer.client") -> int:
-    """Run the command. Return its exit status: 0 all answered, 1 some were not, 2 bad arguments."""
+    """Run the command, and return its exit status: 0 if all requests were answered, 1 if not, and
+    130 after Ctrl-C. At the prompt it is always 0. Bad arguments raise SystemExit(2)."""
     parser = _parser(os.environ, program)
     options, unknown = parser.parse_known_args(arguments)
     if unknown:

@@ -87,7 +87,7 @@ def too_large_reply(may_have_run: bool, size_bytes: int, max_body: int) -> Reply
 
 
 def lost_reply(may_have_run: bool, text: str) -> Reply:
-    """Return the reply to a call that lost its connection."""
+    """Return the reply to a call that lost its connection, or whose client was closed."""
     return Reply(
         503,
         error=f"Error 503: Service Unavailable. {text}",

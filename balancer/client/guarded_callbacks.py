@@ -9,7 +9,8 @@ T = TypeVar("T")
 
 
 class GuardedFuture(Future[T]):
-    """A future that logs every exception of its done-callbacks.
+    """A future that logs every exception of its done-callbacks, except that SystemExit and Ctrl-C
+    still end the main thread.
 
     Python's own future lets SystemExit through. That would end the thread that sets the result, and
     all other futures that this thread serves would never be completed.

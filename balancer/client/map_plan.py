@@ -11,8 +11,8 @@ from balancer.wire.reply import Reply
 
 WINDOW_AT_START = 16
 BUFFERED_WINDOWS = 8
-"""How far a map may run ahead of the results that its caller has taken, as a multiple of the
-window. This bounds the answers that are kept while an earlier answer is missing."""
+"""How far a map may run ahead of the results that its caller has taken, as a multiple of its
+argument ``window``. This bounds the answers that are kept while an earlier answer is missing."""
 _NO_MORE = object()
 
 

@@ -183,8 +183,8 @@ class SubmittedCalls:
             pass
 
     def _next_ended(self) -> Call[Waiter] | None:
-        """Return the next call that has ended. Return None at the end of a pause in sending, or
-        after a second without calls in flight."""
+        """Return the next call that has ended. Return None at the end of a pause in sending.
+        Without calls in flight, also return None after a second, or when a call is submitted."""
         until = self._window.wakes_at(self._woke_at)
         if self._window.in_flight:
             return self._waiter.take() or self._connection.wait(self._waiter, until)

@@ -385,8 +385,8 @@ def _check_times(limits: Limits, pool: PoolConfig) -> None:
 
 
 def check_workers(config: Config) -> None:
-    """Raise ConfigError if the pools are misconfigured, if the key file cannot be used, or if an
-    address is beyond loopback and there is no key file."""
+    """Raise ConfigError if the pools are misconfigured, if the key file cannot be used, or if
+    ``bind`` or an endpoint is beyond loopback and there is no key file."""
     _check_pools(config)
     _check_key(config)
     if config.on is not None and any(pool.endpoints or not pool.handler for pool in config.pools):
@@ -430,7 +430,8 @@ def _check_app(config: Config) -> None:
 
 
 def _check_web_access(config: Config) -> None:
-    """Raise ConfigError if a web server beyond loopback lacks usable TLS files or a token."""
+    """Raise ConfigError if a web server beyond loopback lacks the protection that it needs
+    (``missing_protection``), or if the given TLS files or token file cannot be used."""
     tls_cert = config.tls_cert
     tls_key = config.tls_key
     token = config.token

@@ -25,7 +25,7 @@ class File(NamedTuple):
 
     settings: Mapping[str, Any]
     pools: Sequence[Mapping[str, Any]] = ()
-    """The keys and values of each ``[[pool]]`` table."""
+    """The keys and values of each pool, from a ``[[pool]]`` table or an entry of ``handlers``."""
 
 
 def read_settings(flags: Mapping[str, str], environ: Mapping[str, str]) -> dict[str, Any]:

@@ -41,14 +41,15 @@ ON_EMPTY = choice({word: word for word in ("next_worker", "next_pool", "answer")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """The values of all options, with their defaults. The balancer's limits are in ``limits``."""
+    """The values of all options except ``config`` and ``workers``, with their defaults. The
+    balancer's limits are in ``limits``."""
 
     name: str = "default"
     bind: str = "tcp://127.0.0.1:5555"
     key: str | None = None
     """The absolute path of the key file."""
     ipc_mode: int = 0o600
-    """The permissions of the socket if ``bind`` is an ipc address."""
+    """The permissions of the socket if ``bind`` is an ipc address, or ``http`` a Unix socket."""
     runtime_dir: str | None = None
     on: str | None = None
     """The address of the Dask scheduler that runs the workers; None if they run on this machine."""
@@ -118,8 +119,8 @@ class Option(NamedTuple):
     @property
     def field(self) -> str:
         """The attribute of ``Settings`` or ``Limits`` that stores this option: its name plus any
-        unit, such as ``_s``. It is empty for the options that are not stored there, such as
-        ``config``."""
+        unit, such as ``_s``; ``ipc_mode`` for ``ipc_access``. It is empty for the options that are
+        not stored there, such as ``config``."""
         name = "ipc_mode" if self.name == "ipc_access" else self.name
         return next((one for one in (name, f"{name}_s", f"{name}_bytes") if one in _FIELDS), "")
 
@@ -411,6 +412,7 @@ PROCESS_LIMITS = ("max_requests", "max_rss", "memory_limit")
 """The names of the options that set a limit at which a worker's process is replaced."""
 _POOL_LIMITS = (*PROCESS_LIMITS, "startup_timeout", "try_timeout", "batch_max", "batch_wait")
 POOL_OPTIONS = {option.name: option for option in OPTIONS if option.name in _POOL_LIMITS}
-"""The options that a ``[[pool]]`` table may set for its own workers, by name. ``Config.for_pool``
-returns the configuration with a pool's values applied."""
+"""The limits that a ``[[pool]]`` table may set for its own workers, by name. ``Config.for_pool``
+returns the configuration with a pool's values applied. A pool's other options, such as
+``concurrency``, are fields of ``PoolConfig``."""
 VARIABLES = (*(option.variable for option in OPTIONS), "CLUSTER_HANDLERS")

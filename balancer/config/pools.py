@@ -179,7 +179,8 @@ class PoolConfig:
 
     @property
     def awaits_endpoints(self) -> bool:
-        """True if the pool learns its workers' addresses later, from a command or from DNS."""
+        """True if the pool has no handler, and learns its workers' addresses later, from a command
+        or from DNS."""
         is_incomplete = not self.endpoints or any(map(is_dns_name, self.endpoints))
         return self.handler is None and is_incomplete
 
@@ -301,9 +302,9 @@ def build_pools(
 ) -> tuple[PoolConfig, ...]:
     """Create the pools from their parsed tables, with defaults for names and sizes.
 
-    ``workers`` comes from a flag or a variable, and overrides the size of every pool.
-    ``overrides_of`` is called with the ``POOL_OPTIONS`` that a pool sets, and returns the pool's
-    ``overrides``.
+    ``workers`` comes from a flag or a variable, and overrides the size of every pool with a
+    handler. ``overrides_of`` is called with the ``POOL_OPTIONS`` that a pool sets, and returns the
+    pool's ``overrides``.
     """
     is_alone = sum("handler" in draft for draft in drafts) == 1
     default = usable_cpus() if is_alone else 1
@@ -363,7 +364,8 @@ def _variables_of_workers(table: Mapping[str, Any]) -> list[Variables]:
 
 
 def check_weights(pools: Sequence[PoolConfig]) -> None:
-    """Raise ConfigError if only some pools of a route have a weight, or if all weights are 0."""
+    """Raise ConfigError if several pools share a route, and only some of them have a weight or all
+    their weights are 0."""
     for route in dict.fromkeys(route for pool in pools for route in pool.routes or (NO_ROUTE,)):
         sharing = [pool for pool in pools if route in (pool.routes or (NO_ROUTE,))]
         weights = [pool.weight for pool in sharing]
@@ -398,7 +400,8 @@ def standby_notes(pools: Sequence[PoolConfig]) -> Iterator[str]:
 
 
 def _names(drafts: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield the name of each pool: the configured one, or a unique one from its function's name."""
+    """Yield the name of each pool: the configured one, or a unique one from its function's name, or
+    from the word "static" if it has no handler."""
     taken = {draft["name"] for draft in drafts if "name" in draft}
     for draft in drafts:
         name = draft.get("name") or _free_name(draft.get("handler", ":static"), taken)
@@ -422,8 +425,8 @@ def with_reported_routes(
     pools: Sequence[PoolConfig], reported: Mapping[str, Sequence[str]]
 ) -> tuple[PoolConfig, ...]:
     """Return the pools with routes for their functions: a pool without ``routes`` gets the function
-    names that its workers have reported. If the whole cluster has only one function, its pool also
-    gets the requests without a route."""
+    names that its workers have reported. If there is only one pool, which has no ``routes`` and has
+    reported exactly one name, it also gets the requests without a route."""
     found = [replace(pool, routes=pool.routes or (*reported.get(pool.name, ()),)) for pool in pools]
     if len(found) == 1 and not pools[0].routes and len(found[0].routes) == 1:
         found = [replace(found[0], routes=(*found[0].routes, NO_ROUTE))]

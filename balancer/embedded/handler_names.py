@@ -7,8 +7,8 @@ from typing import Any
 
 
 def name_of(handler: str | Callable[..., Any]) -> str:
-    """Return the handler's name as ``module:attribute``. Raise ValueError if a worker could not
-    import it."""
+    """Return the handler's name as ``module:attribute``. Raise ValueError if it has no name by
+    which a worker could import it. A text is returned unchecked."""
     if isinstance(handler, str):
         return handler
     path = getattr(handler, "__qualname__", "")

@@ -46,7 +46,8 @@ _NIL = WorkerReply(Outcome.ANSWER, 200, worker_messages.encode_value(None)[0])
 class LocalHandlers:
     """Runs the handlers of ``Cluster(workers=0)`` in this process, one request at a time.
 
-    No timeout applies, not even one that is set with ``@task``, and a crash ends this process.
+    No timeout stops a handler, not even one that is set with ``@task``, and a crash ends this
+    process.
     """
 
     def __init__(self, config: Config) -> None:
@@ -68,12 +69,12 @@ class LocalHandlers:
         self._pools_keeping_empty = config.pools_keeping_empty()
 
     def send(self, request: PackedRequest) -> Reply:
-        """Return the reply of the first handler that does not decline the request."""
+        """Return the reply of the first handler that answers the request, or an error reply."""
         reply, _ = self._send(request, request.payload)
         return reply
 
     def stream(self, request: PackedRequest) -> Iterator[Any]:
-        """Yield the chunks of the first handler that does not decline the request."""
+        """Yield the chunks of the first handler that answers the request, or raise an error."""
         steps = ClientStreamSteps(request)
         reply, handler = self._send(request, StreamedPayload(request.payload))
         try:
@@ -117,7 +118,7 @@ class LocalHandlers:
         self, request: PackedRequest, payload: bytes, handler: Handler, keeps_empty: bool
     ) -> WorkerReply:
         """Call one handler and return its reply. Repeat the call after a ``Retry`` while the
-        request has time left."""
+        request has time left, unless it has ``once``."""
         expires_at = time.monotonic() + request.timeout_with(self._deadline_s)
         for attempt in count(1):
             remaining_s = expires_at - time.monotonic()

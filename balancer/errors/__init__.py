@@ -34,7 +34,7 @@ class ClusterError(Exception):
 
     - ``status``: the status code, for example 503.
     - ``reason``: a word for the cause, for example ``"exhausted"``; empty if the reply has none.
-    - ``tries``: the failed attempts, one ``Try`` for each worker that was tried.
+    - ``tries``: the failed attempts, one ``Try`` for each.
     - ``may_have_run``: False if the request can safely be sent again.
     - ``reply``: the whole ``Reply``.
     """
@@ -171,7 +171,7 @@ def error_for(reply: Reply) -> ClusterError:
 
 def outcome(reply: Reply | Exception, return_exceptions: bool) -> Any:
     """Return the result in a reply. For an error reply, raise its exception, or return it if
-    ``return_exceptions`` is set."""
+    ``return_exceptions`` is set. If ``reply`` is itself an exception, return it."""
     if isinstance(reply, Exception):
         return reply
     if reply.status == 200:

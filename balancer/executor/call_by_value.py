@@ -1,8 +1,9 @@
 """Pickle the functions and classes of a call by value, with the version of each global.
 
-*By value* means that the pickle contains the code itself, and not a name to import. Each global
-that the code uses travels as an *offer*: the caller's value, with a version that counts how often
-the program has changed it. The worker decides whether to use the offer or its own value.
+*By value* means that the pickle contains the code itself, and not a name to import. If the code
+belongs to a module and workers keep globals between calls, each global that it uses travels as an
+*offer*: the caller's value, with a version that counts how often the program has changed it. The
+worker decides whether to use the offer or its own value.
 
 cloudpickle gives the functions of each pickle a separate dict of globals. With an Executor, the
 functions share the globals of the worker's module instead. With joblib they keep their separate

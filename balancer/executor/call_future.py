@@ -7,7 +7,7 @@ from balancer.executor.errors import CallTimedOut, WorkerDied
 
 T = TypeVar("T")
 POLLS_MAX = 3
-"""How often ``result(timeout)`` raises CallTimedOut before it raises WorkerDied instead."""
+"""How many times ``result(timeout)`` raises CallTimedOut before it raises WorkerDied instead."""
 
 
 class CallFuture(GuardedFuture[T]):

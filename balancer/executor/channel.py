@@ -1,7 +1,8 @@
 """The connection between an ``Executor`` and one worker. It carries messages over a Unix socket.
 
-A small message is bytes. A large one is a file without a name, whose descriptor is passed. The
-receiver maps that file instead of copying it, and the kernel frees it however the processes end.
+A small message is bytes. A large one is, if there is room for it, a file without a name, whose
+descriptor is passed. The receiver maps that file instead of copying it, and the kernel frees it
+however the processes end.
 """
 
 import errno

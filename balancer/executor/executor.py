@@ -193,7 +193,7 @@ def _results(
     submitted: deque[CallFuture[T]], further: Iterator[CallFuture[T]], ends_at: float | None
 ) -> Iterator[T]:
     """Yield the results of ``map`` in order, and submit a further call for each. Cancel the rest if
-    the iterator is closed."""
+    the iterator is closed or raises an exception."""
     try:
         while submitted:
             submitted[0].result(None if ends_at is None else ends_at - monotonic())

@@ -87,8 +87,8 @@ class Worker:
         the program."""
 
     def begin_first(self) -> SubmittedCall | None:
-        """Mark the worker's oldest call as running and return it. Return None if it runs
-        already."""
+        """Mark the worker's oldest call as running and return it. Return None if it runs already,
+        or if the worker has no call."""
         if not self.calls or self.calls[0].is_running:
             return None
         self.calls[0].is_running = True
@@ -96,7 +96,8 @@ class Worker:
 
     @property
     def overdue_at(self) -> float:
-        """Return when the worker's running call exceeds its timeout."""
+        """Return when the worker's running call exceeds its timeout; a past time if the program has
+        killed the call. Return infinity if the worker has no call or is already being stopped."""
         if not self.calls or self.is_stopped:
             return inf
         return self.since + (0.0 if self.calls[0].is_killed else self.calls[0].timeout_s)
@@ -256,7 +257,8 @@ class ExecutorPool:
         worker.kill_at = min(worker.kill_at, now + grace_s)
 
     def on_stopped(self, worker: Worker, now: float) -> None:
-        """Record that a worker whose call timed out was told to print its stack and exit."""
+        """Record that a worker was told to print its stack and exit, because its call has timed out
+        or the program has killed that call."""
         worker.is_stopped = True
         self.on_ending(worker, now, STACK_DUMP_S)
 

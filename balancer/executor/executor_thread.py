@@ -69,9 +69,9 @@ class Manager(threading.Thread):
     """The thread that runs an Executor's calls until it is closed. It has no reference to the
     Executor, so that the Executor can be garbage-collected while calls are open.
 
-    The lock guards the pool and the tickets. A signal handler or the garbage collector may
-    interrupt any method here and call another one, so the user's code is never called under the
-    lock.
+    The lock guards the tickets, the pool's list of workers, and which calls each worker holds. A
+    signal handler or the garbage collector may interrupt any method here and call another one, so
+    the user's code is never called under the lock.
     """
 
     sender: CallSender
@@ -205,7 +205,8 @@ class Manager(threading.Thread):
         self.wake()
 
     def abort(self, reason: str, grace_s: float = EXIT_S, first_signal: int = 0) -> None:
-        """Run no further call, and kill the workers that have not ended after ``grace_s``."""
+        """Run no further call, send ``first_signal`` to the workers, and kill those that have not
+        ended after ``grace_s``. If that is 0, kill them at once."""
         self._grace_s = min(self._grace_s, grace_s)
         self.failure = self.failure or WorkerDied(reason)
         for future in list(self.open):
@@ -220,7 +221,8 @@ class Manager(threading.Thread):
 
     def wait(self) -> None:
         """Wait until all workers have ended. Return at once where that would deadlock: in a
-        future's callback, or while this thread holds the manager's lock."""
+        future's callback on the manager's own thread, in a forked child, or while the calling
+        thread holds the manager's lock."""
         is_needed = threading.current_thread() is self or self._lock.is_interrupted()
         if self.ident is not None and not self.is_foreign and not is_needed:
             # Wait for an event instead of calling ``join``. After Ctrl-C has interrupted one

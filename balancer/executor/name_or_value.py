@@ -22,7 +22,8 @@ class Sender:
     """Pickles calls or results: by name what the other process can import, else by value.
 
     A plain Executor uses the reducers of multiprocessing, as the standard pool does. The joblib
-    backend uses the reducers of loky, and always pickles as cloudpickle does.
+    backend uses the reducers of loky. It pickles as cloudpickle does without first trying by name,
+    unless loky is set to use another library, such as dill.
     """
 
     def __init__(self, of_joblib: Reducers | None = None) -> None:

@@ -2,7 +2,8 @@
 
 multiprocessing pickles a descriptor as a key, and keeps a copy of the descriptor under that key
 until one process fetches it. But a retry sends the same pickle as the first attempt, and needs the
-descriptor again. So this module keeps the copy until the call has ended.
+descriptor again. So if the Executor has ``retries``, this module keeps the copy until the call has
+ended.
 
 PyTorch's ``file_system`` strategy passes no descriptor. With it, a retry may fail if the worker
 died after the function had returned.

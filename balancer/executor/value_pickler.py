@@ -20,8 +20,8 @@ Reduced = tuple[Any, ...]
 class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
     """A cloudpickle pickler that sends by value only what the other process cannot import.
 
-    Results are pickled with this class itself. Calls are pickled with its subclass ``CallPickler``,
-    which overrides the three ``_reduce`` methods.
+    Results that go by value are pickled with this class itself, and such calls with its subclass
+    ``CallPickler``, which overrides the three ``_reduce`` methods.
     """
 
     def __init__(self, file: Any, take_buffer: Any, sender: Any) -> None:

@@ -11,7 +11,8 @@ TYPO_CHARACTERS_MIN = 4
 
 def intended_name(word: str, names: Collection[str]) -> str | None:
     """Return the name of which ``word`` is a misspelling, or else the only name that begins with
-    ``word``. Return None if there is neither."""
+    ``word``. Return None if there is neither. A word of fewer than three characters counts as no
+    abbreviation."""
     import difflib  # Imported only here, because it is needed only after a user's mistake.
 
     misspelt = difflib.get_close_matches(word, names, n=1, cutoff=SIMILARITY_MIN)
@@ -23,9 +24,9 @@ def intended_name(word: str, names: Collection[str]) -> str | None:
 
 
 def _is_typo(word: str, name: str) -> bool:
-    """Return True if ``word`` is ``name`` with one wrong letter or with two letters swapped.
-    difflib misses such a typo in a short word, where it lowers the similarity below
-    SIMILARITY_MIN."""
+    """Return True if ``word`` has at least four letters, and is ``name`` with one wrong letter or
+    with two letters swapped. difflib misses such a typo in a short word, where it lowers the
+    similarity below SIMILARITY_MIN."""
     if len(word) != len(name) or len(word) < TYPO_CHARACTERS_MIN:
         return False
     pairs = [(typed, right) for typed, right in zip(word, name, strict=True) if typed != right]

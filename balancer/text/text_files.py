@@ -58,8 +58,9 @@ def check_line(line: str, number: int) -> None:
 
 
 def lookalike_hint(character: str) -> str:
-    """Return a hint for an error message if the character is invisible or only resembles ASCII,
-    else "". Word processors and web pages put such characters into a text."""
+    """Return a hint for an error message if the character is not ASCII and is no letter or digit,
+    else "". Word processors and web pages put such characters into a text, and they are often
+    invisible or resemble ASCII."""
     import unicodedata
 
     if character.isascii() or character.isalnum():

@@ -1,8 +1,8 @@
 """The OpenTelemetry spans that a worker records: for its own attempts, and for lost attempts.
 
-An *attempt* is one run of a request on one worker. It is *lost* if it ends without a reply, as when
-its worker dies. A dead worker cannot export its span. So the balancer passes the facts of each lost
-attempt to another worker (``server/reports/lost_attempts.py``), which records the span.
+An *attempt* is one run of a request on one worker. It is *lost* if it ends without a usable reply,
+as when its worker dies. A dead worker cannot export its span. So the balancer passes the facts of
+each lost attempt to another worker (``server/reports/lost_attempts.py``), which records the span.
 """
 
 import sys
@@ -24,7 +24,8 @@ from balancer.wire.worker_reply import decode_worker_reply
 
 _OUTCOMES = {Outcome.NOTHING: "empty", Outcome.DONE: "answer"}
 """The words for two outcomes in a span's ``failover.outcome``. They are the words that the command
-``trace`` and a reply's list ``tried`` use. Other outcomes go by the value of their enum member."""
+``trace`` and a reply's list ``tried`` use. Other outcomes go by the value of their enum member,
+except that an answer with an error status is ``error``."""
 
 
 class AttemptSpans:

@@ -18,7 +18,7 @@ Item = TypeVar("Item")
 
 class CallSpan:
     """The span of one call, map or stream. It is a child of the caller's current span, and ends
-    with its ``with`` block.
+    with its ``with`` block, or with the future of a submitted call.
 
     It never becomes the current span itself. The caller's own code runs between the items of a map
     or a stream, and the spans of that code would wrongly become children of this one.

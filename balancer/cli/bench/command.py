@@ -77,7 +77,8 @@ def _key_file(arguments: BenchArguments, environ: Mapping[str, str]) -> str | No
 
 
 def _measure(plan: BenchPlan, address: str, cluster: str | None, key: str | None) -> Result | str:
-    """Run the load and return its result, or an error text if no connection was established."""
+    """Run the load and return its result, or an error text if no connection was established or the
+    key was refused."""
     started_at = monotonic()
     wall_time = datetime.now(UTC).isoformat(timespec="milliseconds")
     load = LoadGenerator(address, plan, started_at, key)

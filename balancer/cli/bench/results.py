@@ -141,7 +141,7 @@ class RunStats:
         """The number of replies from the balancer, by status and reason."""
         self.unanswered: Counter[str] = Counter()
         """The number of requests that got no reply from the balancer, by the reason that the client
-        reports."""
+        reports. Those that are still open when the run is cut short count as INTERRUPTED."""
         self.ok = Latencies()
         self.failed = Latencies()
         """Latencies of the requests that ended without status 200."""
@@ -150,7 +150,7 @@ class RunStats:
         self.failovers = 0
         self.failed_tries: Counter[str] = Counter()
         self.caught = 0
-        """The number of requests whose worker died while it held them."""
+        """The number of requests with an attempt whose worker died or was not reached."""
         self.kills = 0
         self.missed_kills: Counter[str] = Counter()
         self.timeline = Timeline(duration_s)

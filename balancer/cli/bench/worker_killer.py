@@ -73,7 +73,8 @@ class WorkerKiller(threading.Thread):
 
 
 def next_victim(workers: Sequence[Worker], last: str) -> Worker | None:
-    """Return the worker to kill next: the first idle or busy one after ``last`` in the status."""
+    """Return the worker to kill next: the first idle or busy one with a pid after ``last``, going
+    round the list. Return None if there is none."""
     names = [worker["name"] for worker in workers]
     start = names.index(last) + 1 if last in names else 0
     in_turn = [*workers[start:], *workers[:start]]

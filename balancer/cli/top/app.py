@@ -21,7 +21,8 @@ ESCAPE_S = 0.05
 """How long to wait for the rest of an escape sequence, such as that of an arrow key. If nothing
 follows the escape character in this time, the user has pressed the Escape key."""
 DRAW_EVERY_S = 0.05
-"""Shortest time between two drawings, however many events arrive."""
+"""The shortest time between two drawings, however many events arrive. Only a key press, a resize or
+the return to the screen draws sooner."""
 AGE_EVERY = 1.25
 """The longest time between two drawings, as a multiple of the interval between status queries."""
 

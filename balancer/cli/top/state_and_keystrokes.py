@@ -126,8 +126,8 @@ class Model:
             case {"op": "status", "workers": _}:
                 self._on_status(now, message)
             case {"op": "event", "is_repeat": True}:
-                # The requests of one batch cause the same event, once for each request. Only the
-                # event of the first request is shown.
+                # Requests that fail together on one worker cause the same event, once for each
+                # request. Only the event of the first request is shown.
                 pass
             case {"op": "event"}:
                 self.events.append(message)

@@ -44,7 +44,8 @@ def justified(left: Text, right: Text, width: int) -> Text:
 
 
 def wrapped(text: Text, width: int, lines_max: int) -> list[Text]:
-    """Wrap the text between words, into at most ``lines_max`` lines."""
+    """Wrap the text between words, into at most ``lines_max`` lines. The last line takes all the
+    rest, even if it is then too wide."""
     room = max(1, width - MARGIN - RIGHT_MARGIN)
     words, lines = text.plain.split(" "), [""]
     for word in words:

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 
 
 def as_list(address: str | Sequence[str]) -> list[str]:
-    """Return the client's addresses. Raise TypeError or ValueError if there are none."""
+    """Return the client's addresses as a list. Raise TypeError unless they are texts, and
+    ValueError if there are none."""
     if isinstance(address, str):
         return [address]
     if not isinstance(address, Sequence) or not all(isinstance(one, str) for one in address):

@@ -89,7 +89,8 @@ class LoopConnection:
         callback ``on_end`` is given. The caller must ``forget`` a call that it no longer waits for.
 
         The first request in a turn of the loop is written at once, because its caller may block
-        the loop next. Further ones share a write at the end of the turn, or after GATHER_S.
+        the loop next. So is a second one, if the first was the only open call. Further ones share a
+        write at the end of the turn, or after GATHER_S.
 
         Raises RuntimeError if the connection is closed or belongs to another loop or process.
         """

@@ -19,8 +19,9 @@ from balancer.client.error_replies import LOST, lost_reply, too_large_reply
 from balancer.wire.reply import Reply, Welcome
 
 HELLO_INTERVAL_S = 1.0
-"""The shortest time between two hellos. Calls with the default timeout repeat the hello, because a
-reload may change the cluster's ``deadline``. They do not wait for the answer."""
+"""How long after the last hello a call with the default timeout causes another. The hello is
+repeated because a reload may change the cluster's ``deadline``. The call does not wait for the
+answer."""
 
 
 class CallQueue(Generic[Owner]):

@@ -159,7 +159,7 @@ class Connection(OfOneProcess, Generic[Owner]):
 
     @property
     def is_busy(self) -> bool:
-        """Return True if calls are open, or a socket has not written everything yet."""
+        """Return True if calls are open, or a socket has something left to read or write."""
         return bool(self._calls or self.blocked) or self.has_news()
 
     def has_news(self) -> bool:
@@ -174,7 +174,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         return self._dealer.has_news(wants_to_send=self._queue.wants_to_send())
 
     def next_deadline(self) -> float:
-        """Return the time of the next timeout, reconnect or heartbeat, or infinity if none."""
+        """Return the time of the next timeout, reconnect or heartbeat. While no call is open,
+        return infinity."""
         if not self._calls:
             return math.inf
         expires_at = max(self._deadlines.next_at(), self._caught_up_at)
@@ -189,7 +190,7 @@ class Connection(OfOneProcess, Generic[Owner]):
 
     @property
     def is_ready(self) -> bool:
-        """Return True if a new call would be sent now."""
+        """Return True if there is a socket for new calls, and its handshake is done."""
         return self._dealer is not None and self._dealer.is_ready
 
     @property
@@ -208,7 +209,7 @@ class Connection(OfOneProcess, Generic[Owner]):
 
     @property
     def has_work(self) -> bool:
-        """Return True if calls or streams are left."""
+        """Return True if calls are open, or a retired socket is not closed yet."""
         return bool(self._calls or self._retired)
 
     def stranded_calls(self) -> list[Call[Owner]]:
@@ -347,7 +348,8 @@ class Connection(OfOneProcess, Generic[Owner]):
 
     def _read_current(self, dealer: Dealer, now: float) -> None:
         """Read replies from the socket in use. Replace the socket if its connection is lost, the
-        cluster is stopping, or a signal interrupted the sending of a message."""
+        cluster is stopping, a signal interrupted the sending of a message, or there is a newer
+        key."""
         drains = self._receive(dealer, now)
         if dealer.is_broken or (not dealer.is_ready and now >= self._reconnect.times_out_at):
             # A reply may have arrived just before the connection ended.
@@ -400,7 +402,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         return bool(sent)
 
     def _receive(self, dealer: Dealer, now: float) -> bool:
-        """Read all replies. Return True if a call was refused because the cluster is stopping."""
+        """Read the replies that have arrived. Return True if a stopping cluster has refused a call
+        that may be sent again."""
         drains = False
         for frames in dealer.messages(wants_to_send=bool(self._queue)):
             call = self._calls.get(frames[0])
@@ -472,7 +475,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         self._close_dealer(dealer)
 
     def _end_or_requeue(self, call: Call[Owner], now: float) -> None:
-        """Queue a call again after its connection was lost.
+        """Queue a call again after its connection was lost, or a signal handler interrupted the
+        sending of its request or the reading of its reply.
 
         End the call with an error instead in three cases: it continues a stream; it must never run
         on two workers at once; or it must not run twice, and the cluster could not recognize it.

@@ -3,8 +3,9 @@
 A *plain* socket speaks ZMTP, ZeroMQ's protocol, itself. It is faster than libzmq, which passes each
 message through a thread of its own. But it reads and writes only while its methods are called.
 
-``Client`` uses a plain socket if it has a single ipc or loopback address and no key. The socket
-sends heartbeats only while calls are open, and notices a frozen balancer after 4 to 5 s.
+``Client`` uses a plain socket if it has a single address, and that is ipc, or loopback without a
+key. The socket sends heartbeats only while calls are open, and notices a frozen balancer after 4 to
+5 s.
 """
 
 import errno

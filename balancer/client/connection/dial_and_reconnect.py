@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 KeyPath = str | os.PathLike[str] | None
 KEY_CHECK_INTERVAL_S = 1.0
 REFUSED_KEY_PAUSE_S = 5.0
-"""How long to wait before offering the newest key again to a cluster that has refused it."""
+"""How long a client stays connected with an older key, after the cluster has refused the newest,
+before it offers the newest again. If all keys are refused, the normal backoff applies instead."""
 CONNECT_MARGIN_S = 0.5
 """How long after the handshake's own time limit the client closes a connection that is still not
 ready."""
@@ -107,7 +108,8 @@ class Dialer:
         self._plain_address = _local_address(address) if may_be_plain and not self.has_key else None
         self._libzmq: LibzmqSockets | None = None
         self.refusal = ""
-        """Why the latest handshake was refused, if the key was the cause."""
+        """Why the handshake failed, once the cluster has refused all our keys, or our lack of a
+        key; otherwise empty."""
         self.failed_at = -math.inf
         """When the latest failed connection was opened. A connection has failed if it ended without
         a completed handshake."""

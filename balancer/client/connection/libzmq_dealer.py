@@ -1,4 +1,5 @@
-"""A client's libzmq sockets, used for keys, other machines and peers other than our balancer.
+"""A client's libzmq sockets, used wherever the plain socket of ``dealer.py`` is not: with a key,
+several addresses, another machine, a peer other than our balancer, or ``AsyncClient``.
 
 The socket option IMMEDIATE is 0, and RECONNECT_IVL is an hour. With the obvious values 1 and -1,
 libzmq discards the replies that have arrived but are still unread when the connection ends.
@@ -70,7 +71,8 @@ class LibzmqDealer(Dealer):
         """The frames of the message that is being read or that the caller still handles."""
         self._has_lost_message = False
         """True if a signal handler raised while a message or a monitor event was being read, so
-        that it is lost. It is unknown which one was lost, so the socket then counts as broken."""
+        that it is lost, or if a message had too few frames. It is unknown what was lost, so the
+        socket then counts as broken."""
         self._socket = context.socket(zmq.DEALER)
         # These bypass pyzmq's wrapper, which doubles the cost of each frame.
         self._send: Callable[[bytes, int], None] = MethodType(Socket.send, self._socket)

@@ -1,7 +1,7 @@
 """A client with several addresses: it connects to all, and chooses one for each call.
 
 **A call goes to the first address that is connected and has not refused it.** A cluster refuses a
-call with ``no_workers``, ``queue_full`` or ``draining``, and only a call that has not run counts.
+call with ``draining``, or with ``no_workers`` or ``queue_full`` if the call has not run.
 The caller gets that refusal when every other address has refused, too, or is gone. While all are
 gone or stopping, the call waits for the next cluster, as it does with one address.
 

@@ -97,7 +97,8 @@ class SharedConnection:
         self._sleeps_until: float | None = None
         """The time until which the leader sleeps; None while it is awake."""
         self._must_close = False
-        """True if ``close()`` was called by a signal handler while its thread had the lock."""
+        """True if a signal handler or the garbage collector called ``close()`` in a thread that had
+        the lock, so that the connection must be closed later."""
         self._advanced_at = self._used_at = -math.inf
         """When the sockets were last served, and when a request was last submitted."""
         self._has_background = False

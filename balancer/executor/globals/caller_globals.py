@@ -33,7 +33,7 @@ class _Record:
         """The run of ``joblib.Parallel`` in which the snapshot was taken."""
         self.links: frozenset[Key] | None = None
         """The globals whose object is this value, or is held directly by this value. None until the
-        variable is sent."""
+        variable is sent, and from a change until ``link`` finds them again."""
         self.ids = self.unlinked_ids = NOTHING
         """The ids of the mutable objects in the value. ``ids`` has all of them;
         ``unlinked_ids`` has those that can be reached without going through a global in
@@ -54,7 +54,7 @@ class CallerGlobals:
         versions of their own."""
         self.run = 0
         """The number of the current ``joblib.Parallel`` run, or 0 without joblib. Within one run,
-        the content of each global is read only once."""
+        the content of a global is not read again while it is the same object."""
         self.is_starting = True
         """True until the initializer has been pickled for the first worker."""
         self._by_item = by_item
@@ -75,8 +75,9 @@ class CallerGlobals:
             self._records |= {(owner, name): _Record(one) for name, one in taken.items()}
 
     def module_of(self, function: FunctionType) -> str | None:
-        """Return the module name under which workers keep the globals of a function. Return None if
-        the function's globals belong to no module, as after ``exec`` or ``cloudpickle.loads``."""
+        """Return the module name under which workers keep the globals of a function. If these
+        belong to no module, as after ``exec`` or ``cloudpickle.loads``, return "<initializer>" if
+        they are the initializer's globals, and None otherwise."""
         variables = function.__globals__
         name = variables.get("__name__", "")
         if any(variables is script for script in self.scripts):
@@ -181,8 +182,9 @@ class Offers:
     def of_globals(
         self, module: str, variables: dict[str, Any], names: list[str], parts: list[Any]
     ) -> dict[str, Offer]:
-        """Return an offer for each global in ``names``, for each global that is among ``parts`` (a
-        function's defaults and closure), and for each global that one of these holds directly."""
+        """Return an offer for each global in ``names``, for each mutable global that is among
+        ``parts`` (a function's defaults and closure), and for each mutable global that one of these
+        holds directly."""
         by_id = self._names_by_id(module, variables)
         values, wanted = {}, names + _named(parts, by_id)
         # The loop appends the linked globals to ``wanted``, and so visits them, too.

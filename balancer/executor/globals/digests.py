@@ -1,8 +1,8 @@
 """Digests of values, to tell whether a value has changed or equals another in the same process.
 
-A *full* digest covers all that pickle would send. A *quick* one runs no code of the program or of
-its libraries and reads only a part of a large value, so it can be taken of every global
-before anything runs. It says whether it is complete.
+A *full* digest covers all that pickle would send. A *quick* one calls no pickling methods of the
+program's or its libraries' classes, and reads only a part of a large value, so it can be taken of
+every global before anything runs. It says whether it is complete.
 """
 
 import copyreg
@@ -87,7 +87,8 @@ def _mutable_objects_in(value: Any) -> dict[int, Any]:
 
 
 def is_mutable(value: Any) -> bool:
-    """Return True for an object that can change and of which a pickle makes a copy."""
+    """Return True for an object that can change and of which a pickle makes a copy. An object is
+    taken to be changeable if it has no hash, or is hashed by its identity."""
     kind = type(value)
     if kind in ATOMS or issubclass(kind, type | ModuleType | FunctionType | CachedFunction):
         return False
@@ -171,7 +172,8 @@ class _Hasher(Pickler):
         return self._reduce_array(value) or self._reduce_object(value)
 
     def _reduce_array(self, value: Any) -> Any:
-        """Hash the memory of an array without a copy. Return None for any other value."""
+        """Hash the memory of a contiguous array without pickling it, and return what to pickle in
+        its place. Return None for a value whose memory does not show its content."""
         with suppress(TypeError, ValueError, BufferError), memoryview(value) as memory:
             if type(value).__name__ == "memmap" and value.mode in ("r", "r+", "w+"):
                 # The array is mapped from a file whose content all processes see, so a change of

@@ -33,8 +33,8 @@ class Variable:
     ) -> None:
         self.owner, self.name, self.base, self._by_item = owner, name, base, by_item
         self.is_imported = is_imported
-        """True while ``base`` is a snapshot of the value that the worker got from its own import,
-        and not of a value that the caller has sent."""
+        """True while the variable counts as having the value from the worker's own import. It stays
+        True while the caller's value takes that place for one call (see ``take``)."""
         self.is_stored = self.is_in_doubt = False
         self._is_initial = False
         """True if the stored value comes from the initializer, and not from a call."""

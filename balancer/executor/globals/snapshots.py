@@ -50,8 +50,9 @@ MISSING = Snapshot(0, digest(Missing), digest(Missing))
 
 
 def take(value: Any, *, is_quick: bool, by_item: bool, earlier: Snapshot = MISSING) -> Snapshot:
-    """Take a snapshot of a value. With ``by_item``, also take one of each item or attribute. If
-    ``earlier`` shows the same content, reuse its snapshots of the items."""
+    """Take a snapshot of a value. With ``by_item``, also take one of each item or attribute, if
+    there are at most ITEMS_MAX and their keys are simple values. If ``earlier`` shows the same
+    content, reuse its snapshots of the items."""
     if value is Missing:
         return MISSING
     quick = digest(value, is_quick=True)
