@@ -69,11 +69,11 @@ def _method(owner: Any, name: str) -> Any:
 
 
 def _own_text(target: Any) -> str:
-    """Return the docstring of a class or an instance. Return "" for a ``partial``, and for a class
-    whose docstring ``@dataclass`` has generated. An instance of such a class gives that
-    docstring."""
+    """Return the docstring of a class or an instance. Return "" for a ``partial``, and if
+    ``@dataclass`` has generated the docstring, which then shows the defaults of all fields."""
     text = inspect.cleandoc(target.__doc__ or "")
-    is_generated = is_dataclass(target) and text.startswith(f"{getattr(target, '__name__', '')}(")
+    kind = target if isinstance(target, type) else type(target)
+    is_generated = is_dataclass(kind) and text.startswith(f"{kind.__name__}(")
     return "" if is_generated or isinstance(target, partial) else text
 
 

@@ -78,6 +78,13 @@ alias = typed
 cached = functools.cache(typed)
 doubled = functools.partial(scale, 2.0)
 model = Model()
+
+@dataclass
+class Login:
+    password: str = "secret"
+    def __call__(self, request: bool): ...
+
+login = Login()
 '''
 
 
@@ -104,6 +111,8 @@ def described(attribute, method=""):
         ("Model", Description("A model.", TEXT, BOOLEAN)),
         ("model", Description("A model.", TEXT, BOOLEAN)),
         ("Callable", Description("", BOOLEAN, {})),
+        ("Login", Description("", BOOLEAN, {})),
+        ("login", Description("", BOOLEAN, {})),
         ("Methods", Description("Several routes.")),
         ("chunks", Description("", INTEGER, LIST_OF_TEXT, has_chunks=True)),
         ("list_of_chunks", Description("", INTEGER, LIST_OF_TEXT)),
