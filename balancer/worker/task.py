@@ -54,8 +54,8 @@ def task(
 
     - ``try_timeout``: seconds for each worker. A worker that needs longer is killed, and the next
       one gets the request.
-    - ``retries``: how many further workers may run a request after the first one. With 0 no request
-      runs twice.
+    - ``retries``: how many further workers may run a request after the first one. With 0 the
+      balancer never lets a request run twice, but a client may send it again to a new balancer.
     - ``unpack``: True fills the parameters from the request, a map by name or a list by position.
       False passes the request whole. By default it is unpacked if the function requires several
       parameters.
