@@ -41,7 +41,8 @@ class EndpointSlots:
         """The names of the pools whose list of endpoints can change while the cluster runs."""
         self._pools_with_placeholder: set[str] = set()
         self._ready: dict[WorkerId, str] = {}
-        """The address of each worker that has become ready and is still connected."""
+        """The address of each worker at an endpoint that has become ready and is still
+        connected."""
         self.restarting: dict[str, WorkerId] = {}
         """The workers that their supervisors are restarting, by slot. An entry stays until the
         slot's next worker is ready, or until ``startup_timeout`` has passed."""
@@ -121,11 +122,11 @@ class EndpointSlots:
             self._transport.links.endpoints.remove(slot)
 
     def address_of(self, worker: WorkerId) -> str:
-        """Return the address at which this worker is connected and ready, or an empty text."""
+        """Return the endpoint at which this worker is connected and ready, or an empty text."""
         return self._ready.get(worker, "")
 
     def addresses_in_use(self) -> list[str]:
-        """Return the addresses of the workers that hold a request or may get one."""
+        """Return the endpoints of the workers that hold a request or may get one."""
         return list(self._ready.values())
 
     def ready_links(self) -> dict[str, Link]:

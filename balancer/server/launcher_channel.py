@@ -12,8 +12,8 @@ from balancer.server.reports.log_messages import LogMessage
 
 PERSIST_ONCE_ID_TIMEOUT_S = 0.25
 """How long the balancer waits for the launcher to take the id of a ``once`` request, which must run
-at most once. After one such wait has failed, the balancer does not wait again: it refuses further
-``once`` requests immediately, until the launcher reads its channel again."""
+at most once. After one such wait has failed, the balancer does not wait again: it sends no ``once``
+request with an id to a worker until the launcher reads its channel again."""
 
 
 class LauncherChannel:

@@ -1,7 +1,7 @@
 """The balancer's main loop, and the launcher's commands to it.
 
-The balancer has one thread. ``_serve`` waits for *events*, such as a client's request or a worker's
-reply, and each event goes through four steps:
+The balancer handles all requests in one thread. ``_serve`` waits for *events*, such as a client's
+request or a worker's reply, and each event goes through four steps:
 
 1. ``Transport`` reads the sockets of clients and workers, and creates the event.
 2. ``Dispatcher``, the *core*, decides what to do. It does no I/O itself, but returns *actions*,

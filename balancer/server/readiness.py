@@ -1,9 +1,9 @@
 """Tell clients whether the cluster is ready for requests.
 
-The cluster becomes ready when each pool has had a ready worker. After that, one usable worker in
-any pool is enough. The HTTP check ``/readyz`` has the same rule (``control/readiness.py``), but
-applies it to the cluster's full status. Clients ask too often to build a status each time, so this
-module reads the pools directly.
+The cluster becomes ready when each pool has had a ready worker, or can start one on demand. After
+that, one usable worker in any pool is enough. The HTTP check ``/readyz`` has the same rule
+(``control/readiness.py``), but applies it to the cluster's full status. Clients ask too often to
+build a status each time, so this module reads the pools directly.
 """
 
 from balancer.core.pools.pool import Pool, Pools
@@ -19,7 +19,8 @@ class Readiness:
         self._pools = pools
         self._pools_once_ready: set[Pool] = set()
         self._has_started = False
-        """True once every pool has had a ready worker, which ends the cluster's start."""
+        """True once the cluster's start is over: some pool has had a ready worker, and no pool
+        still waits for its first one."""
 
     def on_worker_changed(self) -> None:
         if not self._has_started:
@@ -32,7 +33,8 @@ class Readiness:
         return any(pool.serving or _starts_on_demand(pool) for pool in self._pools)
 
     def _is_starting(self) -> bool:
-        """Return True if some pool still waits for its first ready worker."""
+        """Return True if some pool still waits for its first ready worker. Pools without slots, and
+        pools that start workers on demand, do not count."""
         new = [pool for pool in self._pools if pool.workers and pool not in self._pools_once_ready]
         return not all(map(_starts_on_demand, new))
 

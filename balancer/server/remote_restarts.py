@@ -1,10 +1,10 @@
 """Restart workers on other machines, one at a time in each pool.
 
-A remote worker runs under a *supervisor*, a process on its machine that can restart it. The
-balancer sends *orders* for the supervisor over its connection (*link*) to the worker. There are two
-reasons for a restart. One is the *command*: the user has run ``restart`` or ``reload``, and the
-launcher has passed that on. The other is *recycling*: the worker has reached a limit of its pool,
-such as ``max_requests``.
+A remote worker with a key file runs under a *supervisor*, a process on its machine that can restart
+it. The balancer sends *orders* for the supervisor over its connection (*link*) to the worker. There
+are two reasons for a restart. One is the *command*: the user has run ``restart`` or ``reload``, and
+the launcher has passed that on. The other is *recycling*: the worker has reached a limit of its
+pool, such as ``max_requests``.
 
 The restart of one worker is called its *turn*, and has three steps:
 
@@ -33,7 +33,8 @@ from balancer.wire.supervisor_messages import Order
 CHECK_INTERVAL_S = 0.1
 CONNECT_GRACE_S = 3.0
 """How long a restart command waits for workers that are not connected yet, for example because the
-``endpoints`` command has only just added them. After that, they are skipped."""
+``endpoints`` command has only just added them. After that, they are skipped, unless they are known
+to be starting."""
 RETRY_S = 10.0
 """How long a pool's recycling pauses after a restart has failed.
 
@@ -100,8 +101,8 @@ class RemoteRestarts:
 
     def send_order(self, worker: WorkerId) -> None:
         """Send a worker at an endpoint the limits of its pool. If its turn to restart has begun,
-        also ask for the import test. If the worker has no supervisor that takes orders, log instead
-        that it runs without the limits."""
+        also ask for the import test. If the worker has no supervisor that takes orders, and its
+        pool has limits, warn once that it runs without them."""
         link = self._transport.links.open.get(worker)
         config = self._slots.configs.get(worker.slot)
         if link is None or config is None or link.restarts_at_release:

@@ -6,8 +6,8 @@ carries out the *actions* that the core returns, such as "forward this request t
 details are in two parts: the *frontend* has the connections to clients, and the *links* are the
 connections to workers.
 
-Each descriptor is registered once, and only the ready ones are handled. So an iteration of the main
-loop does not get slower with the number of idle workers.
+Descriptors stay registered from one poll to the next, and only the ready ones are handled. So an
+iteration of the main loop does not get slower with the number of idle workers.
 
 The descriptor of a ZeroMQ socket signals only that something has changed (it is edge-triggered),
 and any send or receive may consume that signal (zmq_getsockopt(3), ZMQ_FD). A message could then
@@ -168,9 +168,10 @@ class Transport:
         ``has_no_idle_worker`` says that all workers are busy. New requests could then only be
         queued, so client sockets are left unread for a moment, and then read together.
 
-        After the last event, everything that arrived before ``until`` has been handled, and the
-        caller can fire its timers. So a worker that replied in time does not count as late just
-        because the balancer itself was paused, for example by SIGSTOP or on an overloaded machine.
+        After the last event, the caller can fire its timers. If ``until`` has been missed by more
+        than STALL_S, the input that has piled up is yielded first, for about SETTLE_MAX_S at most.
+        So a worker that replied in time does not count as late just because the balancer itself was
+        paused, for example by SIGSTOP or on an overloaded machine.
         """
         self.frontend.flush()
         had_unread = self._wait(until, has_no_idle_worker)
@@ -252,8 +253,8 @@ class Transport:
     def _read_requests(self) -> list[Event]:
         events = self.frontend.read()
         if events:
-            # Only a complete message starts a new pause in reading. A large request takes many
-            # reads, and would be delayed by a pause after each of them.
+            # Only an event, such as a complete request, starts a new pause in reading. A large
+            # request takes many reads, and would be delayed by a pause after each of them.
             self._clients_unread_until = time.monotonic() + NAP_S
         return events
 
@@ -297,7 +298,7 @@ class Transport:
 
         A request goes to its worker immediately. A reply to a client is only queued, and is sent by
         the next ``poll`` or ``flush``, so that several replies to one client can share a write.
-        Actions that are only notices for the log and the metrics are ignored here.
+        Other actions, such as notices for the log, only go to their listeners, if they have any.
         """
         performer = self._performers.get
         for action in actions:
@@ -368,9 +369,10 @@ class Transport:
     ) -> bool:
         """Prepare to send an at-most-once request, and return True if it may be sent now.
 
-        The launcher must store the request's id first, so that the request does not run again after
-        a crash of the balancer. The connection to the worker is checked as well. If the worker is
-        already dead, the request then counts as undelivered, and another worker may still get it.
+        If the request has an id, the launcher must store it first, so that the request does not run
+        again after a crash of the balancer. The connection to the worker is checked as well. If the
+        worker is already dead, the request then counts as undelivered, and another worker may still
+        get it.
         """
         name = once_id_digest(header)
         if name is not None and not self._persist_once_id(name):

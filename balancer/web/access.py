@@ -50,7 +50,8 @@ class WarningLog:
 
 
 class Tokens:
-    """The access tokens that the server accepts. They are read again when their file changes.
+    """The access tokens that the server accepts. Their file is read again when a token is checked,
+    unless the token is valid and the last read is less than REREAD_INTERVAL_S old.
 
     Tokens are compared by their SHA-256 digests. All digests have the same length, so the time that
     a comparison takes does not reveal the length of a token.
@@ -61,8 +62,8 @@ class Tokens:
         self._path = path
         self._log = log
         self._known: deque[bytes] = deque(maxlen=KNOWN_TOKENS_MAX)
-        """The digests of the current and of earlier tokens, to tell an old token from a wrong
-        one."""
+        """The digests of the latest tokens that the file has held, to tell an old token from a
+        wrong one."""
         self._read()
 
     def refusal(self, token: bytes) -> str:

@@ -58,7 +58,7 @@ class WebListener:
         return url if self.socket.family == socket.AF_UNIX else f"{url}/"
 
     def close(self) -> None:
-        """Close the socket, and remove its file."""
+        """Close the socket. If it was bound to a path here, remove its file."""
         if self._file is not None:
             self._file.remove()
             # Remove the file only once. Before a second call, another server may have created a
@@ -86,8 +86,8 @@ def describe_address(scheme: str, address: str) -> str:
 def parse_address(text: str, *, is_protected: bool = False) -> Address:
     """Parse ``127.0.0.1:8080``, ``[::1]:8080`` or ``localhost:8080``.
 
-    Raises CannotBind if the text is invalid, or if the host is beyond loopback and the server is
-    not protected by TLS and a token.
+    Raises CannotBind if the text is invalid, or if the host is beyond loopback and ``is_protected``
+    is False.
     """
     found = re.fullmatch(r"(?:\[([0-9a-fA-F:.]+)\]|([^:\[\]]+)):(\d{1,5})", text)
     if found is None or int(found[3]) > 65535:

@@ -50,7 +50,7 @@ class HttpServer:
     async def serve_at(self, listener: socket.socket, access: Access) -> None:
         """Serve the clients that connect to ``listener``, with TLS if there is a certificate.
 
-        Return after ``stop`` was called and the clients have read their responses.
+        Return after ``stop`` was called and all connections have ended.
         """
         async with asyncio.TaskGroup() as group:
             checking = group.create_task(self._check_periodically())

@@ -9,6 +9,9 @@ one. Therefore:
 - The ``Host`` header must be a known name. This stops DNS rebinding.
 - The request must not come from another page, whatever its method.
 - The response headers forbid other pages to read or to frame the response.
+
+For a web application, the last two are left to the application. The first is skipped if
+``Access.hosts`` is None, as with both TLS and a token.
 """
 
 from base64 import b64decode

@@ -331,7 +331,8 @@ class HttpExchange:
 
 @lru_cache(maxsize=256)
 def _header_line(name: bytes, value: bytes) -> tuple[bytes, bytes]:
-    """Return a header's name in lower case, and its line. Raise ValueError if it is invalid."""
+    """Return a header's name in lower case, and its line. The line is empty for Transfer-Encoding,
+    which the server sets itself. Raise ValueError if the header is invalid."""
     if not _TOKEN.fullmatch(name) or _CONTROL.search(value):
         raise ValueError(f"the header {name!r} has a character that HTTP does not allow")
     name = name.lower()

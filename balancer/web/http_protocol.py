@@ -65,7 +65,8 @@ class HttpProtocol(asyncio.Protocol):
         """None while writing is allowed. While too much data is waiting for the client, an event
         that is set when writing may go on."""
         self.waiting_since = monotonic()
-        """When the client last made progress with a request, or got its last response."""
+        """The time from which the limits for a slow or idle client count. It is reset when the
+        client makes progress or gets a response, and while it is not the client's turn to send."""
         self._answer: Handler | Response = state.handler
         self._unanswered: deque[HttpExchange] = deque()
         """The requests whose heads have arrived and whose responses are not complete, oldest first.
@@ -81,7 +82,8 @@ class HttpProtocol(asyncio.Protocol):
         connection must then end with a TCP reset."""
         self._is_paused = self._is_half_closed = False
         self.delivered_bytes = 0
-        """How many bytes had been delivered to the client at the last check of the time limits."""
+        """How many bytes had been delivered to the client when the time limits were last checked.
+        While more data waits, it is raised only in steps of at least PROGRESS_BYTES."""
         self._written_bytes = self._written_ahead_bytes = 0
         self._body_bytes = self._pipelined_bytes = 0
 
@@ -220,7 +222,8 @@ class HttpProtocol(asyncio.Protocol):
 
     def _refuse_with(self, refusal: Response) -> None:
         """Answer the request that is still arriving with an error, once the earlier requests are
-        answered. Then close the connection."""
+        answered. Then close the connection. If the request's response has already begun, abort that
+        response instead."""
         self._parser.is_done = True
         request = self._template
         if (last := self._last) is not None and not last.is_received:

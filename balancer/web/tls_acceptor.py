@@ -68,8 +68,8 @@ class TlsAcceptor:
         task.add_done_callback(self._handshakes.remove)
 
     async def _make_room(self) -> None:
-        """End the oldest handshake of the host that has the most, if it is old enough. Then wait
-        briefly for it to finish."""
+        """End the oldest handshake of the host that has the most, if it is old enough. In any case,
+        wait briefly for that handshake to finish."""
         oldest = self._handshakes.next_to_evict()
         if oldest in self._handshakes.older_than(AGE_BEFORE_EVICTION_S, self._loop.time()):
             self.warnings.refused(self._handshakes.remove(oldest), TOO_MANY)

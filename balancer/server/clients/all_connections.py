@@ -9,7 +9,7 @@ means is decided in ``frontend.py``. A connection passes through these steps:
    messages. A connection with more input joins the end again, so that no client can keep the others
    waiting.
 4. ``flush`` sends its queued replies. If the socket takes no more, it is polled for writing.
-5. After the client has disconnected or sent invalid data, the next ``read`` closes it.
+5. After the client has disconnected or violated ZMTP, the next ``read`` closes it.
 
 Each connection limits the bytes of the replies that it keeps for its client. The balancer stops
 reading a client's requests only while that client has tens of thousands of unread replies.
@@ -33,7 +33,8 @@ from balancer.wire.zmtp.zmtp_frames import Message
 from balancer.wire.zmtp.zmtp_handshake import Peer
 
 MESSAGES_PER_TURN = 64
-"""How many messages one call of ``read`` takes from all clients together. This is its budget."""
+"""The most messages that one call of ``read`` takes from all clients together. This is its
+budget."""
 BYTES_PER_MESSAGE = 2048
 """How many bytes count as one message in the budget of ``read``. So a large or incomplete message
 uses up the budget by its size."""
@@ -44,9 +45,10 @@ GREETING_TIMEOUT_S = 2.0
 LINGER_S = 0.5
 """How long ``close`` waits for replies that are still on their way to clients."""
 UNREAD_ANSWERS_MAX = 65_536
-"""After this many unread replies, no more requests are read from the client. The limit is high
-because some clients send thousands of requests before they read the first reply. With a lower
-limit, such a client and the balancer would wait for each other."""
+"""After this many unread replies, or twice ``client_limit`` if that is more, no more requests are
+read from the client. The limit is high because some clients send thousands of requests before they
+read the first reply. With a lower limit, such a client and the balancer would wait for each
+other."""
 _FRAMES_MAX = client_request.FRAMES_MAX + 1
 """The most frames that are kept of a client's message. This is one more than a valid request has,
 so that a message with too many can be recognised."""
@@ -70,7 +72,7 @@ class ClientConnections:
         """Prepare to accept clients; ``bind`` starts that.
 
         Sockets are registered in ``selector``, with a callback as each key's data. ``after``
-        schedules a delayed call. Above ``connections_max``, new clients wait until another
+        schedules a delayed call. At ``connections_max``, new clients wait until another
         disconnects; ``on_full`` then gets the number of connections, at most once a minute.
 
         The other callbacks run only within ``read``: ``on_identity`` if a client names itself
@@ -150,8 +152,8 @@ class ClientConnections:
                 del self.readable[connection]
 
     def _update_poll_events(self, connection: ClientConnection) -> None:
-        """Choose what to poll a client's socket for: writing if replies are queued, and reading
-        unless the client has too many unread replies."""
+        """Choose what to poll a client's socket for: writing if its send buffer is full, and
+        reading unless the client has too many unread replies."""
         wanted = selectors.EVENT_WRITE if connection.is_write_blocked else 0
         if not connection.must_read_first:
             wanted |= selectors.EVENT_READ

@@ -25,11 +25,11 @@ READ_LARGE_BYTES = 1024 * 1024
 in the middle of a large frame."""
 CHUNKS_AT_ONCE = 64
 UNREAD_BYTES_MAX = 128 * 1024 * 1024
-"""The most bytes of replies that are kept for a client that has stopped reading. Small replies are
-kept even beyond this limit."""
+"""Once this many bytes of replies wait for a client that has stopped reading, only small replies
+are still added."""
 READING_BYTES_MAX = 1024 * 1024 * 1024
-"""The most bytes of replies that are kept for a client that still reads, but more slowly than its
-replies are produced. This is room for 64 replies of the default ``max_body``."""
+"""The limit that takes the place of UNREAD_BYTES_MAX for a client that still reads, but more slowly
+than its replies are produced. This is room for 64 replies of the default ``max_body``."""
 READS_WITHIN_S = 2.0
 """A client that has read nothing for this long counts as having stopped reading. The time is so
 long because a pause of the balancer itself looks the same, and such pauses are seldom longer."""
@@ -79,7 +79,8 @@ class ClientConnection:
         """True once the scheduling core may have heard of this client, and so must be told when the
         client leaves. The frontend sets this at the client's first message."""
         self.has_ended = False
-        """True once the client has disconnected or sent invalid data."""
+        """True once the client has disconnected or violated ZeroMQ's protocol, or the balancer has
+        closed the connection."""
         self.refusal: WireError | None = None
         """The error for which the balancer has refused this client, kept for the log: a failed
         handshake, as with the wrong kind of socket, or a frame that is too large. Otherwise
@@ -96,8 +97,9 @@ class ClientConnection:
         self._unsent: list[Chunk] = []
         self._unsent_bytes = 0
         self._last_sent = b""
-        """The chunk that was sent last, if it is short enough to be the envelope and head of a
-        large reply. ``take_unsent`` needs these if the connection ends before the body is sent."""
+        """The latest chunk that a large or partial write has sent completely, if it is short enough
+        to be the envelope and head of a large reply. ``take_unsent`` needs these if the connection
+        ends before the body is sent."""
         self._last_read_at = 0.0
         """When the client was last seen to read: the time at which a full send buffer last took
         more bytes, or else at which it became full. It tells a slow client from one that has
@@ -125,7 +127,7 @@ class ClientConnection:
 
     @property
     def has_more(self) -> bool:
-        """Return True if ``receive`` can return more messages without reading the socket."""
+        """Return True if ``receive`` has more input to decode without reading the socket."""
         return self._peer.has_more
 
     # --- receiving --------------------------------------------------------------------------------
@@ -177,8 +179,8 @@ class ClientConnection:
     # --- sending ----------------------------------------------------------------------------------
 
     def queue_reply(self, envelope: bytes, body: bytes) -> bool:
-        """Queue a reply; ``flush`` sends it. Return False if the client has disconnected or its
-        write buffer is full."""
+        """Queue a reply; ``flush`` sends it. Return False if the client has disconnected, or if it
+        has so many unread bytes that there is no room for this reply."""
         if self.has_ended or (self.is_write_blocked and not self.has_room_for(body)):
             return False
         size_bytes, framing = len(body), self._peer.framing

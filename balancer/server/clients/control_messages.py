@@ -1,8 +1,8 @@
 """Handle client messages meant for the balancer itself: greeting, cancel, stream control.
 
 A *hello* is a message whose header has ``hello: true``. By itself it is a greeting, which the
-balancer answers with the cluster's id and limits. Every other control message is a hello with one
-more field, such as ``cancel`` or ``next``.
+balancer answers with the cluster's id and limits. Every other control message is a hello with a
+further field, such as ``cancel`` or ``next``.
 
 This design has two benefits. An older balancer that does not know the field just answers the hello,
 and does not pass the message to a worker as a request. And for an ordinary request, the balancer
@@ -54,7 +54,8 @@ class ControlMessages:
         self, request: RequestId, hello: ClientRequest, frames: Sequence[Blob], limits: Limits
     ) -> tuple[Event | None, bytes | None]:
         """Handle a client's greeting, cancel or stream message. Return either an event for the
-        scheduling core or an answer to send now; the other is None."""
+        scheduling core or an answer to send now; the other is None. A message that is answered now
+        may also add to ``events``."""
         try:
             return self._handle(request, hello, frames, limits)
         except WireError as error:

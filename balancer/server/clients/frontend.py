@@ -22,7 +22,7 @@ The other jobs have their own files:
 
 Clients speak ZeroMQ's protocol, but the frontend uses plain sockets instead of libzmq. libzmq would
 pass each message between threads, which costs twice as much as all other work here. It would also
-not tell which client has sent a message or has disconnected.
+not tell which client has disconnected.
 """
 
 import sys
@@ -244,7 +244,8 @@ class Frontend:
 
     def _on_ended(self, connection: ClientConnection) -> None:
         """Handle a connection that has ended: tell the core that its client has left. A client with
-        a ZeroMQ identity may reconnect, so the core is not told, and its requests go on."""
+        a ZeroMQ identity that no other client shares may reconnect, so the core is not told, and
+        its requests go on."""
         resend_until = self.limits.deadline(monotonic(), None)
         may_return = self._returning.remove_connection(connection, resend_until)
         if connection.is_known_to_core and not may_return:

@@ -23,8 +23,9 @@ ONCE_ID_DIGEST_BYTES = 16
 
 
 def once_id_digest(header: Header) -> bytes | None:
-    """Return a digest of the client's id for a ``once`` request, or None if it has no id. A digest
-    has a fixed size, so the memory for many ids does not depend on their length."""
+    """Return a digest of the client's id for a ``once`` request, or None if the request is not
+    ``once`` or has no id. A digest has a fixed size, so the memory for many ids does not depend on
+    their length."""
     if not header.once or header.id is None:
         return None
     kind, id = (b"s", header.id.encode()) if isinstance(header.id, str) else (b"b", header.id)

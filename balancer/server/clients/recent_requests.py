@@ -14,8 +14,9 @@ larger than that of the stored traces of successful requests, which look their d
 
 class RecentRequests:
     """Keeps two details of open and recently ended requests: the id that the caller has given the
-    request, and the first bytes of its payload, which hold the method and path of an HTTP
-    request."""
+    request, and the first bytes of its payload, which hold the method and path of an HTTP request.
+    The frontend stores only requests that have such an id or begin a stream, as every request to a
+    web application does."""
 
     def __init__(self, open_requests: Mapping[Any, object]) -> None:
         self._open_requests = open_requests
@@ -32,7 +33,8 @@ class RecentRequests:
 
     def name_suffix(self, request: int) -> str:
         """Return the part of a request's name that comes from its caller's id, such as
-        ``@order-4711``. Return an empty text if the caller gave no id."""
+        ``@order-4711``. Return an empty text if the caller gave no id, or if the request's details
+        are not kept any more."""
         return self._kept[request][0] if request in self._kept else ""
 
     def method_and_path(self, request: int) -> str:

@@ -70,7 +70,8 @@ class ReturningClients:
         self._clients: dict[Identity, IdentifiedClient] = {}
         """The clients that will get their replies even if they disconnect first, by identity."""
         self._by_id: dict[ClientId, IdentifiedClient] = {}
-        """The clients with an identity, by the id under which the core knows them."""
+        """The clients with an identity, by the id under which the core knows them. A client whose
+        identity was in use when it connected is not among them."""
         self._kept = 0
         self._kept_bytes = 0
         """The number and the total size of the replies that are kept for disconnected clients."""
@@ -133,8 +134,8 @@ class ReturningClients:
         ends_at: float,
     ) -> None:
         """Deliver a reply whose request came over a connection that has ended. It goes to the
-        client's new connection, or is kept until the client reconnects, at most until
-        ``ends_at``."""
+        client's new connection, or is kept until the client reconnects, at most until ``ends_at``.
+        If the client cannot return, as without an identity, the reply is counted as lost."""
         client = self._by_id.get(connection.id)
         current = client.connection if client is not None else None
         if client is None:

@@ -40,8 +40,8 @@ from balancer.wire.zmtp.kill_order import encode_order
 
 NO_DESCRIPTORS_PAUSE_S = 0.5
 """How long to wait before connecting to a worker again, if the balancer had no file descriptor
-left. The pause is shorter than ``revive_grace``, the time that a request waits for a worker to come
-back, because descriptors may run out while all workers are being connected."""
+left. The pause is shorter than the default of ``revive_grace``, the time that a request waits for a
+worker to come back, because descriptors may run out while all workers are being connected."""
 EXIT_GRACE_S = 0.05
 """How long a worker's connection may stay open after its process exited, so that its last reply can
 be read. If it stays open longer, a child process of the worker still holds it."""
@@ -66,7 +66,7 @@ class Links:
         for its answer."""
         self._is_request_open = is_open
         self.ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False
-        """Returns True if a worker with lanes is to stop, so that its streams must end now."""
+        """Returns True if a worker with lanes is to stop, and the time for its streams is over."""
         self.try_timeout_s: Callable[[WorkerId], float] = lambda worker: math.inf
         """Returns the time limit of one attempt in a worker's pool."""
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None

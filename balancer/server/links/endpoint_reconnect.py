@@ -42,7 +42,7 @@ class Endpoint:
     address keeps serving until this one is ready."""
     failures: int = 0
     """How often connecting has failed, or the link has closed, since the worker was last ready.
-    Each failure doubles the pause before the next connection."""
+    Each failure doubles the pause before the next connection, up to a limit."""
     worker: WorkerId | None = None
     """The id that the worker got for the latest connection. Each connection has a new id."""
     diagnosis: Diagnosis | None = None

@@ -22,8 +22,9 @@ class HostNames:
 
     def resolve(self, address: str, on_result: Callable[[list[str]], None]) -> None:
         """Resolve the host name of an address, and call ``on_result`` with the numeric addresses,
-        IPv4 first. The list is empty after a failure. An address without a name gets its result at
-        once."""
+        IPv4 first. If the name server does not answer in time, the result of the previous lookup is
+        used. The list is empty if there is no such result, or if the name does not exist. An IP
+        address, ``localhost`` or an ipc address gets its result at once."""
         host, _, port = address.removeprefix("tcp://").rpartition(":")
         if not address.startswith("tcp://") or not needs_lookup(host):
             on_result([address.replace("tcp://localhost:", "tcp://127.0.0.1:")])

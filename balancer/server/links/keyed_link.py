@@ -1,7 +1,8 @@
 """Connect to a remote worker with encryption, and disconnect if the key is removed.
 
-The *key file* holds the secrets that the balancer shares with its remote workers. A link that ends
-because its secret was removed from the file loses no request.
+The *key file* holds the secrets that the balancer shares with its remote workers. If a link's
+secret is removed from the file, its next request is not sent but counts as undelivered, and the
+link ends.
 
 Such a link also carries *orders* for the worker's supervisor, the process that restarts the worker.
 The REQ socket allows only one unanswered message, so orders and requests take turns.
@@ -58,8 +59,8 @@ class KeySettings:
 
 
 class KeyedLink(Link):
-    """A connection to a remote worker, encrypted with one secret of the key file. It ends when that
-    secret is removed."""
+    """A connection to a remote worker, encrypted with one secret of the key file. Once that secret
+    is removed, the link ends instead of sending another request."""
 
     def __init__(
         self, context: zmq.SyncContext, target: Target, max_body_bytes: int, settings: KeySettings

@@ -5,8 +5,8 @@ one DEALER socket, and each message begins with the number of its lane, so a lan
 descriptor. Lane 0 is for messages about the whole process. A lane gets its next request only after
 its last reply, so a late reply cannot be taken for the answer to another request.
 
-The link also checks that the worker's event loop is running. At least twice a second it sends a
-*pulse*, a message that the event loop must send back.
+The link also checks that the worker's event loop is running. It sends a *pulse*, a message that the
+event loop must send back. As long as the pulses come back, there are at least two a second.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -78,7 +78,7 @@ class LaneLink(Link):
         """The latest attempt of each lane that has a request or an open stream, by lane number."""
         self._awaited: dict[int, WorkerId] = {}
         """The lanes in which the worker owes the balancer a message, by lane number. A message in
-        any other lane is a protocol error."""
+        any other lane, except lane 0, is a protocol error."""
         self._cancelled: set[int] = set()
         """The lanes whose request the worker was told to cancel, until their last reply arrives."""
         self._sized: set[int] = set()
@@ -108,7 +108,9 @@ class LaneLink(Link):
         trace: Trace | None = None,
     ) -> bool:
         """Send a request in its lane, and always return True. If sending fails, the next ``read``
-        reports that, in one WorkerLost event for all lanes of the link."""
+        reports that, in one WorkerLost event for all lanes of the link. If the link's secret was
+        removed from the key file, nothing is sent, and ``read`` reports the request as not
+        begun."""
         if self._key is not None and not self._key.has(self.target.secret):
             self._on_key_removed()
             self._events.append(ReplyArrived(attempt.worker, _NOT_BEGUN))
@@ -319,8 +321,9 @@ class LaneLink(Link):
 
 def _pulse_interval_s(try_timeout_s: float) -> float:
     """Return the time between two pulses, short enough that a blocked event loop is noticed after
-    half of ``try_timeout``. Otherwise the requests that only wait for the blocked loop would time
-    out first, and would be blamed for the delay."""
+    about half of ``try_timeout``. Otherwise the requests that only wait for the blocked loop would
+    time out first, and would be blamed for the delay. The result is at least
+    PULSE_INTERVAL_MIN_S."""
     return max(PULSE_INTERVAL_MIN_S, min(PULSE_INTERVAL_S, try_timeout_s / 2 / PULSES_MISSED_MAX))
 
 

@@ -14,8 +14,9 @@ that was sent to the process's successor.
 
 Three subclasses add to this. ``unix_stream_link.py`` sends small requests to local workers over a
 faster Unix socket. ``lane_link.py`` is for workers that run several requests at once, each in a
-*lane*. ``keyed_link.py`` is for encrypted connections to remote workers. A remote worker runs under
-a *supervisor*, a process on its machine that restarts it and takes *orders* from the balancer.
+*lane*. ``keyed_link.py`` is for encrypted connections to remote workers. Such a worker normally
+runs under a *supervisor*, a process on its machine that restarts it and takes *orders* from the
+balancer.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -93,7 +94,7 @@ class Link:
         self.is_open: Callable[[RequestId], bool] = lambda request: True
         """Returns True if the client of a request still waits for its answer."""
         self.ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False
-        """Returns True if a worker with lanes is to stop, so that its streams must end now."""
+        """Returns True if a worker with lanes is to stop, and the time for its streams is over."""
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         """Returns the tracing data to send with the first ping, if there is any."""
         self._has_asked = False
@@ -112,8 +113,9 @@ class Link:
         self._is_asking_idle = False
         """True while the worker has the question of ``ask_idle`` to answer."""
         self._expected_replies = 0
-        """The number of requests that the worker has been sent and has not answered yet. It is
-        above 1 only for a batch."""
+        """The number of requests that the worker has been sent and has not answered yet. Any other
+        message that awaits an answer, such as a ping, counts as one request. The number is above 1
+        only for a batch. A link with lanes does not use it."""
         self.loss_cause: LossCause | None = None
         """Why the link is lost, or None while it can be used."""
         self.is_over_memory = False
@@ -135,7 +137,8 @@ class Link:
         """True if the latest message certainly did not reach the worker. The WorkerLost event
         passes this on, so that the core knows that the request has not run there."""
         self._exit_cause: str | None = None
-        """How the worker's process ended, once the launcher has reported it."""
+        """How the worker's process ended, as the launcher has reported it. It is set only if the
+        link is still open a moment after that report."""
         self.counts_bytes = worker_heartbeat.counts_bytes(target.address, target.capabilities)
         """True if the link watches the kernel's byte counters of its TCP connection, to detect a
         frozen worker or a vanished host. ``watch_silence`` does that."""

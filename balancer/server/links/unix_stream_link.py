@@ -52,7 +52,8 @@ class StreamLink(Link):
     # --- requests ---------------------------------------------------------------------------------
 
     def streams(self, size_bytes: int) -> bool:
-        """Return True if a request of this size goes over the Unix socket, not over ZeroMQ."""
+        """Return True if a request of this size is small enough for the Unix socket, and that
+        socket is still in use."""
         return self._stream is not None and size_bytes < STREAMED_BYTES_MAX
 
     def send_request(

@@ -1,9 +1,10 @@
 """The heartbeat by which the balancer detects a frozen worker or a vanished host.
 
-libzmq sends a PING of ZeroMQ's protocol on the connection to each worker. In the worker, libzmq's
-I/O thread answers it, not the handler. So a handler that is stuck in a loop still passes the
-heartbeat, and only the timeout of its request detects it. A connection that stays silent for too
-long counts as lost. The launcher then kills the worker if its process is frozen.
+libzmq sends a PING of ZeroMQ's protocol on the connection to each worker that supports it. In the
+worker, libzmq's I/O thread answers it, not the handler. So a handler that is stuck in a loop still
+passes the heartbeat, and only the timeout of its request detects it. A connection that stays silent
+for too long counts as lost. If the worker is one of the launcher's own and its process is frozen,
+the launcher then kills it.
 """
 
 import zmq

@@ -34,8 +34,8 @@ CURVE_HANDSHAKE_IVL_MS = 4500
 shorter than the time after which a remote worker logs a peer that has not finished its
 handshake."""
 CONNECT_TIMEOUT_MS = 1500
-"""The time limit for opening a TCP connection to a remote worker. Without it, the kernel would keep
-repeating an unanswered connection request (SYN), with pauses of up to a minute."""
+"""The time limit for opening the TCP connection of an encrypted link. Without it, the kernel would
+keep repeating an unanswered connection request (SYN), with pauses of up to a minute."""
 _NEVER_RECONNECT_MS = 3_600_000
 
 LOSS_CAUSES: dict[int, LossCause] = {
@@ -71,7 +71,8 @@ class Target(NamedTuple):
     secret: bytes | None = None
     """The secret from the key file that encrypts the connection, or None for no encryption."""
     configured_address: str = ""
-    """The address as the user gave it, perhaps with a host name."""
+    """The address as the user gave it, perhaps with a host name. Empty for a worker that the
+    launcher has started."""
     kill_token: bytes = b""
     """A secret that names this connection to the supervisor of a remote worker. The balancer sends
     it again when it orders the supervisor to kill the worker. Empty if the worker has no supervisor

@@ -4,7 +4,8 @@ The hint that recommends this option is here, too.
 
 When such a worker dies, all its requests fail together. The log reports the death only for the
 first request, and says how many more it has hit. Each of the others gets a line of its own only if
-it fails in the end, and is not a stream. ``trace`` and the access log show every request.
+it fails again or ends with an error. A stream that the death has cut off gets none. ``trace`` and
+the access log show every request.
 """
 
 from dataclasses import replace

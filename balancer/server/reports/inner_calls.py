@@ -3,7 +3,7 @@
 An *inner call* is a request that a handler sends to its own cluster. Its *outer* request is the one
 that the handler is working on. If every worker of a pool waits for an inner call to that same pool,
 no worker is free to answer, and the pool is deadlocked. The balancer only reports this. It refuses
-no inner call, because a handler may go on without the answer.
+no inner call for this reason, because a handler may go on without the answer.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -42,13 +42,14 @@ class InnerCalls:
         return messages
 
     def was_deadlocked(self, requests: Sequence[RequestId]) -> bool:
-        """Return True if one of these requests was part of a deadlock. The log then does not
-        recommend a longer timeout, which would not have helped."""
+        """Return True if one of these requests was part of a pool's latest deadlock. The log then
+        does not recommend a longer timeout, which would not have helped."""
         firsts = {*map(self._first_of, requests)}
         return any(firsts & outers for outers in self._deadlocked.values())
 
     def _occupy_all_workers(self, outers: set[int], pool: Pool) -> bool:
-        """Return True if every worker of the pool is busy, and only with these outer requests."""
+        """Return True if every worker of the pool is busy, and each running attempt or batch
+        includes one of these outer requests."""
         at_work = [worker.at_work() for worker in pool.workers.values()]
         running = [
             lane.assignment.requests

@@ -79,7 +79,7 @@ class LaneReports:
 
     def _record_ended_stream(self, lane: WorkerId, now: float) -> list[LogMessage]:
         """Record that a stream was ended because its worker process is to stop. Return a log
-        message only for the first such stream of the process."""
+        message at most once a minute for each process."""
         if lane in self._streams:
             self._attempts.add_ended_stream(self._streams[lane].first.request)
         if self._stream_notes.allows(f"ended in {lane.slot} {lane.incarnation}", now):

@@ -60,8 +60,9 @@ any number of such refusals, and would otherwise flood the log."""
 
 
 def has_trouble(answer: Answer) -> bool:
-    """Return True if a worker failed on this request before another one answered it. A worker that
-    declined the request or was slow does not count as a failure."""
+    """Return True if a worker failed on this request before it was answered. An empty reply does
+    not count as a failure, and neither does a hedge, in which a slow request is also sent to a
+    second worker."""
     return any(failed.why not in _NO_FAILURES for failed in answer.tried)
 
 

@@ -40,7 +40,7 @@ WAITING_MAX = 10_000
 """The most lost attempts that wait for a worker to record them. Beyond this number, the oldest are
 dropped."""
 _RECORDED_BY_WORKER = {AttemptFailure.EMPTY, AttemptFailure.RETRY}
-"""The failures in which the worker has replied, and so has recorded the span itself."""
+"""The failures in which the worker has sent a valid reply, and so has recorded the span itself."""
 
 Waiting = tuple[RequestId, LostAttempt]
 
@@ -147,7 +147,8 @@ class LostAttempts:
         return fields_for([lost for _, lost in taken]) if taken else None
 
     def _take(self, is_wanted: Callable[[RequestId], bool]) -> list[Waiting]:
-        """Remove and return the latest lost attempts, as many as fit into a header."""
+        """Remove and return the latest lost attempts whose requests ``is_wanted`` accepts, as many
+        as fit into a header."""
         taken: list[Waiting] = []
         skipped: list[Waiting] = []
         room_bytes = LOST_BYTES_MAX

@@ -3,12 +3,13 @@
 ``Monitoring`` updates the counters and the *traces*, which are the histories of single requests
 that the ``trace`` command shows. ``what_to_log.py`` decides which actions get a log message.
 ``open_attempts.py`` remembers the failed attempts of open requests. ``lane_reports.py`` reports on
-workers that run several requests at once, each in a *lane*. ``record`` does all this work before it
-returns, whether or not its caller uses the messages.
+workers that run several requests at once, each in a *lane*. ``record`` calls all of these, whether
+or not its caller uses the messages.
 
-Most requests succeed at their first attempt. Each of these is only stored as a tuple when it ends.
-The tuples are counted together, when the counters are read or the list is full. Counting them one
-by one, between other work, costs twice as much.
+Most requests are plain successes: the first attempt answers with 200, and no session key is
+involved. Each of these is only stored as a tuple when it ends. The tuples are counted together, at
+the latest when the counters are read or the list is full. Counting them one by one, between other
+work, costs twice as much.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -239,8 +240,8 @@ class Monitoring:
                 self._traces.keep(RequestTrace(request, state, action.arrived_at, now, attempts))
 
     def _count_reply(self, now: float, action: Answer) -> None:
-        """Count and trace a reply that is not a plain success: it is an error, it follows failed
-        attempts, or its request has a key that ties it to one worker."""
+        """Count and trace a reply that is not a plain success: its status is not 200, it follows
+        failed attempts, or its request has a key that ties it to one worker."""
         self._count()
         self._counters.count_answer(action, now)
         request = action.request
@@ -317,9 +318,10 @@ class Monitoring:
         """Return the traces that ``query`` asks for, as JSON fields.
 
         A query has either ``request``, the id to look for, or ``last``, the number of latest
-        requests. With ``last`` and ``troubled``, only requests that had a failed attempt or were
-        refused count. ``now`` is a time of the monotonic clock, and ``date_s`` the same moment in
-        seconds since 1970.
+        requests. With ``last`` and ``troubled``, only requests count that ended with an error, were
+        dropped by their client, or had a failed attempt other than an empty reply or a hedge.
+        ``now`` is a time of the monotonic clock, and ``date_s`` the same moment in seconds since
+        1970.
         """
         self._count()
         if "request" in query:

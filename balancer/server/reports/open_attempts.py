@@ -1,10 +1,10 @@
 """Remember the failed attempts of open requests, and which of them failed together.
 
 A worker process may have several requests at once: in a batch, or in its *lanes* if it runs with
-``--concurrency``. A death, a timeout or a lost connection then hits all of them at the same
-instant. The first of these requests stands for the failure. The others are called its *followers*,
-until they end or fail again. The worker's death is counted only once, and the log messages of
-followers are marked as repetitions.
+``--concurrency``. A death or a lost connection then hits all of them at the same instant, and so
+does the timeout of a batch. The first of these requests stands for the failure. The others are
+called its *followers*, until they end or fail again. The worker's death is counted only once, and
+the log messages of followers are marked as repetitions.
 """
 
 from collections.abc import Sequence
@@ -17,7 +17,7 @@ _FAILURES_OF_WHOLE_WORKER = {
     AttemptFailure.TIMEOUT,
     AttemptFailure.UNDELIVERED,
 }
-"""Failures that hit all requests of a worker at once."""
+"""Failures that can hit all requests of a worker at once."""
 
 
 class OpenAttempts:
@@ -29,14 +29,15 @@ class OpenAttempts:
         self._last_failed_at = 0.0
         self._last_failures: set[tuple[str, int, AttemptFailure]] = set()
         """The failures at the instant ``_last_failed_at``, each as the worker's name, the number of
-        its process and the kind of failure. A further request with the same failure is a
-        follower."""
+        its process and the kind of failure. A further request with the same failure is a follower,
+        if that kind of failure can hit a whole worker."""
         self._followers: set[RequestId] = set()
         """The open requests whose latest attempt failed together with that of another request,
         which was reported first."""
         self._lane_followers: set[RequestId] = set()
         """The followers that ran in a lane. One process may have thousands of them, so the log
-        gives only their number, and not a line for each."""
+        gives only their number, and not a line for each. ``add_ended_stream`` also adds streams
+        here."""
 
     def failed(self, request: RequestId) -> tuple[AttemptTrace, ...]:
         """Return the attempts of a request that have failed. This includes attempts that were so

@@ -66,7 +66,7 @@ class WorkerCounters:
     busy_until: float = 0.0
     """The end of the latest period that is included in ``busy_s``."""
     took: Histogram = field(default_factory=Histogram)
-    """Duration of the attempts that ended with a reply."""
+    """The durations of the attempts whose reply became the answer to their request."""
 
     def record_busy(self, since: float, until: float) -> None:
         """Add a period to the worker's busy time. Overlaps, as in a batch, count once."""
@@ -99,8 +99,8 @@ class Counters:
         self.requests = 0
         self.first_attempts = 0
         self._unsettled = 0
-        """How many durations were recorded since the histograms last sorted theirs into buckets
-        (``settle``). No histogram has more unsorted durations than this."""
+        """How many requests and attempts were counted since the histograms last sorted their
+        durations into buckets (``settle``). No histogram has more unsorted durations than this."""
         self.totals: Counter[str] = Counter()
         self.by_status: Counter[int] = Counter()
         self.by_reason: Counter[str] = Counter()
@@ -148,8 +148,8 @@ class Counters:
         self._settle_if_many(len(answers))
 
     def count_answer(self, answer: Answer, ended_at: float) -> None:
-        """Count a reply that is not a plain success: it is an error, it follows failed attempts, or
-        its request has a key that ties it to one worker."""
+        """Count a reply that is not a plain success: its status is not 200, it follows failed
+        attempts, or its request has a key that ties it to one worker."""
         worker = self.worker(answer.worker.slot)
         reply = answer.reply
         worker.took.record(ended_at - answer.started_at)
@@ -205,8 +205,9 @@ class Counters:
         self._settle_if_many(1)
 
     def _settle_if_many(self, more: int) -> None:
-        """Note that ``more`` durations were recorded. A histogram only collects durations in a list
-        until it is settled, so settle all histograms once UNSETTLED_MAX have been recorded."""
+        """Note that ``more`` requests or attempts were counted. A histogram only collects durations
+        in a list until it is settled, so settle all histograms once UNSETTLED_MAX have been
+        counted."""
         self._unsettled += more
         if self._unsettled < UNSETTLED_MAX:
             return

@@ -166,7 +166,8 @@ class StreamRequests:
 
     def _on_closed(self, worker: WorkerId, event: Event | None) -> Action | None:
         """End a stream that the worker is told to close, and return the action to report. The
-        client may have left, closed the stream, or not asked for the next chunk in time."""
+        client may have left, closed the stream, or not asked for the next chunk in time. Or the
+        worker's process is to stop."""
         stream = self.by_worker.get(worker)
         if stream is None:
             return None

@@ -37,8 +37,8 @@ class AttemptTrace(NamedTuple):
 def continued(earlier: Sequence[AttemptTrace], ended: AttemptTrace) -> tuple[AttemptTrace, ...]:
     """Return a request's ``earlier`` attempts with the attempt ``ended`` appended.
 
-    A slow attempt may already be among the earlier ones, because it timed out and another worker
-    was asked. If it ends after all, it keeps the number that it started with.
+    A slow attempt may already be among the earlier ones, because it timed out or was hedged, and
+    another worker was asked. If it ends after all, it keeps the number that it started with.
     """
     for attempt in earlier:
         if attempt.worker == ended.worker and abs(attempt.started_at - ended.started_at) < CLOSE_S:
@@ -58,7 +58,7 @@ class RequestTrace(NamedTuple):
     """The handler's error text, if the handler raised."""
     sticky: Sticky | None = None
     """For a request with a key, which ties it to one worker: whether that worker has answered it or
-    another one. None for a request without a key."""
+    another one. None for a request without a key, or without a worker's answer."""
     route: str | None = None
     name: str = ""
     http: str = ""

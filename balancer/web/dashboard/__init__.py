@@ -1,6 +1,7 @@
 """The dashboard process: serves a web page about the cluster, and metrics for Prometheus.
 
-Unless it has both TLS and a token, the dashboard refuses requests for unknown host names. It
-refuses all requests from other web pages. Its page cannot be shown in a frame, and runs only its
-own scripts. The log marks the actions that a user takes on the page with ``by dashboard``.
+The dashboard refuses requests for unknown host names, with two exceptions: it has both TLS and a
+token, or it serves only metrics and health checks and was given no host names. It refuses all
+requests from other web pages. Its page cannot be shown in a frame, and runs only its own scripts.
+The log marks the actions that a user takes on the page with ``by dashboard``.
 """

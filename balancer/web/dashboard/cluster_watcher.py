@@ -17,7 +17,7 @@ POLL_INTERVAL_MIN_S = 0.2
 """The shortest time between two polls. An event about a worker triggers the next poll early, but
 not sooner than this after the previous poll."""
 REPLY_TIMEOUT_S = 3.0
-"""How long a poll waits for the status. The launcher replies within one second, even while its
+"""How long a poll waits for the status. The launcher replies within about a second, even while its
 balancer does not respond."""
 RECONNECT_DELAY_S = 0.5
 ACTION_TIMEOUT_S = 10.0

@@ -14,8 +14,9 @@ from balancer.web.dashboard.recent_history import FEED_MAX, RecentHistory
 
 VIEWERS_MAX = 24
 BACKLOG_MAX = 64
-"""The most unread messages that a viewer may have before it is disconnected. Under the heaviest
-load, that many arrive in about ten seconds."""
+"""The most unread messages that a viewer may have before it is disconnected. Events are batched and
+polls are paced, so filling the backlog takes more than two seconds, even under the heaviest
+load."""
 RECONNECT_AFTER_MS = 1000
 EVENT_BATCH_S = 0.05
 """Events are collected for this long and sent together, so that a burst becomes one message."""

@@ -1,7 +1,7 @@
 """Export the last status as Prometheus metrics. The table METRICS defines all of them.
 
-Label values come only from the names of pools and workers and from the constants below, so the
-number of time series stays bounded.
+Label values come only from the names of pools and workers, from HTTP status codes and from the
+constants below, so the number of time series stays bounded.
 """
 
 from collections import Counter, defaultdict

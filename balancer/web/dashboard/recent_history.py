@@ -83,7 +83,7 @@ class RecentHistory:
         """Store a cluster event, and return the fields of it that the dashboard may show.
 
         Return None if the event is stored already, or if it only repeats an event for another
-        request of the same batch.
+        request that has failed together with this one, as in a batch.
         """
         event = public_event(record)
         key = (str(event.get("time")), str(event.get("source")), str(event.get("text")))

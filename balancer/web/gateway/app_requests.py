@@ -1,5 +1,5 @@
 """Pass each HTTP request to a worker that runs the user's web application, and pass its response
-back unchanged.
+back.
 
 Every request is sent to the balancer as a stream. The first reply is either the whole response
 (status ONE) or its first chunk (status CHUNK). Its body is a list of the HTTP status, the headers

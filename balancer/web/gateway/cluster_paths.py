@@ -121,7 +121,8 @@ class ClusterPaths:
         )
 
     def refusal(self, path: str) -> Refusal:
-        """Return the error for an unknown path: 503 while a pool is still starting, else 404."""
+        """Return the error for an unknown path: 503 while a starting pool has no known routes yet,
+        else 404."""
         if starting := self._starting():
             return self._still_starting(starting, "not all paths are known yet, so try again later")
         return self.not_found(path)

@@ -1,5 +1,5 @@
-"""Turn a multipart form into the payload for a function: the bytes of the form's only file, or a
-map from the name of each part to its value.
+"""Turn a multipart form into the payload for a function: the bytes of a file that is the form's
+only part, or a map from the name of each part to its value.
 
 A form cannot express that a single part is a list with one item, or that a text is JSON. So the
 JSON schema of the function's argument decides that. Without a schema, only a name that occurs

@@ -1,5 +1,5 @@
-"""Answer the health probes /healthz and /readyz on the gateway's own port, without involving a
-worker."""
+"""Answer the health probes /healthz and /readyz on the gateway's own port. A web application gets
+these two paths first, and the gateway answers only if the application returns 404."""
 
 import asyncio
 from time import monotonic
@@ -11,8 +11,8 @@ from balancer.web.http_exchange import HttpExchange, Response, text_response
 
 SHORT_PATHS = ("/healthz", "/readyz")
 RESERVED_PATHS = tuple(f"/.well-known/failover-cluster{path}" for path in SHORT_PATHS)
-"""Further paths of the two probes. They lie under /.well-known (RFC 8615), so they cannot collide
-with the paths of a web application."""
+"""Further paths of the two probes. They lie under /.well-known (RFC 8615), where a web application
+is unlikely to have paths of its own, and the gateway always answers them itself."""
 STATUS_AGE_MAX_S = 0.25
 """How long the launcher's answer about readiness is reused. Probes need no token, so without this
 anyone could keep the launcher busy by sending many of them."""

@@ -43,7 +43,7 @@ HEADERS = {
     "Idempotency-Key": "Run at most once; a second request with the same key gets a 409.",
     "X-Request-Id": "The response repeats it, and the log and current() have it.",
 }
-"""The headers that a request may have, each with its meaning."""
+"""The headers that set the options of a request, each with its meaning."""
 _OPTION_HEADERS = frozenset(name.lower().encode() for name in HEADERS)
 
 

@@ -1,5 +1,5 @@
-"""Receive the body of an HTTP request within its limits: into memory for a function, and into a
-temporary file for an application."""
+"""Receive the body of an HTTP request within its limits. A large body for a web application goes
+into a temporary file, and any other body into memory."""
 
 from typing import Protocol
 

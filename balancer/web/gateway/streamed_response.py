@@ -44,7 +44,8 @@ CHUNK_FORMATS = (EVENTS, LINES)
 
 @lru_cache(maxsize=32)
 def accepted_format(accept: bytes) -> ChunkFormat | None:
-    """Return the streaming format that an Accept header prefers, or None if it accepts none."""
+    """Return the streaming format that an Accept header prefers, or None if it names no such format
+    as acceptable. Wildcards such as ``*/*`` do not count."""
     qualities = read_qualities(accept)
     best = max(CHUNK_FORMATS, key=lambda one: qualities.get(one.media_type, 0))
     return best if qualities.get(best.media_type) else None
@@ -73,7 +74,7 @@ async def send_stream(
             repeat_request_id(exchange.headers, headers)
             exchange.start(200, headers.items())
         elif has_failed:
-            # Only this error arises in the gateway. The balancer counts a stream's other errors.
+            # This error arises in the gateway, so the balancer cannot count it.
             if reply.reason == "not_json":
                 own_errors.count(reply.status)
             # The error may say that the request for the next chunk did not run. But the handler has

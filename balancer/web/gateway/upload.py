@@ -89,7 +89,7 @@ def _read_part(body: bytearray, start: int, end: int) -> Part:
 def _parameter(head: Message, header: str, name: str) -> str | None:
     try:
         value = head.get_param(name, header=header)
-    except (TypeError, ValueError):  # for example, if it has both name* and name*0
+    except (TypeError, ValueError):  # for example, if the header has both name* and name*0
         raise damaged(f"a part has an invalid {header}") from None
     if isinstance(value, tuple):
         # The parameter has the extended form name*=utf-8''…, which the library returns with one

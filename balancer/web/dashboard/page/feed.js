@@ -1,5 +1,5 @@
-// Show the events, newest first. New events are held back while the user scrolls or points at the
-// list, so that it does not move.
+// Show the events, newest first. New events are held back while the list is scrolled down or the
+// mouse points at it, so that it does not move.
 
 import { byId, make, setText } from "./dom.js";
 import { timeOfDay } from "./format.js";

@@ -185,8 +185,8 @@ function recentDeath(worker) {
 
 function drawAge({ age, worker }) {
   const isHolding = worker.request !== null && worker.request_age_ms !== null;
-  // The page gets a status only once a second. A request that was younger than that has probably
-  // ended since, so only the age of an older request keeps counting up.
+  // The page normally gets a status once a second. A request that was younger than that has
+  // probably ended since, so only the age of an older request keeps counting up.
   const isLong = isHolding && worker.request_age_ms >= STATUS_EVERY_MS;
   const heldMs = worker.request_age_ms + performance.now() - receivedAt;
   setText(age, isLong ? duration(heldMs) : isHolding ? "< 1 s" : "");

@@ -99,7 +99,7 @@ class SharedFiles:
             with suppress(TimeoutError):
                 async with asyncio.timeout(CHECK_INTERVAL_S):
                     await until_readable(listener)
-        except OSError:  # the process has run out of file descriptors
+        except OSError:  # for example, the process has run out of file descriptors
             await asyncio.sleep(PAUSE_S)
         else:
             worker.setblocking(False)

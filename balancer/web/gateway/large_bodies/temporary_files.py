@@ -5,8 +5,9 @@ that may block run in one thread, in order. So a slow disk does not hold up smal
 file is closed only after its last read or write.
 
 The files are in ``TMPDIR``, or else in ``/tmp``, or else, if neither is writable, in the cluster's
-runtime directory. They hold request bodies above 64 KiB, and responses or chunks above 256 KiB from
-local workers. ``unsent_bodies.py`` also moves responses for slow clients here.
+runtime directory. They hold a web application's request bodies above 64 KiB, and responses or
+chunks above 256 KiB from local workers. ``unsent_bodies.py`` also moves responses for slow clients
+here.
 """
 
 import asyncio

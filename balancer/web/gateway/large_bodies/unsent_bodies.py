@@ -1,7 +1,8 @@
 """Hold the parts of responses that their clients have not read yet, with a limit on memory.
 
 If these parts take more than MEMORY_BYTES_MAX, the oldest are moved to temporary files. So slow
-clients are served from the disk, while the responses of fast clients are never written to it.
+clients are served from the disk, while the parts for fast clients are usually sent before they
+would be moved.
 
 If the disk has no room, up to FULL_DISK_MEMORY_BYTES_MAX more are kept in memory. Beyond that, a
 part is dropped, which aborts its download, and a warning is logged.
