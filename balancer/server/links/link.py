@@ -87,7 +87,8 @@ class Link:
         """The name of the worker's pool, once the core has accepted the worker."""
         self.keeps_empty = False
         """True if the worker's pool treats a result of None or "" as an answer (``--on-empty
-        answer``), and not as an empty reply that goes to the next worker."""
+        answer``). Otherwise such a result declines the request, unless the handler never returns a
+        value."""
         self.attempt: Forward | None = None
         """The latest request that was sent to the worker alone, not in a batch. It is kept because
         the worker may ask whether the client of that request still waits."""

@@ -112,7 +112,8 @@ def _form_example(whole: Schema) -> str:
 
 
 def _text(operation: Operation) -> str:
-    """Return the docstring of the handler, and the list of its parameters if it has several."""
+    """Return the docstring of the handler, followed by the description of its request, if the
+    schema has one: the list of parameters, or the docstring of a pydantic model."""
     handler = operation.handler
     return "\n".join(filter(None, (handler.text, handler.request.get("description"))))
 
