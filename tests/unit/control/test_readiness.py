@@ -1,4 +1,4 @@
-"""The readiness of a pool that starts its workers on demand."""
+"""When a cluster is ready, also with a pool that starts its workers on demand."""
 
 import pytest
 
@@ -33,3 +33,16 @@ def test_a_pool_that_starts_workers_on_demand_is_ready(workers, spare, is_ready)
 def test_a_start_on_demand_is_not_enough_without_a_balancer():
     found = status_with_range(STARTS_ON_DEMAND, spare=0) | {"pools": [], "totals": {}}
     assert why_not_ready(found) == "the balancer does not answer"
+
+
+@pytest.mark.parametrize(
+    ("cluster", "trouble"),
+    [
+        ({}, ""),
+        ({"draining": True}, "the cluster is stopping"),
+        ({"starting_pools": ["b"]}, "no worker has been ready yet in: b"),
+    ],
+)
+def test_one_worker_in_rotation_is_enough_between_the_start_and_the_stop(cluster, trouble):
+    found = status_with_range(worker("a-1", "busy"), worker("a-2", "down"), spare=0)
+    assert why_not_ready(found | {"cluster": found["cluster"] | cluster}) == trouble

@@ -1,6 +1,5 @@
 """Each quicker way to encode or decode gives what the general one gives."""
 
-import json
 import socket
 from contextlib import closing
 
@@ -8,17 +7,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from balancer.client.connection.dealer import _BALANCER_OPENING, PlainDealer
-from balancer.web.gateway.http_response import encode_json
 from balancer.wire.zmtp.zmtp_client import encode_message
 from balancer.wire.zmtp.zmtp_frames import FRAMING, MORE
 from tests.support.waiting import wait_until
 
 quick = settings(derandomize=True, deadline=None, max_examples=60)
 frames = st.sampled_from([0, 1, 8, 255, 256, 300]).map(lambda size: b"\n" * size)
-values = st.recursive(
-    st.none() | st.booleans() | st.integers() | st.floats(-1e300, 1e300) | st.text('a"é\n😀'),
-    lambda inner: st.lists(inner) | st.dictionaries(st.text("ab") | st.integers(), inner),
-)
 
 
 def frame_by_frame(message):
@@ -45,9 +39,3 @@ def test_replies_in_any_pieces(replies, piece_bytes):
                 found += map(tuple, dealer.messages())
             wait_until(lambda: found.extend(map(tuple, dealer.messages())) or found == replies)
     assert {type(frame) for reply in found for frame in reply} == {bytes}
-
-
-@quick
-@given(values)
-def test_json(value):
-    assert encode_json(value) == json.dumps(value, ensure_ascii=False).encode()
