@@ -6,7 +6,7 @@ from tests.faults.mutants.planting import planted
 from tests.faults.mutants.table import Mutant
 from tests.faults.mutants.table_of_ranges import RARE_IN_RANGES
 from tests.support.core import story
-from tests.unit.core.outcomes import test_lane_faults as test_lane_time_limits
+from tests.unit.core.scheduling import test_own_process
 from tests.unit.core.transcripts.transcript import play, transcripts
 
 MUTANTS = [
@@ -34,4 +34,4 @@ def test_a_transcript_differs(mutant, monkeypatch):
 def test_a_story_of_suspects_differs(file, old, new, monkeypatch):
     monkeypatch.setattr(story, "Dispatcher", planted(Mutant("it", file, old, new)))
     with pytest.raises(AssertionError):
-        test_lane_time_limits.test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended()
+        test_own_process.test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended()

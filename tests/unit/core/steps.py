@@ -1,9 +1,9 @@
 """Steps that the tests of several modules of the core share."""
 
-from balancer.core.events import WorkerId
+from balancer.core.events import ReplyArrived, WorkerBlocked, WorkerId
 from balancer.core.pools.pool import Pools, Worker
 from balancer.core.pools.worker_states import Signal
-from tests.support.core.story import Story, request
+from tests.support.core.story import Story, answer, connects, ready, request, worker_id
 
 
 def pools_of(*slots: str) -> Pools:
@@ -28,3 +28,15 @@ def overdue_story(*workers: str) -> Story:
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["1 -> b (attempt 2)"]
     return story
+
+
+def answer_in(worker: str, lane: int) -> ReplyArrived:
+    return ReplyArrived(worker_id(worker)._replace(lane=lane), answer(worker).reply)
+
+
+def blocked(worker: str, lane: int = 0) -> WorkerBlocked:
+    return WorkerBlocked(worker_id(worker), lane, 2.0)
+
+
+def successor(worker: str) -> tuple:
+    return connects(worker, beside_older=True), ready(worker, lanes=4)

@@ -1,4 +1,4 @@
-"""Events and actions: every reason has its status, and records compare by value."""
+"""Events and actions: every reason has its status, and all have slots and are hashable."""
 
 from typing import Any, get_args
 
@@ -7,16 +7,8 @@ import pytest
 from balancer.core.events import (
     STATUS,
     Action,
-    Answer,
-    DrainTimedOut,
     Event,
-    Outcome,
-    Readmitted,
     Reason,
-    Released,
-    RequestId,
-    WorkerId,
-    WorkerReply,
 )
 
 
@@ -49,18 +41,3 @@ def test_every_reason_has_its_status() -> None:
 def test_events_and_actions_have_slots_and_are_hashable(fact: Any) -> None:
     assert "__slots__" in vars(fact)
     assert fact.__hash__ is not None
-
-
-def test_records_are_equal_if_their_types_and_compared_fields_are() -> None:
-    answer = Answer(RequestId(1), A, WorkerReply(Outcome.ANSWER), 1, (), arrived_at=1.0)
-    later = Answer(RequestId(1), A, WorkerReply(Outcome.ANSWER), 1, (), arrived_at=2.0)
-    assert answer == later, "whoever watches alone needs the dates"
-    assert hash(answer) == hash(later)
-    assert answer != Answer(RequestId(2), A, WorkerReply(Outcome.ANSWER), 1, ())
-    different: list[Action] = [Released(A), Readmitted(A)]
-    assert different[0] != different[1], "they say it of different things"
-    assert {DrainTimedOut(), DrainTimedOut()} == {DrainTimedOut()}
-    assert repr(Released(A)) == f"Released(worker={A!r})"
-
-
-A = WorkerId("a", 1)

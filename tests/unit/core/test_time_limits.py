@@ -1,28 +1,55 @@
-"""How long a pool remembers its longest job.
+"""The manual's table of all kinds of attempts is what ``time_limits.instants`` computes."""
 
-``test_time_limits_in_manual.py`` has the instants of each kind.
-"""
+import re
 
+import pytest
+
+from balancer.config.cluster import load
 from balancer.core.default_limits import Limits
-from balancer.core.time_limits import LONG_MEMORY_S, AttemptLimits, LongestJob
+from balancer.core.time_limits import AttemptLimits, instants
+from tests.support.manual.pages import page
+
+SECTION = page("balancer/docs/reference/time-limits.md").text.split("## All kinds of attempts")[1]
+ROWS = re.findall(r"^\| (an? .*?|the .*?) \|(.*)\| (\S.*) \| (\S.*) \| (\S.*) \|$", SECTION, re.M)
 
 
-def after_jobs(*jobs: tuple[float, float]) -> LongestJob:
-    """Each job is its duration and its end."""
-    memory = LongestJob()
-    for took_s, now in jobs:
-        memory.record(AttemptLimits(Limits(), now - took_s, now + 1, took_s + 1), now)
-    return memory
+def number_after(prefix: str, text: str) -> float | None:
+    found = re.search(rf"{prefix}([\d.]+)", text)
+    return float(found[1]) if found else None
 
 
-def test_a_request_half_as_long_renews_the_memory_of_the_longest() -> None:
-    assert after_jobs((40.0, 1000.0), (20.0, 2000.0)).took_s(2000.0 + LONG_MEMORY_S) == 40.0
+def limits_of(options: str) -> Limits:
+    flags = re.findall(r"--([\w-]+)(?: ([\w:]+))?", options)
+    return load({name.replace("-", "_"): text or "true" for name, text in flags}, [], {}).limits
 
 
-def test_a_much_shorter_request_does_not_renew_the_memory_of_the_longest() -> None:
-    assert after_jobs((40.0, 1000.0), (19.0, 2000.0)).took_s(1001.0 + LONG_MEMORY_S) == 0.0
+def test_every_row_is_read() -> None:
+    assert len(ROWS) == SECTION.split("\n## ")[0].count("\n|") - 2 > 10
 
 
-def test_after_the_longest_is_forgotten_a_shorter_request_takes_its_place() -> None:
-    later = 1001.0 + LONG_MEMORY_S
-    assert after_jobs((40.0, 1000.0), (12.0, later)).took_s(later) == 12.0
+@pytest.mark.parametrize("row", ROWS, ids=lambda row: " ".join(row[:2]))
+def test_a_row_has_the_instants_of_its_attempt(row: tuple[str, ...]) -> None:
+    attempt, options, *shown = row
+    limits = limits_of(options)
+    timeout_s = number_after("`timeout=", attempt) or limits.deadline_s
+    is_awaited = "answer" not in attempt
+    terms = AttemptLimits(
+        limits,
+        started_at=0.0,
+        deadline=timeout_s,
+        timeout_s=timeout_s,
+        own_try_timeout_s=number_after("`try_timeout=", attempt),
+        task_timeout_s=number_after(r"@task\(try_timeout=", attempt) or float("inf"),
+        is_exclusive="POST" in attempt,
+    )
+    longest_s = number_after("job of ", attempt) or 0.0
+    due = instants(terms, longest_s, is_awaited=is_awaited)
+    if "next" in attempt:
+        terms.is_exclusive, terms.is_next_chunk = False, True
+        assert instants(terms, longest_s) == due
+    may_move_on = is_awaited and "once=True" not in attempt and due.move_on_at < timeout_s
+    assert shown == [
+        f"{due.move_on_at:g} s" if may_move_on else "-",
+        f"{due.replace_at:g} s" if due.replace_at < due.end_at else "-",
+        f"{due.end_at:g} s",
+    ]

@@ -1,55 +1,22 @@
-"""Values are read as they were written, and invalid typed payloads are refused."""
-
-from collections import deque
-from dataclasses import make_dataclass
-from enum import Enum
+"""Requests and results are unpacked as they were packed."""
 
 import msgpack
-import numpy
 import pytest
 from hypothesis import given
 
 from balancer.core.events import Outcome, WorkerReply
-from balancer.values.payloads import pack_value, plain_form
+from balancer.values.payloads import pack_value
 from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer, shorten
 from balancer.wire.worker_messages import decode_batch, encode_batch
-from tests.support.values.samples import DAY, PAIRS, PLAIN, TYPED, Box
+from tests.support.values.samples import PLAIN, TYPED
 from tests.support.values.strategies import TYPED_VALUES
-from tests.unit.values.sending import Unregistered, sent
-
-
-@pytest.mark.parametrize(("value", "plain"), PAIRS)
-def test_a_value_keeps_its_type_and_has_a_plain_form(value, plain):
-    assert repr(sent(value)) == repr(value)
-    assert plain_form(value) == plain
+from tests.unit.values.sending import sent
 
 
 @given(TYPED_VALUES)
 def test_any_value_of_known_types_arrives_as_it_was(value):
     assert repr(sent(value)) == repr(value)
-
-
-@pytest.mark.parametrize(
-    ("value", "expected"),
-    [
-        (Unregistered((1, DAY)), {"part": [1, DAY]}),
-        ({Unregistered(1)}, [{"part": 1}]),
-        (make_dataclass("Box", ["other"])(1), {"other": 1}),
-        (Enum("Color", "RED").RED, 1),
-        ({numpy.int8(1): (numpy.float32(0.5), numpy.True_)}, {1: [0.5, True]}),
-        (deque([{DAY: 1}.keys()]), [[DAY]]),
-        ({(1, DAY): 1, Box((1,)): 2}, {(1, DAY): 1, Box((1,)): 2}),
-        ((DAY, msgpack.ExtType(1, b"a")), [DAY, msgpack.ExtType(1, b"a")]),
-    ],
-)
-def test_other_values_arrive_as_the_manual_says(value, expected):
-    assert repr(sent(value)) == repr(expected)
-
-
-def test_the_plain_form_of_a_set_is_sorted_if_possible():
-    assert plain_form({8, 1, -3}) == [-3, 1, 8]
-    assert set(plain_form({1, "a"})) == {1, "a"}
 
 
 def test_a_batch_for_an_endpoint_has_plain_payloads():

@@ -11,7 +11,6 @@ from balancer.core.events import (
     RequestCancelled,
     SlotAdded,
     StreamClosed,
-    WorkerBlocked,
     WorkerConnected,
     WorkerUnblocked,
 )
@@ -20,26 +19,13 @@ from tests.support.core.story import (
     POOL,
     Story,
     answer,
-    connects,
-    dies,
     expired,
     ready,
     request,
     worker_id,
 )
 from tests.support.core.traffic import arrivals
-
-
-def answer_in(worker: str, lane: int) -> ReplyArrived:
-    return ReplyArrived(worker_id(worker)._replace(lane=lane), answer(worker).reply)
-
-
-def blocked(worker: str, lane: int = 0) -> WorkerBlocked:
-    return WorkerBlocked(worker_id(worker), lane, 2.0)
-
-
-def successor(worker: str) -> tuple:
-    return connects(worker, beside_older=True), ready(worker, lanes=4)
+from tests.unit.core.steps import answer_in, blocked, successor
 
 
 def test_a_blocked_application_has_the_whole_deadline() -> None:
@@ -56,15 +42,6 @@ def test_a_blocked_process_is_replaced_and_is_killed_at_the_end_of_its_last_requ
     assert story.at(1011.999, blocked("a", 1)) == []
     assert story.at(1029.0) == ["replace a"]
     assert story.at(1030.0)[-1] == "kill a for 1"
-
-
-@pytest.mark.parametrize(("blocker", "expected"), [(1, ["2 -> a#2 (attempt 2)"]), (0, [])])
-def test_no_request_that_may_have_blocked_the_only_process_gets_the_next(blocker, expected) -> None:
-    story = Story("a", lanes=4, overtime=True)
-    story.at(1000.0, request(1), request(2))
-    story.at(1002.0, blocked("a", blocker))
-    story.at(1012.0)
-    assert story.at(1012.5, *successor("a#2")) == expected
 
 
 def test_a_blocked_process_without_a_request_is_treated_like_one_that_does_not_answer() -> None:
@@ -113,13 +90,6 @@ def test_a_process_that_cannot_be_replaced_yet_serves_beside_its_hung_thread() -
     assert story.at(1020.0, request(5))[-1] == "5 -> a#2 (attempt 1)"
 
 
-def test_the_search_leaves_the_last_running_process_of_several_to_other_requests() -> None:
-    story = Story("a", "-b", lanes=4)
-    story.at(1000.0, request(1), request(2), dies("a"), *successor("a#2"), dies("a#2"))
-    assert story.at(1001.0, *successor("a#3"), request(3)) == ["3 -> a#3 (attempt 1)"]
-    assert story.at(1002.0, *successor("b")) == ["2 -> b (attempt 3)"]
-
-
 @pytest.mark.parametrize("blocker", [0, 1])
 def test_a_request_that_a_blocked_process_has_read_too_late_runs_there_afterwards(blocker) -> None:
     story = Story("a", lanes=4, overtime=True, keeps_slow_workers=True)
@@ -128,30 +98,6 @@ def test_a_request_that_a_blocked_process_has_read_too_late_runs_there_afterward
     story.at(1015.0, WorkerUnblocked(worker_id("a")), answer_in("a", 1))
     too_late = ReplyArrived(worker_id("a")._replace(lane=2), expired("a").reply)
     assert story.at(1015.0, too_late)[-1] == "2 -> a (attempt 2)"
-
-
-@pytest.mark.parametrize(("job_s", "only_poison_fails"), [(0.2, True), (2.0, False)])
-def test_a_crash_among_41_calls_costs_at_most_its_slow_neighbours(job_s, only_poison_fails) -> None:
-    failed = []
-    for place in range(0, 41, 4):
-        calls = [Call(0.1, job_s) for _ in range(40)]
-        calls.insert(place, Call(0.1, job_s / 2, Kind.CRASH))
-        played = FaultyTraffic(Setup(2, lanes=64), calls).calls
-        failed += [one for one in played if one.status != 200 and one.kind is Kind.GOOD]
-    assert all(one.was_neighbour for one in failed)
-    assert (not failed) is only_poison_fails
-
-
-def test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended() -> None:
-    story = Story("a", lanes=4, overtime=True)
-    suspects = request(1), request(2, try_timeout_s=2.0)
-    story.at(1000.0, *suspects, dies("a"), *successor("a#2"), dies("a#2"))
-    lane = worker_id("a#3")._replace(lane=1)
-    chunk, end = (ChunkArrived(lane, answer("a", status).reply) for status in (206, 204))
-    story.at(1000.0, request(3, stream="s"), *successor("a#3"), chunk)
-    said = story.at(1001.0, StreamClosed(b"client", "s"), end)
-    assert said[-1] == "2 -> a#3 (attempt 3)"
-    assert story.at(1003.0)[-1:] == ["1 -> a#3 (attempt 3)"]
 
 
 def hang(story: Story, number: int, lane: int = 1, **wishes) -> list[str]:
@@ -236,17 +182,6 @@ def test_a_handler_that_always_blocks_the_loop_runs_few_requests_twice() -> None
     played = FaultyTraffic(Setup(4, lanes=32), calls).calls
     assert {call.status for call in played} == {200}
     assert sum(len(call.began_at) for call in played) < 1.05 * len(calls)
-
-
-@pytest.mark.parametrize("blocker", [0, 2])
-def test_a_request_in_two_loops_that_others_block_goes_to_a_third_worker(blocker) -> None:
-    story = Story("a", "-b", "-c", lanes=4, overtime=True)
-    story.at(1000.0, request(1, timeout_s=300.0), request(2, once=True, timeout_s=300.0))
-    story.at(1002.0, blocked("a", 2), *successor("b"))
-    assert story.at(1010.0) == ["1 -> b (attempt 2)"]
-    story.at(1010.0, request(3, once=True, timeout_s=300.0))
-    story.at(1012.0, blocked("b", blocker), *successor("c"), *successor("a#2"))
-    assert story.at(1021.0)[0].endswith("(attempt 3)")
 
 
 @pytest.mark.parametrize(("after_s", "counts"), [(30.5, True), (11.0, False)])

@@ -1,65 +1,102 @@
-"""A request ends at its deadline, whether it waits or runs."""
+"""When a worker that stays silent after its timeout is killed."""
 
-from tests.support.core.story import Story, answer, empty, request
-
-
-def test_the_deadline_includes_the_time_in_the_queue() -> None:
-    story = Story("a", deadline_s=3.0)
-    story.at(1000.0, request(1, timeout_s=30.0))
-    story.at(1000.5, request(2))
-    assert story.at(1003.0, answer("a"))[-1] == "2 -> a (attempt 1)"
-    assert story.at(1003.499) == []
-    assert story.at(1003.5) == ["2 <- 504 deadline after 1 attempt; a timeout; may have run"]
+from balancer.core.events import SlotAdded
+from tests.support.core.story import Story, answer, comes_up, dies, leaves, request
+from tests.unit.core.steps import overdue_story
 
 
-def test_a_request_that_expires_in_the_queue_was_never_executed() -> None:
-    story = Story("a", deadline_s=1.0, try_timeout_s=5.0)
-    story.at(1000.0, request(1, timeout_s=30.0), request(2))
-    assert story.at(1001.0) == ["2 <- 504 deadline"]
-    assert not story.refusal().may_have_run
-    assert len(story.core.queue) == 0
-    assert story.at(1001.5, answer("a")) == ["1 <- 200 from a"]
+def test_a_silent_worker_is_killed_a_while_after_its_timeout() -> None:
+    story = overdue_story("a", "b")
+    story.at(1001.5, answer("b"))
+    assert story.at(1003.999) == []
+    assert story.at(1004.0) == ["kill a for 1"]
+    assert story.at(1100.0) == []
 
 
-def test_the_deadline_counts_as_a_failed_try_for_whoever_held_the_request() -> None:
-    story = Story("a", "b", try_timeout_s=2.0)
-    story.at(1000.0, request(1, timeout_s=3.0))
-    story.at(1002.0)
-    assert story.at(1003.0) == [
-        "1 <- 504 deadline after 2 attempts; a timeout, b timeout; may have run"
-    ]
-    (failed,) = story.failed_attempts()
-    assert (failed.worker.slot, failed.attempt, failed.took_s) == ("b", 2, 1.0)
-    assert [each.took_s for each in story.refusal().tried] == [2.0, 1.0]
+def test_a_worker_that_replied_late_is_not_killed() -> None:
+    story = overdue_story("a", "b")
+    story.at(1001.5, answer("b"))
+    story.at(1003.9, answer("a"))
+    assert story.at(1100.0) == []
 
 
-def test_a_reply_after_the_deadline_is_dropped_and_frees_its_worker() -> None:
-    story = Story("a", deadline_s=1.0)
+def test_a_worker_that_died_meanwhile_is_not_killed() -> None:
+    story = overdue_story("a", "b")
+    story.at(1001.5, answer("b"), dies("a"), *comes_up("a#2"))
+    assert story.at(1100.0) == []
+
+
+def test_a_timeout_below_try_timeout_does_not_kill_the_worker_earlier() -> None:
+    story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
+    story.at(1000.0, request(1, timeout_s=0.1))
+    story.at(1000.1)
+    assert story.at(1011.9, answer("a")) == ["reply of a to 1 dropped"]
+    assert story.at(1100.0) == []
+
+
+def test_a_call_with_its_own_try_timeout_has_its_worker_killed_by_that_limit() -> None:
+    story = Story("a", "b", try_timeout_s=10.0, hang_kill_after_s=2.0)
+    story.at(1000.0, request(1, try_timeout_s=0.5))
+    assert story.at(1000.5) == ["1 -> b (attempt 2)"]
+    story.at(1000.6, answer("b"))
+    assert story.at(1002.499) == []
+    assert story.at(1002.5) == ["kill a for 1"]
+
+
+def test_a_call_may_set_a_longer_try_timeout() -> None:
+    story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=2.0)
+    story.at(1000.0, request(1, try_timeout_s=5.0))
+    assert story.at(1004.999) == []
+    assert story.at(1005.0) == ["1 -> b (attempt 2)"]
+    assert story.at(1006.999, answer("b"))[0] == "1 <- 200 from b after 2 attempts; a timeout"
+    assert story.at(1007.0) == ["kill a for 1"]
+
+
+def test_a_huge_try_timeout_is_bounded_by_the_deadline() -> None:
+    story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
+    story.at(1000.0, request(1, try_timeout_s=1e9, timeout_s=20.0))
+    assert story.at(1020.0) == ["1 <- 504 deadline after 1 attempt; a timeout; may have run"]
+    assert story.at(1021.999) == []
+    assert story.at(1022.0) == ["kill a for 1"]
+
+
+def test_a_worker_that_hangs_past_its_requests_deadline_is_killed_all_the_same() -> None:
+    story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
+    story.at(1000.0, request(1, timeout_s=1.0))
+    assert story.at(1001.0) == ["1 <- 504 deadline after 1 attempt; a timeout; may have run"]
+    assert story.at(1011.999) == []
+    assert story.at(1012.0) == ["kill a for 1"]
+
+
+def test_a_worker_whose_client_left_is_killed_when_it_hangs() -> None:
+    story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
+    story.at(1000.0, request(1))
+    assert story.at(1001.0, leaves()) == ["1 forgotten"]
+    assert story.at(1012.0) == ["kill a for 1"]
+
+
+def test_a_worker_that_is_about_to_be_killed_gets_nothing_new_even_if_it_replies() -> None:
+    story = overdue_story("a", "b")
+    story.at(1001.5, answer("b"))
+    assert story.at(1004.0, request(2), request(3)) == ["2 -> b (attempt 1)", "kill a for 1"]
+    assert story.at(1004.1, answer("a")) == []
+    assert story.at(1004.2, answer("b")) == ["2 <- 200 from b", "3 -> b (attempt 1)"]
+    assert story.at(1004.3, dies("a"), *comes_up("a#2"), request(4)) == ["4 -> a#2 (attempt 1)"]
+
+
+def test_a_worker_that_is_not_ours_is_never_killed_and_its_late_reply_frees_it() -> None:
+    story = Story(try_timeout_s=1.0, hang_kill_after_s=3.0, pools={"static": ""})
+    story.at(1000.0, SlotAdded("a", "static", is_ours=False), *comes_up("a"))
     story.at(1000.0, request(1))
     story.at(1001.0)
-    story.at(1001.5, request(2))
-    assert story.at(1002.0, answer("a")) == ["reply of a to 1 dropped", "2 -> a (attempt 1)"]
+    assert story.at(1100.0) == []
+    assert story.at(1100.1, answer("a"), request(2))[-1] == "2 -> a (attempt 1)"
 
 
-def test_when_both_are_due_the_deadline_comes_before_the_timeout() -> None:
-    story = Story("a", "b", deadline_s=1.0, try_timeout_s=1.0)
+def test_a_pause_of_the_balancer_is_not_counted_to_the_worker() -> None:
+    story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=2.0)
     story.at(1000.0, request(1))
-    assert story.at(1001.0) == ["1 <- 504 deadline after 1 attempt; a timeout; may have run"]
-    assert len(story.failed_attempts()) == 1
-
-
-def test_a_failed_try_with_no_time_left_for_another_ends_at_the_deadline() -> None:
-    story = Story("a", "b", deadline_s=1.0, try_start_min_s=0.25)
-    story.at(1000.0, request(1))
-    assert story.at(1000.875, empty("a")) == ["1 <- 504 deadline after 1 attempt; a empty"]
-
-
-def test_next_deadline_is_the_earliest_timer_or_none() -> None:
-    story = Story("a", deadline_s=30.0, try_timeout_s=10.0)
-    assert story.core.next_deadline() is None
-    story.at(1000.0, request(1))
-    assert story.core.next_deadline() == 1010.0
-    story.at(1000.5, answer("a"))
-    # The worker's timer is left to see that there is nothing it waits for.
-    assert story.at(1010.0) == []
-    assert story.core.next_deadline() is None
+    story.core.expire(1004.0)
+    assert story.at(1004.1, answer("a")) == ["1 <- 200 from a after 2 attempts; a timeout"]
+    story.at(1004.1, answer("b"))
+    assert story.at(1100.0) == []

@@ -5,7 +5,7 @@ import stat
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -24,11 +24,9 @@ from balancer.core.events import (
     RequestArrived,
     RequestUnreadable,
 )
-from balancer.net.listener import NO_DESCRIPTORS_PAUSE_S, CannotBind
+from balancer.net.listener import CannotBind
 from balancer.server.clients import all_connections, client_connection
 from balancer.server.clients.all_connections import (
-    BYTES_PER_MESSAGE,
-    LEAST_SHARE,
     MESSAGES_PER_TURN,
 )
 from balancer.server.clients.open_requests import once_id_digest
@@ -444,39 +442,6 @@ def test_a_large_answer_goes_on_as_its_client_reads(tmp_path: Path) -> None:
             assert client.bodies == ["x" * 900_000]
 
 
-def test_a_turn_reads_a_limited_number_of_bytes(tmp_path: Path) -> None:
-    """A turn is to be short, however many send however much."""
-    message = b"\x01\0\x02" + (30_000).to_bytes(8, "big") + bytes(30_000)
-    with closing(Loop()) as loop, ExitStack() as stack:
-        loop.frontend.bind(f"ipc://{tmp_path}/socket")
-        clients = [stack.enter_context(socket.socket(socket.AF_UNIX)) for _ in range(16)]
-        for client in clients:
-            client.connect(f"{tmp_path}/socket")
-            client.sendall(GREETING + READY)
-        loop.settle()
-        for client in clients:
-            client.sendall(message)
-        shares = [len(loop.turn()) for _ in range(10)]
-        assert sum(shares) == 16
-        assert max(shares) * len(message) <= MESSAGES_PER_TURN * BYTES_PER_MESSAGE + len(message)
-
-
-def test_many_disconnects_are_handled_over_several_turns(tmp_path: Path) -> None:
-    number, most = 300, int(MESSAGES_PER_TURN / LEAST_SHARE)
-    with closing(Loop()) as loop, ExitStack() as stack:
-        loop.frontend.bind(f"ipc://{tmp_path}/socket")
-        for _ in range(number):
-            client = stack.enter_context(socket.socket(socket.AF_UNIX))
-            client.connect(f"{tmp_path}/socket")
-            client.sendall(b"\x01\0" + b"\x01\x01" + b"\x02\0x")  # version 1
-            loop.turn()
-        while loop.turn():
-            pass
-        stack.close()
-        gone = [len(loop.turn()) for _ in range(3)]
-        assert gone == [most, number - most, 0]
-
-
 def test_a_client_that_reads_no_pongs_is_served_when_it_reads(tmp_path: Path) -> None:
     with closing(Loop()) as loop, socket.socket(socket.AF_UNIX) as client:
         loop.frontend.bind(f"ipc://{tmp_path}/socket")
@@ -495,49 +460,6 @@ def test_a_client_that_reads_no_pongs_is_served_when_it_reads(tmp_path: Path) ->
             assert data, "the balancer has closed the connection"
             received += data
             assert loop.turn() == []
-
-
-def test_a_client_above_the_connection_limit_is_served_when_another_leaves() -> None:
-    context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-    with closing(Loop(connections_max=2)) as loop:
-        loop.frontend.bind("tcp://127.0.0.1:*")
-        clients = [context.socket(zmq.DEALER) for _ in range(3)]
-        for number, client in enumerate(clients[:2]):
-            client.connect(loop.frontend.address)
-            client.send_multipart([b"", msgpack.packb(number)])
-            loop.arrival()
-        assert loop.full_at == []
-        clients[2].connect(loop.frontend.address)
-        clients[2].send_multipart([b"", msgpack.packb(2)])
-        wait_until(lambda: loop.full_at, step=loop.quiet_turn)
-        for _ in range(2):
-            loop.skip(NO_DESCRIPTORS_PAUSE_S)
-            loop.assert_idle()
-        clients[0].send_multipart([b"", msgpack.packb("the others go on")])
-        clients[1].close()
-        events = loop.read(3)
-        assert [type(event) for event in events].count(ClientGone) == 1
-        payloads = [
-            msgpack.unpackb(loop.frontend.open_requests[event.request].payload)
-            for event in events
-            if isinstance(event, RequestArrived)
-        ]
-        assert sorted(payloads, key=str) == [2, "the others go on"]
-        assert loop.full_at == [2], "it is told now and then, not each time that it is so"
-    context.destroy(linger=0)
-
-
-def test_a_burst_of_connections_is_accepted_only_up_to_the_limit(tmp_path: Path) -> None:
-    path = tmp_path / "s"
-    with closing(Loop(connections_max=3)) as loop, ExitStack() as stack:
-        loop.frontend.bind(f"ipc://{path}")
-        for _ in range(5):
-            client = stack.enter_context(socket.socket(socket.AF_UNIX))
-            client.connect(str(path))
-            client.sendall(GREETING + READY + b"\x01\0\0\x01x")
-        assert len(loop.read(3)) == 3
-        wait_until(lambda: loop.full_at, step=loop.quiet_turn)
-        assert loop.full_at == [3]
 
 
 @pytest.mark.parametrize("is_heard_out", [True, False])

@@ -1,38 +1,21 @@
-"""Where clients find us: all addresses that can be given, and one connection after another."""
+"""A listener is reachable at each kind of address, and accepts one connection after another."""
 
 import errno
 import os
-import resource
 import socket
 import stat
 import sys
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import psutil
 import pytest
 
 from balancer.net.listener import CannotBind, Listener
-from balancer.server.clients import all_connections
+from tests.support.dialing import dial
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.server.clients.frontend_loop import Loop
 
-SIGNATURE = b"\xff" + bytes(7) + b"\x01\x7f"
-OLD_ID = b"\x01\0"
-OLD_REQUEST = b"\x01\x01" + b"\x02\0x"
 LINUX_ONLY = pytest.mark.skipif(sys.platform != "linux", reason="it is Linux that has it")
-
-
-def dial(address: str) -> socket.socket:
-    """A client's end."""
-    scheme, _, place = address.partition("://")
-    if scheme == "ipc":
-        client = socket.socket(socket.AF_UNIX)
-        client.settimeout(PATIENCE_S)
-        client.connect("\0" + place[1:] if place.startswith("@") else place)
-        return client
-    host, _, port = place.rpartition(":")
-    return socket.create_connection((host.strip("[]"), int(port)), timeout=PATIENCE_S)
 
 
 def accept(listener: Listener) -> socket.socket:
@@ -191,78 +174,3 @@ def test_clients_that_reset_before_the_accept_do_not_block_the_next_one() -> Non
                             break
                     except OSError:
                         pass
-
-
-def test_a_client_that_does_not_finish_its_greeting_is_disconnected() -> None:
-    with closing(Loop()) as loop:
-        loop.frontend.bind("tcp://127.0.0.1:*")
-        dial(loop.frontend.address).close()
-        with dial(loop.frontend.address) as silent, dial(loop.frontend.address) as greeted:
-            silent.sendall(SIGNATURE)
-            greeted.sendall(OLD_ID + OLD_REQUEST)
-            loop.arrival()
-            assert not is_at_end(silent)
-            loop.skip(all_connections.GREETING_TIMEOUT_S)
-            wait_until(lambda: is_at_end(silent), step=loop.quiet_turn)
-            greeted.sendall(OLD_REQUEST)
-            assert loop.arrival().size_bytes == 1
-
-
-def is_at_end(client: socket.socket) -> bool:
-    """Whatever was said to it is read."""
-    client.setblocking(False)
-    try:
-        while client.recv(1 << 16):
-            pass
-    except BlockingIOError:
-        return False
-    except OSError:
-        pass
-    return True
-
-
-# --- descriptors --------------------------------------------------------------------------------
-
-
-def is_met(client: socket.socket) -> bool:
-    """Our signature has come to it."""
-    try:
-        return client.recv(10, socket.MSG_PEEK) == SIGNATURE
-    except BlockingIOError:
-        return False
-
-
-@contextmanager
-def descriptors_left(number: int):
-    """For the length of the block this process can open only so many more."""
-    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
-    highest = max(map(int, os.listdir("/dev/fd")))
-    resource.setrlimit(resource.RLIMIT_NOFILE, (highest + 1 + number, limits[1]))
-    taken = []
-    try:
-        with suppress(OSError):
-            for _ in range(highest + 1 + number):
-                taken.append(os.open(os.devnull, os.O_RDONLY))
-        for _ in range(number):
-            os.close(taken.pop())
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-        for descriptor in taken:
-            os.close(descriptor)
-
-
-def test_without_free_descriptors_new_clients_wait_until_others_leave() -> None:
-    with closing(Loop()) as loop, ExitStack() as stack:
-        loop.frontend.bind("tcp://127.0.0.1:*")
-        clients = [stack.enter_context(dial(loop.frontend.address)) for _ in range(8)]
-        for client in clients:
-            client.setblocking(False)
-        with descriptors_left(3):
-            wait_until(lambda: sum(map(is_met, clients)) == 3, step=loop.turn)
-            loop.assert_idle()
-            assert loop.full_at == [3]
-            assert sum(map(is_met, clients)) == 3
-            for client in clients[:3]:
-                client.close()
-            wait_until(lambda: all(map(is_met, clients[3:])), step=loop.turn)

@@ -1,4 +1,4 @@
-"""Traces fit into every header, invalid ones are ignored, and a missing package is named."""
+"""Lost attempts are passed on with later requests, as many as fit into each header."""
 
 import msgpack
 import pytest
@@ -6,7 +6,7 @@ import pytest
 from balancer.core.events import AttemptFailed, AttemptFailure, Forward, Reason, Refuse, WorkerId
 from balancer.server.clients.open_requests import ClientRequest
 from balancer.server.reports.lost_attempts import WAITING_MAX, LostAttempts
-from balancer.wire.client_request import Header, decode_request, encode_request
+from balancer.wire.client_request import Header
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
 from balancer.wire.trace_context import lost_attempts_in
 from balancer.wire.worker_messages import decode_batch, decode_task, encode_batch, encode_task
@@ -16,27 +16,6 @@ LONGEST = {"traceparent": PARENT, "tracestate": "a" * 512}
 LONGEST_ROUTE = "\N{SNAKE}" * ROUTE_CHARACTERS_MAX
 LONGEST_ID = "x" * 150
 WORKER = WorkerId("jobs-1", 1)
-
-
-@pytest.mark.parametrize(
-    ("fields", "kept"),
-    [
-        (LONGEST, LONGEST),
-        ({"traceparent": f"{PARENT}-of-a-later-version"}, {"traceparent": PARENT}),
-        ({"traceparent": PARENT, "tracestate": "a" * 513}, {"traceparent": PARENT}),
-        ({"traceparent": PARENT, "tracestate": 1}, {"traceparent": PARENT}),
-        ({"traceparent": f"{PARENT}0", "tracestate": "a=b"}, {}),
-        ({"traceparent": [PARENT]}, {}),
-    ],
-)
-def test_what_is_invalid_is_ignored(fields, kept):
-    header, _ = decode_request([b"", *encode_request(1, **fields)])
-    assert header.parent == kept
-
-
-@pytest.mark.parametrize("lost", [1, [1], [[]], [[1] * 8], {"a": 1}])
-def test_a_worker_ignores_invalid_lost_attempts(lost):
-    assert lost_attempts_in({"lost": lost}) == []
 
 
 def wire(trace):
