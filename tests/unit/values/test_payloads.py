@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 
 from balancer.core.events import Outcome, WorkerReply
-from balancer.values.payloads import pack_value
+from balancer.values.payloads import pack_value, unpack_value
 from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer, shorten
 from balancer.wire.worker_messages import decode_batch, encode_batch
@@ -48,3 +48,9 @@ def test_text_of_a_result_that_is_not_utf_8_arrives_as_bytes():
 def test_any_result_can_be_replaced_if_its_client_does_not_read(packed):
     answer = encode_answer(WorkerReply(Outcome.ANSWER, 200, packed), "a", 1, (), None)
     assert decode_reply(shorten(answer)).reason == "unread"
+
+
+def test_a_plain_value_is_packed_as_msgpack_alone():
+    value = {"rows": [1, 2.5, "a", b"b", None]}
+    assert pack_value(value) == msgpack.packb(value)
+    assert unpack_value(msgpack.packb(value)) == value

@@ -1,4 +1,4 @@
-"""The reader refuses damaged payloads, and falls back where it does not know a name."""
+"""The reader rebuilds values, refuses damaged payloads, and falls back for an unknown name."""
 
 from contextlib import suppress
 
@@ -54,3 +54,10 @@ def test_bytes_after_a_typed_value_are_refused():
 def test_an_unknown_zone_leaves_the_offset():
     types, text = ["datetime", "Europe/Atlantis", 0], "2024-07-01T12:00:00+01:00"
     assert unpack_value(head_for(msgpack.packb(types)) + msgpack.packb(text)).isoformat() == text
+
+
+def test_a_value_is_rebuilt_from_its_description_and_its_plain_form():
+    types = ["list", 2, ["date"], 1, None, 1, ["set", 1, None]]
+    plain = [DAY.isoformat(), DAY.isoformat(), DAY.isoformat(), [1]]
+    payload = head_for(msgpack.packb(types)) + msgpack.packb(plain)
+    assert unpack_value(payload) == [DAY, DAY, DAY.isoformat(), {1}]

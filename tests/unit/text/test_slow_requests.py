@@ -1,0 +1,17 @@
+"""The advice after a request took too long names the limit that has ended it."""
+
+import pytest
+
+from balancer.text.slow_requests import fix_for_hang
+
+
+@pytest.mark.parametrize(
+    ("task_timeout_s", "is_deadlocked", "advice"),
+    [
+        (None, False, "set a longer --deadline and --try-timeout"),
+        (2.0, False, "raise @task(try_timeout=2)"),
+        (2.0, True, "give it a pool of its own"),
+    ],
+)
+def test_the_advice_fits_the_cause(task_timeout_s, is_deadlocked, advice):
+    assert fix_for_hang(task_timeout_s, is_deadlocked, "--try-timeout").endswith(advice)

@@ -1,0 +1,60 @@
+"""What the handshake concludes from the bytes of a peer."""
+
+from io import BytesIO
+
+import pytest
+
+from balancer.wire import lane_messages
+from balancer.wire.encoding import WireError
+from balancer.wire.zmtp import curve_handshake, kill_order
+from balancer.wire.zmtp.worker_handshake import CURRENT, Capabilities, examine
+from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
+
+OLD = Capabilities(sends_ready=False, answers_heartbeats=False)
+SUPERVISED = CURRENT._replace(takes_kill_orders=True, takes_orders=True)
+WITH_LANES = GREETING + encode_ready(b"ROUTER", lane_messages.IDENTITY)
+
+
+def examined(data, has_key):
+    """Run the handshake with a peer that sends these bytes and is then silent."""
+    peer, steps = BytesIO(data), examine(has_key)
+    step = next(steps)
+    try:
+        for _ in range(100):
+            read = peer.read(step.read_bytes)
+            step = steps.send(read) if len(read) == step.read_bytes else steps.throw(TimeoutError())
+    except StopIteration as end:
+        return end.value
+    pytest.fail("the handshake does not end")
+
+
+@pytest.mark.parametrize(
+    ("data", "has_key", "capabilities"),
+    [
+        (GREETING + encode_ready(b"REP"), False, CURRENT),
+        (WITH_LANES, False, CURRENT._replace(has_lanes=True)),
+        (GREETING[:10] + b"\x01\x04", False, OLD),
+        (b"\x01\x00", False, OLD),
+        (kill_order.supervisor_greeting(), True, SUPERVISED),
+    ],
+    ids=["current", "lanes", "version 2", "version 1", "supervised"],
+)
+def test_the_capabilities_of_a_worker_are_found(data, has_key, capabilities):
+    assert examined(data, has_key) == capabilities
+
+
+@pytest.mark.parametrize(
+    ("data", "has_key", "cause"),
+    [
+        (b"", False, "it does not answer the handshake"),
+        (b"HTTP/1.1 400", False, "it speaks HTTP"),
+        (GREETING + encode_ready(b"PUB"), False, "its socket type is PUB"),
+        (curve_handshake.GREETING, False, "it requires CURVE"),
+        (GREETING, True, "it has no key"),
+        (curve_handshake.CLUSTER_GREETING, True, "it is a cluster"),
+    ],
+    ids=["silent", "HTTP", "PUB", "with a key", "without a key", "cluster"],
+)
+def test_a_peer_that_cannot_be_a_worker_is_described(data, has_key, cause):
+    with pytest.raises(WireError, match=cause):
+        examined(data, has_key)
