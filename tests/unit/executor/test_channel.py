@@ -1,4 +1,4 @@
-"""A large message waits for room in the socket, however the kernel reports that there is none."""
+"""Messages between an Executor and a worker arrive in order, also if the socket is full."""
 
 import errno
 import socket
@@ -10,6 +10,21 @@ import pytest
 
 from balancer.executor.channel import ExecutorChannel, SharedFile
 from tests.support.waiting import PATIENCE_S
+
+
+def test_small_and_large_messages_arrive_in_order_and_then_the_end():
+    ours, theirs = socket.socketpair()
+    large = SharedFile.of([[memoryview(b"pickle")], [memoryview(b"buf"), memoryview(b"fer")]])
+    with theirs:
+        with ours:
+            ExecutorChannel(ours).send([b"first", large, b"last"])
+        receiver, received = ExecutorChannel(theirs), []
+        while len(received) < 3:
+            received += receiver.receive()
+        with pytest.raises(EOFError):
+            receiver.receive()
+    first, file, last = received
+    assert [first, *map(bytes, file.parts()), last] == [b"first", b"pickle", b"buffer", b"last"]
 
 
 @pytest.fixture

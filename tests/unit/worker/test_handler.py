@@ -1,13 +1,48 @@
-"""What ``current()`` tells a handler."""
+"""A handler is loaded and called, and ``current()`` tells it about its request."""
 
 import time
 
 import pytest
 
 import workers
-from balancer.worker.handler import Current, Handler
+from balancer.worker.handler import Current, Handler, load
 from tests.support.waiting import NEVER_S, PATIENCE_S
 from tests.unit.worker.request_info import about
+
+
+class Shop:
+    def setup(self) -> None:
+        self.stock = ["apple"]
+
+    def add(self, fruit: str) -> list[str]:
+        self.stock.append(fruit)
+        return self.stock
+
+    def close(self) -> None:
+        self.stock.clear()
+
+
+def count_to(end: int):
+    yield from range(end)
+
+
+def test_a_class_is_set_up_once_serves_the_routes_of_its_methods_and_is_closed() -> None:
+    handler = load(f"{__name__}:Shop")
+    assert handler.routes == ["add"]
+    handler.for_route("add").handle("pear", about)
+    stock = handler.for_route("add").handle("plum", about)
+    assert stock == ["apple", "pear", "plum"]
+    with pytest.raises(workers.Decline):
+        handler.for_route("sell").handle("pear", about)
+    handler.close()
+    assert stock == []
+
+
+def test_a_function_that_yields_gives_a_list_or_a_stream() -> None:
+    handler = load(f"{__name__}:count_to")
+    assert handler.handle(3, about) == [0, 1, 2]
+    assert handler.take_chunk(handler.begin_stream(3)) == 0
+
 
 # --- current --------------------------------------------------------------------------------------
 

@@ -1,8 +1,11 @@
-"""``current().temp_dir`` in a handler that runs in its caller's process."""
+"""The directory of ``current().temp_dir`` is made on first use, and removed after its attempt."""
 
 import os
 
+import pytest
+
 from balancer import Cluster, current
+from balancer.worker.temp_dir import TempDirOwner
 
 
 def name_temp_dir(request):
@@ -12,3 +15,15 @@ def name_temp_dir(request):
 def test_a_handler_in_the_callers_process_has_a_temp_dir_too():
     with Cluster(name_temp_dir, workers=0) as cluster:
         assert not os.path.exists(cluster.call(0))
+
+
+def test_each_attempt_has_one_directory_until_it_ends(monkeypatch, tmp_path):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    first, second = TempDirOwner(), TempDirOwner()
+    assert [*tmp_path.iterdir()] == []
+    assert first.make_temp_dir() == first.make_temp_dir() != second.make_temp_dir()
+    (first.make_temp_dir() / "file").touch()
+    first.remove_temp_dir()
+    assert [*tmp_path.iterdir()] == [second.make_temp_dir()]
+    with pytest.raises(RuntimeError, match="until its attempt has ended"):
+        first.make_temp_dir()

@@ -1,4 +1,4 @@
-"""A signal handler raises while the socket of a client reads the first frame of an answer."""
+"""A client's libzmq socket sends and reads, also if a signal handler raises in the middle."""
 
 from contextlib import closing
 
@@ -7,9 +7,25 @@ import zmq
 
 from balancer.client.connection.libzmq_dealer import LibzmqDealer
 from tests.support.client.alarms import Interrupted
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 ANSWER = [b"id", b"", b"answer"]
+
+
+def test_a_request_and_its_answer_pass_and_the_end_of_the_connection_is_noticed():
+    with zmq.Context() as context, context.socket(zmq.ROUTER) as balancer:
+        balancer.linger, balancer.rcvtimeo = 0, int(PATIENCE_S * 1000)
+        balancer.bind("tcp://127.0.0.1:*")
+        with closing(LibzmqDealer(context, balancer.last_endpoint.decode(), None)) as dealer:
+            wait_until(lambda: not [*dealer.messages()] and dealer.is_ready)
+            assert dealer.send([b"id", b"", b"request"])
+            client, *request = balancer.recv_multipart()
+            assert request == [b"id", b"", b"request"]
+            balancer.send_multipart([client, *ANSWER])
+            wait_until(lambda: dealer.has_news(wants_to_send=False))
+            assert ([*dealer.messages()], dealer.is_broken) == ([ANSWER], False)
+            balancer.close()
+            wait_until(lambda: not [*dealer.messages()] and dealer.is_broken)
 
 
 @pytest.fixture

@@ -1,0 +1,40 @@
+"""The name by which a worker process imports a handler of the program."""
+
+import sys
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+
+import pytest
+
+from balancer.embedded.handler_names import name_of
+
+
+class Jobs:
+    def resize(self, request): ...
+
+
+def test_a_handler_is_named_by_its_module_and_its_path():
+    assert name_of(Jobs) == f"{__name__}:Jobs"
+    assert name_of(Jobs.resize) == f"{__name__}:Jobs.resize"
+    assert name_of("jobs:resize") == "jobs:resize"
+
+
+@pytest.mark.parametrize(
+    ("handler", "fix"), [(Jobs(), "pass the class Jobs"), (lambda _: 1, "define a function")]
+)
+def test_a_handler_without_a_name_is_refused_with_the_fix(handler, fix):
+    with pytest.raises(ValueError, match=fix):
+        name_of(handler)
+
+
+def test_a_handler_of_the_script_is_named_by_its_file_or_its_module(monkeypatch, tmp_path):
+    main = ModuleType("__main__")
+    monkeypatch.setitem(sys.modules, "__main__", main)
+    handler = type("Jobs", (), {"__module__": "__main__"})
+    with pytest.raises(ValueError, match="from a prompt, a notebook"):
+        name_of(handler)
+    (script := tmp_path / "script.py").touch()
+    main.__file__ = str(script)
+    assert name_of(handler) == "script:Jobs"
+    main.__spec__ = ModuleSpec("project.script", None)
+    assert name_of(handler) == "project.script:Jobs"

@@ -1,0 +1,37 @@
+"""Only an HTTP request that has not expired gets an exchange."""
+
+import msgpack
+import pytest
+
+from balancer.wire import worker_messages
+from balancer.wire.binary_task import Task
+from balancer.worker.app import open_exchange as module
+from balancer.worker.app.open_exchange import NO_HTTP_REQUEST, open_exchange
+
+REQUEST = {
+    "method": "GET",
+    "raw_path": b"/",
+    "query_string": b"",
+    "http_version": "1.1",
+    "scheme": "http",
+    "client": None,
+    "server": None,
+    "headers": [],
+}
+
+
+def test_an_http_request_is_decoded_for_its_exchange(monkeypatch):
+    monkeypatch.setattr(module, "Exchange", lambda sockets, task, request, now: (task, request))
+    task = Task(msgpack.packb(REQUEST))
+    assert open_exchange(None, task) == (task, REQUEST)
+
+
+@pytest.mark.parametrize("payload", ["text", {"method": "GET"}])
+def test_any_other_request_gets_a_400(payload):
+    reply = open_exchange(None, Task(msgpack.packb(payload)))
+    assert reply == worker_messages.encode_error(400, NO_HTTP_REQUEST)
+
+
+def test_an_expired_request_is_refused():
+    task = Task(msgpack.packb(REQUEST), expires_at=0.0)
+    assert open_exchange(None, task) == worker_messages.EXPIRED_REPLY

@@ -1,0 +1,27 @@
+"""The files that a worker with ``--key`` shares with its supervisor."""
+
+import math
+from contextlib import closing
+from pathlib import Path
+
+from balancer.wire.zmtp.kill_order import TOKEN_BYTES
+from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets, socket_path
+
+
+def test_each_side_reads_what_the_other_has_written(tmp_path):
+    with closing(SharedRequest(tmp_path)) as supervisor, closing(SharedRequest(tmp_path)) as worker:
+        worker.deadline, worker.sender, worker.may_unwind = 12.5, b"peer", True
+        supervisor.test_result = "t1 SyntaxError"
+        assert (supervisor.deadline, supervisor.may_unwind) == (12.5, True)
+        assert supervisor.sender == b"peer".ljust(TOKEN_BYTES, b"\0")
+        assert worker.test_result == "t1 SyntaxError"
+        worker.clear()
+        assert (supervisor.deadline, supervisor.sender) == (math.inf, bytes(TOKEN_BYTES))
+
+
+def test_removed_sockets_are_noticed(tmp_path):
+    SharedRequest(tmp_path).close()
+    assert not has_sockets(tmp_path)
+    assert not has_sockets(tmp_path / "removed")
+    Path(socket_path(tmp_path, b"secret")).touch()
+    assert has_sockets(tmp_path)
