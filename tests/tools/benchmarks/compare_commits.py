@@ -5,6 +5,7 @@ affects all of them. Each start has a speed of its own, so the clusters are star
 """
 
 import argparse
+import shutil
 import statistics
 import subprocess
 import sys
@@ -27,9 +28,12 @@ OUTSTANDING = (1, 64)
 
 @contextmanager
 def checkout(commit: str) -> Iterator[Path]:
+    """Yield a folder with the product of this commit, and with today's tests. The handlers of the
+    benchmarks are in ``tests/``, where an older commit may have them under other names."""
     with tempfile.TemporaryDirectory() as folder:
-        archive = subprocess.check_output(["git", "archive", commit], cwd=PROJECT)
+        archive = subprocess.check_output(["git", "archive", commit, ":!tests"], cwd=PROJECT)
         subprocess.run(["tar", "x", "-C", folder], input=archive, check=True)
+        shutil.copytree(PROJECT / "tests", Path(folder) / "tests")
         subprocess.run([sys.executable, "-m", "compileall", "-q", "balancer"], cwd=folder)
         yield Path(folder)
 
