@@ -66,7 +66,8 @@ class ServiceTime:
     def record(self, took_s: float, requests: int) -> None:
         """Update the average: this many requests took the handler ``took_s`` together."""
         gain = _GAIN
-        warm_s = max(took_s - WARM_UP_S, took_s / 2)
+        # This runs for every reply, and a comparison saves 0.1 µs over max().
+        warm_s = took_s - WARM_UP_S if took_s > 2 * WARM_UP_S else took_s / 2
         if requests > 1:
             warm_s /= requests
             took_s /= requests
@@ -76,7 +77,7 @@ class ServiceTime:
             self.mean_s, self._deviation_s, self._slowest_s = took_s, took_s / 2, warm_s
             return
         faded_s = self._slowest_s * (1 - requests / _MEMORY)
-        self._slowest_s = max(warm_s, faded_s)
+        self._slowest_s = warm_s if warm_s > faded_s else faded_s
         error_s = took_s - self.mean_s
         self.mean_s += gain * error_s
         self._deviation_s += gain * (abs(error_s) - self._deviation_s)

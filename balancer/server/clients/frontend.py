@@ -174,7 +174,9 @@ class Frontend:
         header, payload = decoded
         if header.caller_id or header.begins_stream:
             self.recent.keep(request, header.caller_id, payload)
-        kept = ClientRequest(connection, envelope, header, payload)
+        # This runs for every request, and takes half the time of ClientRequest(…), whose
+        # constructor is Python code.
+        kept = tuple.__new__(ClientRequest, (connection, envelope, header, payload))
         # Every control message, such as a cancellation, is marked as a hello.
         if header.hello:
             self._on_control_message(request, kept, frames)

@@ -139,8 +139,13 @@ class Counters:
                 record_latency = pool.latency.record
                 record_queue_time = pool.queue_time.record
                 # For a worker with ``--concurrency``, this period has already been counted.
-                if ended_at > worker.busy_until:
-                    worker.record_busy(started_at, ended_at)
+                # This loop runs for every reply, so it does the work of ``record_busy`` itself,
+                # which saves a call and two max().
+                busy_until = worker.busy_until
+                if ended_at > busy_until:
+                    since = started_at if started_at > busy_until else busy_until
+                    worker.busy_s += ended_at - since
+                    worker.busy_until = ended_at
             record_took(ended_at - started_at)
             record_latency(ended_at - arrived_at)
             record_queue_time(started_at - arrived_at)

@@ -92,7 +92,7 @@ SCHEDULING: dict[str, Slips] = {
     },
     "time_limits.py": {
         "an attempt may outlast its request's deadline": (
-            "min(limit_at, deadline)",
+            "limit_at if limit_at < deadline else deadline",
             "limit_at",
         ),
     },
