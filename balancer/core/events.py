@@ -59,6 +59,10 @@ class Outcome(StrEnum):
     """The handler could not do its work now, and asks for another attempt later."""
 
 
+# Every request uses this name. On Python 3.11, a look-up in the enum would take 0.1 µs each time.
+ANSWER = Outcome.ANSWER
+
+
 class Batching(StrEnum):
     """How a worker handles several requests in one message."""
 

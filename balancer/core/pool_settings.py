@@ -22,6 +22,11 @@ class Policy(StrEnum):
     """Ask the worker with the shortest average time for a request."""
 
 
+# Every request uses these. On Python 3.11, a look-up in the enum would take 0.1 µs each time.
+RECENT = Policy.RECENT
+FASTEST = Policy.FASTEST
+
+
 @dataclass(frozen=True, slots=True)
 class WorkerRange:
     """The settings of a pool that starts and stops workers as the load requires. The upper bound is

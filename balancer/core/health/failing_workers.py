@@ -35,7 +35,7 @@ happens.
 from collections.abc import Sequence
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import Outcome, Readmitted, WorkerFailing, WorkerReply
+from balancer.core.events import ANSWER, Outcome, Readmitted, WorkerFailing, WorkerReply
 from balancer.core.health.worker_ejection import doubled_s, eject
 from balancer.core.pools.error_streak import CLEAN_ROUND, PROBATION_FROM, ErrorStreak
 from balancer.core.pools.pool import Pool, Worker
@@ -150,7 +150,7 @@ def _record_success(worker: Worker) -> None:
 
 
 def _is_success(reply: WorkerReply) -> bool:
-    return (reply.outcome is Outcome.ANSWER and reply.status < 400) or reply.outcome is Outcome.DONE
+    return (reply.outcome is ANSWER and reply.status < 400) or reply.outcome is Outcome.DONE
 
 
 def _has_healthy_worker(pool: Pool) -> bool:

@@ -18,6 +18,7 @@ worker itself.
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import (
+    ANSWER,
     AttemptFailure,
     BatchReplied,
     Outcome,
@@ -31,11 +32,11 @@ from balancer.core.health.worker_ejection import eject_if_bad, record_end, updat
 from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.later_attempts import LaterAttempts
 from balancer.core.outcomes.workers import Workers
-from balancer.core.pool_settings import Policy
+from balancer.core.pool_settings import FASTEST
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.policies import record_speed
 from balancer.core.pools.pool import Pool, Worker
-from balancer.core.pools.worker_states import Signal, State
+from balancer.core.pools.worker_states import CANCELLED, DOWN, OVERDUE, REPLIED, Signal
 from balancer.core.requests.failed_attempts import record_not_begun, record_returned_none
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
@@ -81,7 +82,7 @@ class Replies:
         if worker is None or worker.assignment is None:
             return
         assignment = worker.assignment
-        if worker.state is State.CANCELLED:
+        if worker.state is CANCELLED:
             self.on_cancelled(worker, now)
         elif len(assignment.requests) == 1:
             self._take_replies(worker, assignment, (event.reply,), event.took_s, now)
@@ -111,7 +112,7 @@ class Replies:
     ) -> None:
         """Free the worker, judge it, pass each reply to its request, and give the worker its next
         request. There is one reply for each request of the assignment."""
-        is_late = worker.state is State.OVERDUE
+        is_late = worker.state is OVERDUE
         self._free(worker, assignment, took_s, now)
         self._judge(worker.process, assignment, replies, is_late, now)
         started_at = assignment.limits.started_at
@@ -120,7 +121,7 @@ class Replies:
             request = self._core.open_requests.get(id)
             if request is None:  # the request has ended meanwhile, for example at its deadline
                 self._core.actions.append(ReplyDropped(worker.id, id, started_at))
-            elif reply.outcome is Outcome.ANSWER:
+            elif reply.outcome is ANSWER:
                 self._requests.answer(request, worker.id, reply, started_at)
             elif isinstance(reply, RetryLater) and request.runs.is_tried_by(worker.id):
                 self._later_attempts.retry_later(request, worker, reply, now)
@@ -202,7 +203,7 @@ class Replies:
         """Mark the worker as free, and record how long it took."""
         worker.assignment = None
         worker.process.idle_since = now
-        self._core.pools.move(worker, Signal.REPLIED)
+        self._core.pools.move(worker, REPLIED)
         pool = worker.pool
         elapsed_s = now - assignment.limits.started_at
         if assignment.counts_as_sample:
@@ -224,13 +225,13 @@ class Replies:
     ) -> None:
         """Update the records by which the worker is rated: its speed, its invalid replies and the
         errors of its handler. Too many failures in a row pause the worker or have it replaced."""
-        if worker.pool.settings.policy is Policy.FASTEST:
+        if worker.pool.settings.policy is FASTEST:
             record_speed(worker, assignment, replies, now)
         if (
             worker.lanes
             or worker.bad_attempts
             or len(replies) > 1
-            or replies[0].outcome is not Outcome.ANSWER
+            or replies[0].outcome is not ANSWER
         ):
             update_record(worker, {reply.outcome for reply in replies}, now, is_late=is_late)
             eject_if_bad(self._core, worker, now)
@@ -239,7 +240,7 @@ class Replies:
     def _serve_next(self, worker: Worker, now: float) -> None:
         """Send waiting requests to the worker. If the worker was retired and has just finished its
         last request, disconnect from it instead."""
-        if worker.state is State.DOWN:
+        if worker.state is DOWN:
             self._workers.release(worker)
         elif not self._core.pools.must_reschedule:  # else the dispatcher schedules all requests
             self._scheduler.serve(worker, now)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from balancer.core.events import Outcome, WorkerReply
-from balancer.core.pool_settings import Policy
+from balancer.core.pool_settings import RECENT, Policy
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.spare_slots import by_number
@@ -19,7 +19,7 @@ def by_preference(pool: Pool) -> Iterable[Worker]:
     """
     policy = pool.settings.policy
     idle: Iterable[Worker]
-    if policy is Policy.RECENT:
+    if policy is RECENT:
         idle = reversed(pool.idle.values())
     elif policy is Policy.ROUND_ROBIN:
         idle = pool.idle.values()

@@ -25,8 +25,15 @@ from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.spare_slots import Spare
 from balancer.core.pools.worker_states import (
     AT_WORK,
+    BUSY,
+    CANCELLED,
+    DOWN,
+    FORWARDED,
+    IDLE,
     IN_ROTATION,
     LEAVING,
+    OVERDUE,
+    REPLIED,
     WORKER_TRANSITIONS,
     Signal,
     State,
@@ -544,17 +551,17 @@ class Pools:
         is free."""
         lanes = worker.lanes
         assert lanes is not None
-        if worker.state is State.IDLE:
+        if worker.state is IDLE:
             if not lanes.has_room:
-                self.move(worker, Signal.FORWARDED)
-        elif worker.state is State.BUSY:
+                self.move(worker, FORWARDED)
+        elif worker.state is BUSY:
             if lanes.has_room:
-                self.move(worker, Signal.REPLIED)
-        elif worker.state is State.OVERDUE:
+                self.move(worker, REPLIED)
+        elif worker.state is OVERDUE:
             if not lanes.is_withdrawn:
-                self.move(worker, Signal.REPLIED)
+                self.move(worker, REPLIED)
         elif worker.state is State.DRAINING and not lanes.running:
-            self.move(worker, Signal.REPLIED)
+            self.move(worker, REPLIED)
 
     def _move_lane(self, lane: Worker, signal: Signal) -> None:
         """Change the state of a lane, and update its process's lists of free and occupied lanes."""
@@ -563,17 +570,17 @@ class Pools:
         assert lanes is not None
         before = lane.state
         lane.state = WORKER_TRANSITIONS[before, signal]
-        if lane.state is State.DOWN:
+        if lane.state is DOWN:
             del self._up[lane.id]
-        elif before is State.IDLE:
+        elif before is IDLE:
             lanes.running[lanes.free.pop()] = None
             self.update_room(worker)
-        elif lane.state is State.IDLE:
+        elif lane.state is IDLE:
             lane.is_streaming = False
             lane.stalls_at = None
-            if before is State.CANCELLED:
+            if before is CANCELLED:
                 lanes.is_stuck &= lanes.kept is not None
-            elif before is State.BUSY and worker.state is State.IDLE:
+            elif before is BUSY and worker.state is IDLE:
                 # The process has just replied in time, so it moves to the end of the idle workers,
                 # like a plain worker after its reply.
                 worker.pool.idle[worker.slot] = worker.pool.idle.pop(worker.slot)
@@ -593,18 +600,18 @@ class Pools:
         idle = worker.pool.idle
         state = WORKER_TRANSITIONS[before, signal]
         worker.state = state
-        if before is State.IDLE:
+        if before is IDLE:
             del idle[worker.slot]
-            if state is State.BUSY:
+            if state is BUSY:
                 return
-        elif state is State.IDLE:
+        elif state is IDLE:
             idle[worker.slot] = worker
-            if signal is Signal.REPLIED and before is State.BUSY:
+            if signal is REPLIED and before is BUSY:
                 return
             # A worker that is new or has been paused is asked last. Round robin asks from the front
             # of ``idle``, and the other policies from its end.
             asks_from_end = worker.pool.settings.policy is not Policy.ROUND_ROBIN
-            if signal is not Signal.REPLIED and asks_from_end:
+            if signal is not REPLIED and asks_from_end:
                 worker.pool.idle = {worker.slot: worker, **idle}
         self._update_counts(worker, before, state)
 

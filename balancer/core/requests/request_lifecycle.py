@@ -78,6 +78,13 @@ class Step(StrEnum):
     CLIENT_GONE = "client gone"
 
 
+# Every request uses these. On Python 3.11, a look-up in the enum would take 0.1 µs each time.
+QUEUED = Phase.QUEUED
+RUNNING = Phase.RUNNING
+FORWARDED = Step.FORWARDED
+ANSWERED = Step.ANSWERED
+
+
 TRANSITIONS: dict[tuple[Phase, Step], Phase] = {
     (Phase.QUEUED, Step.FORWARDED): Phase.RUNNING,
     (Phase.QUEUED, Step.ANSWERED): Phase.ANSWERED,  # by the late reply of an earlier attempt
@@ -119,7 +126,7 @@ class Request:
         affinity: Affinity | None = None,
     ) -> None:
         self.id: RequestId = arrival.request
-        self.phase = Phase.QUEUED
+        self.phase = QUEUED
         self.arrival = arrival
         """The event that brought the request. It says who sent the request, and with which
         options."""
@@ -149,7 +156,7 @@ class Request:
     def begin_attempt(self, worker_id: WorkerId, now: float, was_shared: bool) -> int:
         """Record that the request was sent to this worker, and return the number of the attempt.
         ``was_shared`` means that the request is part of a batch."""
-        self.move(Step.FORWARDED)
+        self.move(FORWARDED)
         runs = self.runs
         runs.worker = worker_id
         runs.started_at = now

@@ -31,7 +31,7 @@ from balancer.core.requests.error_texts import (
 from balancer.core.requests.failed_attempts import record_failure
 from balancer.core.requests.once_ids import OnceIds
 from balancer.core.requests.queue import Queue
-from balancer.core.requests.request_lifecycle import Phase, Request, Step
+from balancer.core.requests.request_lifecycle import ANSWERED, RUNNING, Phase, Request, Step
 from balancer.core.requests.retry_budget import RetryBudget
 
 _NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
@@ -163,7 +163,7 @@ class Requests:
         self, request: Request, worker_id: WorkerId, reply: WorkerReply, started_at: float
     ) -> None:
         """End a request by sending a worker's reply to its client."""
-        self._close(request, Step.ANSWERED)
+        self._close(request, ANSWERED)
         history = request.history
         placement = request.placement
         sticky = None
@@ -243,7 +243,7 @@ class Requests:
 
     def _close(self, request: Request, step: Step) -> None:
         """Remove an ended request and its timers. A worker that still runs it stays busy."""
-        was_running = request.phase is Phase.RUNNING
+        was_running = request.phase is RUNNING
         if not was_running:
             if request.id in self.queue:
                 self.queue.remove(request)
@@ -257,7 +257,7 @@ class Requests:
         request.move(step)
         arrival = request.arrival
         if arrival.once:
-            may_have_run = step is Step.ANSWERED or request.history.may_have_run or was_running
+            may_have_run = step is ANSWERED or request.history.may_have_run or was_running
             if not may_have_run:
                 self.once_ids.forget(request)
         del self._core.open_requests[request.id]

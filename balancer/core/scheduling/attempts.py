@@ -25,7 +25,7 @@ from balancer.core.events import (
 from balancer.core.health.failing_workers import FailingWorkers
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Pool, Worker
-from balancer.core.pools.worker_states import Signal, State
+from balancer.core.pools.worker_states import FORWARDED, State
 from balancer.core.requests.failed_attempts import record_slow
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.request_parts import NO_WAITS
@@ -216,7 +216,7 @@ class Attempts:
             self._core.timers.cancel(worker.timer)
             worker.timer = None
         self.assign(worker, assignment)
-        self._core.pools.move(worker, Signal.FORWARDED)
+        self._core.pools.move(worker, FORWARDED)
         if worker.pool.streaks:
             self._failing.record_attempt(self._requests[assignment.requests[0]], worker.process)
 

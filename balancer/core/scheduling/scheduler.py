@@ -25,7 +25,7 @@ from balancer.core.events import Reason
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.session_affinity import await_preferred
-from balancer.core.pools.worker_states import State
+from balancer.core.pools.worker_states import IDLE, State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
@@ -112,7 +112,7 @@ class Scheduler:
         request."""
         queue = self._queue
         pool = worker.pool
-        while queue.places and worker.state is State.IDLE:
+        while queue.places and worker.state is IDLE:
             batch = self._batches.next_for(worker, now)
             if not batch:
                 break
@@ -124,7 +124,7 @@ class Scheduler:
             else:
                 queue.take_batch(batch, pool)
                 self._attempts.start_batch(batch, worker, now)
-        if pool.backlog and worker.state is State.IDLE:
+        if pool.backlog and worker.state is IDLE:
             end_backlog_if_idle(pool, queue, self._core.limits)
 
     def serve_all(self, pool: Pool, now: float) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 import zmq
 
-from balancer.core.events import Event, Forward, Outcome, ReplyArrived, WorkerReply
+from balancer.core.events import ANSWER, Event, Forward, ReplyArrived, WorkerReply
 from balancer.net.unix_stream import Stream, connect
 from balancer.net.zmq_socket import has_message
 from balancer.server.links.link import Link
@@ -112,7 +112,7 @@ class StreamLink(Link):
                 if value and len(value) <= self._max_body_bytes:
                     self._expected_replies = 0
                     self._has_asked = False
-                    return ReplyArrived(self.worker, WorkerReply(Outcome.ANSWER, 200, value))
+                    return ReplyArrived(self.worker, WorkerReply(ANSWER, 200, value))
             frames = stream.assemble(chunk)
         if frames is not None:
             return self._to_event(frames)
