@@ -55,6 +55,8 @@ class AttemptLimits:
     may_be_silent: bool = False
     """True if the attempt asks a lane for the next chunk of a stream that waits for events. Such a
     stream may send nothing for a long time, although it does not hang."""
+    ends_by: float = inf
+    """The latest *end*. It is set later, if another run answers in place of a remote one."""
 
     @property
     def has_overtime(self) -> bool:
@@ -136,6 +138,8 @@ def instants(
     end_at = deadline if has_overtime and is_awaited and deadline > replace_at else replace_at
 
     task_ends_at = started_at + attempt.task_timeout_s
+    if attempt.ends_by < end_at:
+        replace_at, end_at = min(replace_at, attempt.ends_by), attempt.ends_by
     if task_ends_at < end_at:
         return Instants(min(move_on_at, task_ends_at), min(replace_at, task_ends_at), task_ends_at)
     return Instants(move_on_at, replace_at, end_at)

@@ -121,6 +121,8 @@ class Replies:
             request = self._core.open_requests.get(id)
             if request is None:  # the request has ended meanwhile, for example at its deadline
                 self._core.actions.append(ReplyDropped(worker.id, id, started_at))
+                if reply.outcome in (ANSWER, Outcome.DONE):
+                    self._requests.supersede(id, assignment.rivals)
             elif reply.outcome is ANSWER:
                 self._requests.answer(request, worker.id, reply, started_at)
             elif isinstance(reply, RetryLater) and request.runs.is_tried_by(worker.id):
@@ -159,6 +161,7 @@ class Replies:
         """
         same = pools_with_same_work(pool, request.placement.pools)
         self._requests.recall_overdue(request, same)
+        self._requests.supersede(request.id, request.runs.workers)
         worker_id = request.runs.worker
         running = self._core.pools.find(worker_id) if worker_id is not None else None
         if running is not None and running.pool.name not in same:

@@ -32,7 +32,7 @@ from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import Signal
 from balancer.core.requests.request_parts import Overrun
 from balancer.core.requests.requests import Requests
-from balancer.core.time_limits import instants
+from balancer.core.time_limits import given_up_at, instants
 
 LOOK_AGAIN_S = 1.0
 """How often a worker that takes too long is checked again, to see whether it can be replaced or
@@ -70,6 +70,12 @@ class Timeouts:
             self.move_on(worker, assignment, now)
         if not worker.can_be_killed:
             return  # somebody else has started the worker, so it stays overdue until it replies
+        if assignment.is_superseded and worker.has_supervisor:
+            # The supervisor knows of no other run, and would let this one unwind a second after the
+            # limit that the worker was told. The kill order must reach it before that.
+            limits, due = assignment.limits, assignment.instants
+            limits.ends_by = given_up_at(limits, due.move_on_at, is_ours=False, has_supervisor=True)
+            due.replace_at = min(due.replace_at, limits.ends_by)
         if now < assignment.instants.replace_at:
             worker.attempt_timer = self._core.timers.set(assignment.instants.replace_at, event)
         else:

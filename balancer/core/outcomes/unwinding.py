@@ -2,9 +2,9 @@
 blocks.
 
 A run may unwind only if each of its requests has ended or cannot run again. Otherwise a ``finally``
-block could delete the input that the next run needs. A process that runs several requests at once,
-in lanes, never unwinds. Neither does a process whose request the core does not know, because an
-earlier balancer has sent it.
+block could delete the input that the next run needs. Nor may it unwind if it is *superseded*:
+another run has answered, and the block could delete that run's result. A process with lanes never
+unwinds. Neither does one whose request an earlier balancer has sent.
 """
 
 from balancer.core.pools.pool import Worker

@@ -245,7 +245,8 @@ class Workers:
         # The run may unwind, which runs its ``finally`` blocks, only if none of its requests will
         # run again. That is known only now, because ``_lose`` may have ended a request, for example
         # as poison. The kill must still come before the actions that ``_lose`` has added.
-        may_unwind = assignment is not None and not any(map(self._requests.find, may_run_again))
+        may_unwind = assignment is not None and not assignment.is_superseded
+        may_unwind = may_unwind and not any(map(self._requests.find, may_run_again))
         kill = Kill(worker.id, requests, is_unneeded, exceeded_s, is_blocked, may_unwind)
         self._core.actions.insert(position, kill)
         self._promote_successor(worker.slot)

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from balancer.core.events import RequestId
+from balancer.core.events import RequestId, WorkerId
 from balancer.core.time_limits import AttemptLimits, Instants
 
 
@@ -28,6 +28,10 @@ class Assignment:
     is_replaced: bool = False
     """True if the attempt takes so long that a new process was requested to replace the worker. The
     worker may still finish the attempt."""
+    is_superseded: bool = False
+    """True if another run has answered one of the requests, so that this run must not unwind."""
+    rivals: tuple[WorkerId, ...] = ()
+    """The workers of those requests that have ended. An answer still supersedes their runs."""
 
     @property
     def has_timed_out(self) -> bool:

@@ -159,6 +159,7 @@ class Request:
         self.move(FORWARDED)
         runs = self.runs
         runs.worker = worker_id
+        runs.workers += (worker_id,)
         runs.started_at = now
         runs.was_shared = was_shared
         runs.attempts += 1

@@ -99,6 +99,7 @@ class Runs:
         "started_at",
         "was_shared",
         "worker",
+        "workers",
     )
 
     def __init__(self) -> None:
@@ -107,6 +108,8 @@ class Runs:
         self.worker: WorkerId | None = None
         """The worker or lane of the current attempt. None if no attempt is running, or if all
         running attempts have timed out."""
+        self.workers: tuple[WorkerId, ...] = ()
+        """The workers or lanes of all attempts so far."""
         self.started_at = 0.0
         """When the current or latest attempt began; 0.0 before the first."""
         self.was_shared = False

@@ -1,7 +1,7 @@
 """All open requests: accept or refuse new ones, and end each exactly once."""
 
 from collections import defaultdict
-from collections.abc import Set
+from collections.abc import Iterable, Iterator, Set
 
 from balancer.core.core_state import CoreState
 from balancer.core.events import (
@@ -20,7 +20,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.core.pools.assignment import Assignment
-from balancer.core.pools.pool import Pool
+from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.routes import Routes
 from balancer.core.pools.session_affinity import Affinity, rate_answer
 from balancer.core.requests.error_texts import (
@@ -164,6 +164,8 @@ class Requests:
     ) -> None:
         """End a request by sending a worker's reply to its client."""
         self._close(request, ANSWERED)
+        if request.runs.attempts > 1:
+            self.supersede(request.id, [one for one in request.runs.workers if one != worker_id])
         history = request.history
         placement = request.placement
         sticky = None
@@ -254,6 +256,9 @@ class Requests:
                 self._core.timers.cancel(request.placement.affinity.timer)
         if request.runs.overdue:
             self.recall_overdue(request)
+        if step is not ANSWERED and request.runs.attempts > 1:
+            for _, assignment in self._runs_of(request.id, request.runs.workers):
+                assignment.rivals += request.runs.workers
         request.move(step)
         arrival = request.arrival
         if arrival.once:
@@ -278,14 +283,30 @@ class Requests:
             worker = self._core.pools.find(worker_id)
             if pools is not None and worker is not None and worker.pool.name not in pools:
                 left.append(worker_id)
-                continue
-            if worker is None or worker.assignment is None:
-                continue
-            if worker.attempt_timer is not None:
-                self._core.timers.cancel(worker.attempt_timer)
-                due_at = worker.assignment.instants.move_on_at  # in the past, so it is due at once
-                worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker_id))
+            elif worker is not None:
+                self._review_end(worker)
         request.runs.overdue = tuple(left)
+
+    def supersede(self, request: RequestId, workers: Iterable[WorkerId]) -> None:
+        """Keep these workers' runs of the request from unwinding, because another has answered."""
+        for worker, assignment in self._runs_of(request, workers):
+            assignment.is_superseded = True
+            if worker.has_supervisor and assignment.has_timed_out:
+                self._review_end(worker)
+
+    def _runs_of(
+        self, request: RequestId, workers: Iterable[WorkerId]
+    ) -> Iterator[tuple[Worker, Assignment]]:
+        """Yield the workers that still run the request, except lanes, which never unwind."""
+        for one in map(self._core.pools.find, workers):
+            if one and not one.is_lane and one.assignment and request in one.assignment.requests:
+                yield one, one.assignment
+
+    def _review_end(self, worker: Worker) -> None:
+        if worker.assignment is not None and worker.attempt_timer is not None:
+            self._core.timers.cancel(worker.attempt_timer)
+            due_at = worker.assignment.instants.move_on_at  # in the past, so it is due at once
+            worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker.id))
 
     def record_failed_attempt(
         self,
