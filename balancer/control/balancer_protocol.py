@@ -122,6 +122,15 @@ class RemoveSlot(TypedDict):
 
     op: Literal["removed"]
     slot: str
+    keeps_trying: NotRequired[bool]
+    """True if the slot goes on starting processes. Items then wait for a while all the same."""
+
+
+class LoadingSlots(TypedDict):
+    """Tells the balancer in which slots on Dask a process is loading."""
+
+    op: Literal["loading"]
+    slots: list[str]
 
 
 class SpareSlot(TypedDict):
@@ -445,7 +454,8 @@ Query = StatusQuery | TraceQuery
 SlotCommand = (
     AddSlot | RetireSlot | VacateSlot | RemoveSlot | SpareSlot | Dial | OverMemory | Exited
 )
-Command = Reconfigure | Watch | Drain | SlotCommand | RestartEndpoints | Query | InUseQuery
+FromDask = InUseQuery | LoadingSlots
+Command = Reconfigure | Watch | Drain | SlotCommand | RestartEndpoints | Query | FromDask
 
 Answer = Status | Traces
 RestartRequest = KillRequest | ReplaceRequest | RecycleRequest

@@ -41,6 +41,7 @@ from balancer.core.scaling import Scaling
 from balancer.core.scheduling.arrivals import Arrivals
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.hedging import Hedging
+from balancer.core.scheduling.item_clock import record_outages
 from balancer.core.scheduling.overflow import Overflow
 from balancer.core.scheduling.own_process import OwnProcess
 from balancer.core.scheduling.scheduler import Scheduler
@@ -49,6 +50,8 @@ from balancer.core.scheduling.wait_timers import WaitTimers
 from balancer.core.timers import Timer
 
 Handler = Callable[[Any, float], None]
+ITEMS_SHARE_OF_DRAIN = 0.8
+"""A stop begins items only in this first part of its time, so that they can finish."""
 
 
 class Dispatcher:
@@ -108,6 +111,7 @@ class Dispatcher:
             # From the launcher.
             ev.SlotAdded: self._on_slot_added,
             ev.SlotRemoved: self._on_slot_removed,
+            ev.EndpointsLoading: self._on_endpoints_loading,
             ev.SlotRetired: self._on_slot_retired,
             ev.SlotVacated: workers.on_slot_vacated,
             ev.Reconfigured: self._on_reconfigured,
@@ -126,6 +130,7 @@ class Dispatcher:
             ev.RetryDue: later_attempts.on_retry_due,
             ev.EjectionEnded: workers.on_ejection_ended,
             ev.HedgeDue: self._hedging.on_due,
+            ev.DrainEndsSoon: self._on_drain_ends_soon,
             ev.DrainTimedOut: self._on_drain_timed_out,
             # About streams.
             ev.ChunkAsked: streams.on_chunk_asked,
@@ -184,6 +189,7 @@ class Dispatcher:
             if pools.must_reschedule:
                 pools.must_reschedule = False
                 self._scheduler.reschedule_all(now)
+                record_outages(pools, now)
             if self._suspects.is_active and not pools.must_reschedule:
                 self._suspects.serve(now)
             # Scaling comes before overflow. Otherwise a pool that has shrunk to no workers would
@@ -288,7 +294,14 @@ class Dispatcher:
     def _on_slot_removed(self, event: ev.SlotRemoved, now: float) -> None:
         if self._core.pools.update_order(leaving=event.slot):
             self._reroute()
+        worker = self._core.pools.current(event.slot)
         self._workers.on_slot_removed(event.slot, now)
+        if worker is not None and event.keeps_trying:
+            worker.pool.failing.add(event.slot)
+
+    def _on_endpoints_loading(self, event: ev.EndpointsLoading, now: float) -> None:
+        self._core.pools.must_reschedule |= event.slots != self._core.pools.loading
+        self._core.pools.loading = event.slots
 
     def _on_slot_retired(self, event: ev.SlotRetired, now: float) -> None:
         if self._core.pools.update_order(leaving=event.slot):
@@ -325,6 +338,19 @@ class Dispatcher:
         self._requests.must_read_clients = True
         self._core.timers.cancel(self._drain_timer)
         self._drain_timer = self._core.timers.set(now + event.timeout_s, ev.DrainTimedOut())
+        if any(request.arrival.is_item for request in self._requests.all()):
+            self._core.timers.set(now + event.timeout_s * ITEMS_SHARE_OF_DRAIN, ev.DrainEndsSoon())
+
+    def _on_drain_ends_soon(self, event: ev.DrainEndsSoon, now: float) -> None:
+        """Begin no further item, and refuse the waiting ones, which then go to the next cluster.
+        Inner calls are exempt, because running requests need them."""
+        for item in self._requests.all():
+            if item.arrival.is_item and item.arrival.outer is None:
+                item.placement.is_drained = item.placement.must_run_alone = True
+                item.runs.limit = 1  # a late answer is awaited, in place of a second run
+                if not (item.runs.has_running_attempt or item.runs.overdue):
+                    self._requests.refuse(item, Reason.DRAINING, now)
+        self._core.pools.must_reschedule = True
 
     def _on_drain_timed_out(self, event: ev.DrainTimedOut, now: float) -> None:
         for request in self._requests.all():

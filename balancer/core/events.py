@@ -307,6 +307,15 @@ class SlotRemoved:
     """Event: a slot was removed without waiting for its worker, whose running attempts fail."""
 
     slot: str
+    keeps_trying: bool = False
+    """True if the slot's processes fail to start, and the launcher goes on starting new ones."""
+
+
+@record
+class EndpointsLoading:
+    """Event: says for each slot that the launcher does not fill whether a process is on its way."""
+
+    slots: Mapping[str, bool]
 
 
 @record
@@ -599,6 +608,11 @@ class IdleUnanswered:
 
 
 @record
+class DrainEndsSoon:
+    """Timer: a stop has too little time left to begin further items."""
+
+
+@record
 class DrainTimedOut:
     """Timer: the cluster is stopping, and the time for finishing its open requests is over."""
 
@@ -619,6 +633,7 @@ TimerEvent = (
     | StreamIdle
     | IdleDue
     | IdleUnanswered
+    | DrainEndsSoon
     | DrainTimedOut
 )
 """The events that come from the core's own timers, and not from outside."""
@@ -635,6 +650,7 @@ Event = (
     | StreamKept
     | SlotAdded
     | SlotRemoved
+    | EndpointsLoading
     | SlotRetired
     | SlotVacated
     | SlotSpare

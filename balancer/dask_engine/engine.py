@@ -137,7 +137,10 @@ class Engine:
                     pool.update()
             addresses = {name: pool.addresses(number) for name, pool in self._pools.items()}
             free = [slot for pool in self._pools.values() for slot in pool.free_slots()]
-            self._launcher.send("placed", addresses=addresses, free=free, round=number)
+            loading = [slot for pool in self._pools.values() for slot in pool.loading_slots()]
+            self._launcher.send(
+                "placed", addresses=addresses, free=free, loading=loading, round=number
+            )
             self._restarts = [one for one in self._restarts if not self._report_if_over(one)]
             with suppress(TimeoutError):
                 async with asyncio.timeout(ROUND_S):

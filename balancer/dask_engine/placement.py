@@ -199,6 +199,10 @@ class PoolPlacement:
         }
         return [slot_name(self.name, number) for number in sorted(self.spare - taken)]
 
+    def loading_slots(self) -> list[str]:
+        """Return the names of the slots whose worker is starting on a host without a failure."""
+        return [one.name for one in self._starting.values() if one.host not in self._failed_at]
+
     def use(self, version: ProjectVersion) -> None:
         """Make this version of the code the current one. Workers that run another version are then
         replaced.

@@ -6,9 +6,12 @@ machines for this cluster. A *slot* is the named place of one worker in its pool
 the part of the balancer that schedules requests.
 """
 
+from time import monotonic
+
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
 from balancer.core.events import (
+    EndpointsLoading,
     SlotAdded,
     SlotRetired,
     SlotVacated,
@@ -60,6 +63,9 @@ class EndpointSlots:
         sent a configuration before it heard of the stop, with the stopped worker's address still in
         it. So the address of such a slot is ignored until a configuration arrives that has none for
         it."""
+        self._loading: set[str] = set()
+        """The slots in which an engine or a remote supervisor has a process that is loading."""
+        self._loading_since: dict[str, float] = {}
         transport.add_action_listener(StartWorker, self._on_start)
         transport.add_action_listener(StopWorker, self._on_stop)
 
@@ -145,6 +151,7 @@ class EndpointSlots:
             self._ready[worker] = link.target.configured_address
             self.restarting.pop(worker.slot, None)
             self.on_demand.discard(worker.slot)
+            self._loading_since.pop(worker.slot, None)
             self._update_placeholders()
 
     def await_restart(self, worker: WorkerId) -> None:
@@ -164,6 +171,19 @@ class EndpointSlots:
             self.restarting[worker.slot] = worker
             self._transport.after(config.startup_timeout_s, give_up)
 
+    def on_unusable(self, slot: str, *, is_loading: bool) -> None:
+        """Record whether a remote worker is only loading, which counts for ``startup_timeout``."""
+        if (config := self.configs.get(slot)) is not None:
+            if is_loading:
+                since = self._loading_since.setdefault(slot, monotonic())
+                is_loading = monotonic() < since + config.startup_timeout_s
+            self.set_loading(self._loading | {slot} if is_loading else self._loading - {slot})
+
+    def set_loading(self, slots: set[str]) -> None:
+        if slots != self._loading:
+            self._loading = slots
+            self._update_placeholders()
+
     def set_vacated(self, slots: set[str]) -> None:
         self.vacated = slots
         self._update_placeholders()
@@ -175,7 +195,8 @@ class EndpointSlots:
             self._update_placeholders()
 
     def _update_placeholders(self) -> None:
-        """Add a placeholder slot to each pool that needs one, and remove it from all others."""
+        """Add a placeholder slot to each pool that needs one, and remove it from all others. Tell
+        the core which workers are on their way."""
         ready = {worker.slot for worker in self._ready} - self.vacated
         served = {self.pools[slot].name for slot in ready if slot in self.pools}
         # A pool with a range of workers, such as ``1..8``, gets no placeholder during a restart. It
@@ -186,6 +207,9 @@ class EndpointSlots:
         before = self._pools_with_placeholder
         wanted = (self._changing_pools | restarting) - served
         self._pools_with_placeholder = wanted
+        coming = self._loading | self.vacated
+        all_slots = [*self.addresses, *[f"{pool}-0" for pool in wanted]]
+        self._transport.emit(EndpointsLoading({slot: slot in coming for slot in all_slots}))
         for pool in sorted(wanted - before):
             self._transport.emit(SlotAdded(f"{pool}-0", pool))
         for pool in sorted(before - wanted):

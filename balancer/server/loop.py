@@ -255,7 +255,10 @@ class Server:
             case "vacate":
                 self._transport.emit(SlotVacated(worker_of(command)))
             case "removed":
-                self._transport.emit(SlotRemoved(command["slot"]))
+                keeps_trying = command.get("keeps_trying", False)
+                self._transport.emit(SlotRemoved(command["slot"], keeps_trying))
+            case "loading":
+                self._endpoint_slots.set_loading(set(command["slots"]))
             case "spare":
                 self._transport.emit(
                     SlotSpare(command["slot"], command["pool"], command["is_free"])

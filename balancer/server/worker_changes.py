@@ -134,6 +134,8 @@ class WorkerChanges:
         if event.cause is LossCause.ASKED_FOR_REPLACEMENT or event.is_over_memory:
             self._endpoint_slots.await_restart(event.worker)
         self._endpoint_slots.on_gone(event.worker)
+        is_loading = event.cause is LossCause.NO_HANDSHAKE
+        self._endpoint_slots.on_unusable(event.worker.slot, is_loading=is_loading)
         self._log_loss(event, was_in_use=worker is not None or event.cause is LossCause.GIVEN_UP)
 
     def _log_loss(self, event: WorkerLost, *, was_in_use: bool) -> None:

@@ -31,6 +31,7 @@ from balancer.core.requests.failed_attempts import (
 from balancer.core.requests.request_lifecycle import Phase, Request, Step
 from balancer.core.requests.requests import Requests
 from balancer.core.requests.retry_budget import costs_budget
+from balancer.core.scheduling.item_clock import charge_attempt, count_lost_host
 from balancer.core.scheduling.scheduler import Scheduler
 from balancer.core.scheduling.suspects import Suspects
 from balancer.core.scheduling.worker_choice import no_worker_left
@@ -106,6 +107,10 @@ class Failover:
         )
         if worker.is_lane:
             avoid_running_lane(request, worker, is_overdue=is_overdue)
+        if request.arrival.is_item:
+            if is_silent:
+                count_lost_host(request, worker.process, now)
+            charge_attempt(request, failure)
         self._limit_runs_at_once(request)
         _forget_finished_work(request, worker.pool, failure)
         if failure is AttemptFailure.EMPTY:

@@ -6,6 +6,7 @@ from balancer.core.outcomes.failover import Failover
 from balancer.core.pools.pool import Worker
 from balancer.core.requests.request_lifecycle import Request, Step
 from balancer.core.requests.requests import Requests
+from balancer.core.scheduling.item_clock import charge_attempt
 
 FIRST_DELAY_S = 0.1
 """The delay after a request's first ``Retry``, if the handler names none."""
@@ -28,6 +29,7 @@ class LaterAttempts:
         deadline.
         """
         self._requests.record_failed_attempt(request, worker.id, AttemptFailure.RETRY, now)
+        charge_attempt(request, AttemptFailure.RETRY)
         if request.runs.has_running_attempt:
             return  # the request was hedged, and the second worker goes on with it
         request.move(Step.ATTEMPT_FAILED)

@@ -64,3 +64,7 @@ class Lanes(Generic[Lane]):
     def is_withdrawn(self) -> bool:
         """Return True if the process gets no new requests even if it has a free lane."""
         return self.is_blocked or self.is_closing or self.is_stuck
+
+    def holds_up(self, lane: Lane) -> bool:
+        """Return True if the event loop is blocked, and another lane may be the cause."""
+        return self.is_blocked and len(self.running) > 1 and lane is not self.blocker

@@ -246,6 +246,10 @@ class Pool:
         """
         self.serving = 0
         """How many workers are in rotation, idle or busy."""
+        self.outage_since: float | None = None
+        """When the pool's present outage began (``scheduling/item_clock.py``), or None."""
+        self.failing: set[str] = set()
+        """The removed slots in which the launcher keeps trying to start a worker."""
         self.own = 0
         """How many of the pool's workers the cluster starts itself. The bounds of a range apply to
         these workers only, and not to workers that somebody else runs at an endpoint."""
@@ -332,6 +336,8 @@ class Pools:
         """True if the waiting requests must be scheduled again, because the workers available to
         them may have changed. Every change of the pools sets this flag, except when a worker only
         changes between idle and busy. The dispatcher acts on the flag after each event."""
+        self.loading: Mapping[str, bool] = {}
+        """The content of the latest ``EndpointsLoading``."""
         self.arrange(names, settings)
         self._workers: dict[str, Worker] = {}
         """The current worker of each slot, for all pools."""
@@ -423,6 +429,7 @@ class Pools:
             self._workers[slot] = worker
             pool.workers[slot] = worker
             pool.own += is_ours
+            pool.failing.discard(slot)
             if slot in pool.spares:
                 pool.spares[slot] = Spare.STARTING
                 pool.backlog = None  # with one more worker, an overloaded pool may keep up
@@ -431,10 +438,10 @@ class Pools:
     def remove(self, slot: str) -> list[Worker]:
         """Remove a slot from its pool. Return its worker and that worker's successors, which the
         caller must retire or treat as dead."""
-        if self.have_range:
-            for pool in self._pools.values():
-                if pool.spares.pop(slot, None) is not None:
-                    self._note_change(pool)
+        for pool in self._pools.values():
+            if pool.spares.pop(slot, None) is not None or slot in pool.failing:
+                pool.failing.discard(slot)
+                self._note_change(pool)
         worker = self._workers.pop(slot, None)
         if worker is None:
             return []

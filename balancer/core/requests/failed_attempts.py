@@ -9,6 +9,7 @@ timed out, but its worker may still answer. A process with *lanes* runs several 
 """
 
 from dataclasses import replace
+from math import inf
 
 from balancer.core.events import AttemptFailure, FailedAttempt, WorkerId
 from balancer.core.requests.request_lifecycle import Request
@@ -143,6 +144,8 @@ def record_overdue_ended(
     """Record that a worker whose attempt had timed out has ended without an answer. The request is
     blamed for its death only if the worker had no other request (``is_alone``)."""
     request.runs.overdue = tuple([other for other in request.runs.overdue if other != worker_id])
+    if request.awaits_clock and not request.runs.overdue:
+        request.deadline = inf
     if failure not in STRIKES:
         return
     if is_alone:

@@ -135,7 +135,7 @@ class Request:
         """The total time that the request may take, for all its waits and attempts together."""
         self.deadline = inf if arrival.is_item else deadline
         """The instant at which the request's time is over. It is infinite for an *item*, such as a
-        job of ``map``, while the item waits for a busy worker (``scheduling/item_clock.py``)."""
+        job of ``map``, while the item waits for a worker (``scheduling/item_clock.py``)."""
         self.stream: StreamId | None = None
         """The client's id for the streamed result that this request begins or continues, if any."""
         self.placement = Placement(pools, affinity, arrival.once or arrival.exclusive)
@@ -176,6 +176,11 @@ class Request:
         without_work = (AttemptFailure.EMPTY, AttemptFailure.UNDELIVERED)
         tried = self.history.tried
         return bool(tried) and any(attempt.why not in without_work for attempt in tried)
+
+    @property
+    def awaits_clock(self) -> bool:
+        """Return True for a waiting item whose timeout begins with its next attempt."""
+        return self.arrival.is_item and self.phase is QUEUED and not self.history.keeps_deadline
 
     def is_too_late_to_try(self, now: float, limits: Limits) -> bool:
         """Return True if the deadline is too near to start an attempt."""

@@ -26,6 +26,7 @@ class Placement:
         "affinity",
         "excluded",
         "excluded_pools",
+        "is_drained",
         "is_final",
         "lost_hosts",
         "must_run_alone",
@@ -54,9 +55,14 @@ class Placement:
         self.lost_hosts = _NONE
         """The hosts on which a worker was lost while it had the request. The other workers on these
         hosts may be gone, too, so they are asked last."""
+        self.is_drained = False
+        """True for an item that gets no further attempt, because the cluster is about to stop."""
         self.is_final = False
         """True if no other worker may get the request: it is marked ``once`` and may have run, or
         it is exclusive and may still run."""
+
+    def pools_left(self) -> list[Pool]:
+        return [pool for pool in self.pools if pool.name not in self.excluded_pools]
 
     def may_go_to(self, worker: Worker) -> bool:
         """Return True if this worker may take the request from the queue: the request does not
@@ -200,6 +206,10 @@ class History:
     returned_nothing: tuple[str, ...] = ()
     """The slots whose handlers have run this request and returned None, although they return values
     for other requests."""
+    lost_hosts: tuple[tuple[str, float], ...] = ()
+    """For an item: each host that fell silent during one of its attempts, and when."""
+    keeps_deadline: bool = False
+    """True for an item whose timeout never begins anew (``scheduling/item_clock.py``)."""
 
 
 NO_FAILURES = History()

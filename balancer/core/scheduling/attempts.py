@@ -46,9 +46,12 @@ class Attempts:
         self._requests = requests
 
     def start(self, request: Request, worker: Worker, now: float) -> None:
-        """Send the request to this worker, or refuse it if too little of its time is left."""
+        """Send the request to this worker, or refuse it if too little time is left."""
         limits = worker.pool.limits
         if request.arrival.is_item:
+            if request.placement.is_drained:
+                self._requests.refuse(request, Reason.DRAINING, now)
+                return
             start_clock(request, self._core.timers, now)
         if request.is_too_late_to_try(now, limits):
             self._requests.refuse(request, Reason.DEADLINE, now)

@@ -12,7 +12,8 @@ Other requests matter more than the suspects, which may therefore miss their dea
 
 - If a pool has several processes, and only one of them can take requests, it is not reserved.
 - The reservation ends once another request has waited a quarter of its time for the process.
-- A request that may have blocked a pool's only process does not run in that pool again.
+- A request that may have blocked a pool's only process does not run in that pool again. An item
+  does until it is proven, because a batch must not lose its healthy items.
 
 A stream may never end, so a process with a stream is not reserved. A *late* request, whose attempt
 has timed out or was cancelled, may never end either. So a suspect does not wait for a late request,
@@ -76,7 +77,7 @@ class OwnProcess:
         """Return the process to reserve, for the first suspect that has a process to run in. If
         that process is empty already, also send the suspect there and add it to ``sent``."""
         for request in suspects:
-            may_have_blocked = request.suspicion.may_have_blocked
+            may_have_blocked = request.suspicion.may_have_blocked and not request.awaits_clock
             if may_have_blocked and _count_processes(pool) + len(pool.spares) == 1:
                 self._leave_pool(request, pool)
                 continue

@@ -1,9 +1,11 @@
 """Set the timers that limit how long a request waits, and act when they are due.
 
 The start of an attempt cancels the request's timers, except for its deadline. An *item* is one of
-many jobs, as of a ``map``, and has no deadline while it waits for a busy worker
+many jobs, as of a ``map``, and has no deadline while it waits for a busy or loading worker
 (``item_clock.py``).
 """
+
+from math import inf
 
 from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
@@ -18,7 +20,7 @@ from balancer.core.pools.pool import Pool, Worker
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
-from balancer.core.scheduling.item_clock import limit_wait
+from balancer.core.scheduling.item_clock import bears_outage_until, limit_wait
 from balancer.core.scheduling.overload import record_missed_deadline
 from balancer.core.scheduling.worker_choice import AwaitWorker, Choice, choose, has_unasked_pool
 
@@ -28,7 +30,7 @@ def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: flo
     attempt, and for the usual worker of its session key. A timer that is set already is not
     restarted."""
     if request.arrival.is_item:
-        limit_wait(request, core.timers, now)
+        limit_wait(request, core, now)
     limits = core.limits
     waits = request.waits
     if not isinstance(awaited, AwaitWorker) or _waits_to_deadline(request, awaited, limits):
@@ -36,7 +38,8 @@ def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: flo
             core.timers.cancel(waits.grace_timer)
             request.waits = waits._replace(grace_timer=None)
     elif waits.grace_timer is None:
-        timer = core.timers.set(now + limits.grace_s, GraceEnded(request.id))
+        grace_s = 0.0 if awaited.is_failing else limits.grace_s
+        timer = core.timers.set(now + grace_s, GraceEnded(request.id))
         request.waits = waits._replace(grace_timer=timer)
 
     timeout_s = limits.queue_timeout_s
@@ -68,8 +71,9 @@ def awaited_limits(core: CoreState, request: Request, awaited: Choice) -> Limits
 
 def _waits_to_deadline(request: Request, awaited: AwaitWorker, limits: Limits) -> bool:
     """Return True if a request may wait for an unavailable worker until its deadline, and not only
-    for ``grace_s``. That worker must be alive, or one that our launcher starts."""
-    is_expected = awaited.is_alive or (awaited.is_starting and limits.revive_grace_s is None)
+    for ``grace_s``. That worker must be alive or starting."""
+    is_starting = awaited.is_starting or request.deadline == inf
+    is_expected = awaited.is_alive or (is_starting and limits.revive_grace_s is None)
     if request.history.done is not None and not request.runs.overdue:
         # A handler without a return value has run the request already, so the client can be
         # answered with None. A long wait is worthwhile only for a pool with another handler, which
@@ -88,22 +92,46 @@ class WaitTimers:
         self._attempts = attempts
 
     def on_deadline_passed(self, event: DeadlinePassed, now: float) -> None:
-        """Refuse a request with a 504, because its time is over. An item whose work has never begun
-        was waiting for a worker to come back, and gets a 503 instead."""
+        """Refuse a request with a 504, because its time is over. An item that has waited in vain
+        for a worker gets a 503 instead, and an item that a neighbour holds up goes on."""
         request = self._requests[event.request]
         if now < request.deadline:
             return  # the request is an item whose deadline was removed or put off meanwhile
-        if request.arrival.is_item and not request.has_begun:
+        if request.awaits_clock and request.runs.overdue:
+            # The blocked worker is killed only when no request waits for its late answer.
+            request.placement.excluded -= {worker.slot for worker in request.runs.overdue}
+            self._requests.recall_overdue(request)
+            request.deadline = inf
+            self._core.pools.must_reschedule = True
+        elif request.awaits_clock:
             self._requests.give_up(request, now)
-        else:
+        elif not (request.arrival.is_item and self._is_held_up(request, now)):
             record_missed_deadline(request, self._core, self._requests.queue, now)
             self._requests.refuse(request, Reason.DEADLINE, now)
+
+    def _is_held_up(self, item: Request, now: float) -> bool:
+        """Return True if the item's attempt times out at this very instant, and a neighbour may be
+        the cause. The worker's timer then fails the attempt, which resets the item's clock."""
+        worker = self._core.pools.find(item.runs.worker) if item.runs.worker else None
+        if worker is None or worker.assignment is None or item.runs.other_attempt:
+            return False
+        lanes = worker.process.lanes
+        is_shared = item.runs.was_shared if lanes is None else lanes.holds_up(worker)
+        may_begin_anew = not (item.history.keeps_deadline or item.arrival.once)
+        return is_shared and may_begin_anew and worker.assignment.instants.move_on_at <= now
 
     def on_queue_timed_out(self, event: QueueTimedOut, now: float) -> None:
         self._requests.refuse(self._requests[event.request], Reason.QUEUE_TIMEOUT, now)
 
     def on_grace_ended(self, event: GraceEnded, now: float) -> None:
-        self._requests.give_up(self._requests[event.request], now)
+        """Give up a request whose worker has not come back. An item outlasts a short outage."""
+        request = self._requests[event.request]
+        is_patient = request.arrival.is_item and self._core.limits.revive_grace_s is None
+        if is_patient and now < (ends_at := bears_outage_until(request)):
+            timer = self._core.timers.set(ends_at, event)
+            request.waits = request.waits._replace(grace_timer=timer)
+        else:
+            self._requests.give_up(request, now)
 
     def on_sticky_wait_ended(self, event: StickyWaitEnded, now: float) -> None:
         """Let any worker take a request that has waited too long for its session's worker."""

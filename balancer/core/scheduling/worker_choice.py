@@ -40,6 +40,8 @@ class AwaitWorker:
     still connecting. The request may then wait until its deadline."""
     is_starting: bool = False
     """True if one of the awaited workers is down, and our launcher will start it."""
+    is_failing: bool = False
+    """True if the awaited workers all keep failing to start. Only an item waits for them."""
 
 
 @record
@@ -109,9 +111,7 @@ def _choose_among_unavailable(request: Request) -> Choice:
     is_down = False  # an untried worker is dead or cannot be reached
     is_starting = False  # and the launcher starts a new process for it
     is_alive = False  # an untried worker lives, but is overdue, still connecting or ejected
-    for pool in placement.pools:
-        if pool.name in placement.excluded_pools:
-            continue
+    for pool in placement.pools_left():
         unavailable = pool.unavailable()
         last_resort = next(_untried(unavailable.ejected, excluded), None)
         if last_resort is not None:
@@ -129,6 +129,8 @@ def _choose_among_unavailable(request: Request) -> Choice:
         return _AWAITS_OVERDUE
     if is_down or is_alive:
         return AwaitWorker(is_alive, is_starting)
+    if request.arrival.is_item and any(one.failing - excluded for one in placement.pools_left()):
+        return AwaitWorker(is_alive=False, is_failing=True)
     return _GIVE_UP
 
 
@@ -165,9 +167,7 @@ def _has_untried_serving(pool: Pool, excluded: Set[str]) -> bool:
 def has_unasked_pool(request: Request) -> bool:
     """Return True if the request has a pool left whose handler has not seen it yet."""
     tried = {one.worker for one in request.history.tried}
-    placement = request.placement
-    left = [pool for pool in placement.pools if pool.name not in placement.excluded_pools]
-    slots_of_pools = [{*pool.workers, *pool.spares} for pool in left]
+    slots_of_pools = [{*pool.workers, *pool.spares} for pool in request.placement.pools_left()]
     return any(slots and not tried & slots for slots in slots_of_pools)
 
 

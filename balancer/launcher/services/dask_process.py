@@ -157,6 +157,7 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         # starts it again with its next ``poll_restart``.
         self._restart_errors.clear()
         self._spares.starting.clear()
+        self._context.send_to_balancer({"op": "loading", "slots": []})
         self._send_config("start")
 
     def _send_config(
@@ -182,6 +183,7 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
                     self._supervisor.reconfigure_balancer()
                 self._spares.on_free(message["free"])
                 self._context.send_to_balancer({"op": "in_use", "round": number})
+                self._context.send_to_balancer({"op": "loading", "slots": message["loading"]})
             case {"op": "start", "slot": slot}:
                 if self._spares.start(slot):
                     self._send_spare()

@@ -5,7 +5,7 @@ A slot is a worker's place in its pool. These are the messages about it:
 
     message  the balancer then
     add      lets requests wait for the slot's worker
-    removed  lets no request wait for the slot's worker
+    removed  lets no request wait for the slot's worker, except items while the slot keeps trying
     retire   lets the worker finish its requests, and then removes the slot
     vacate   lets the worker finish its requests, and lets others wait for the next worker
     spare    asks for a worker when a request needs one
@@ -40,8 +40,10 @@ class SlotAnnouncements:
         slot = self._slot
         self._context.send_to_balancer({"op": "add", "slot": slot.name, "pool": slot.pool})
 
-    def remove(self) -> None:
-        self._context.send_to_balancer({"op": "removed", "slot": self._slot.name})
+    def remove(self, *, keeps_trying: bool = False) -> None:
+        self._context.send_to_balancer(
+            {"op": "removed", "slot": self._slot.name, "keeps_trying": keeps_trying}
+        )
 
     def remove_until_boot(self) -> None:
         """Tell the balancer to expect no worker, although the slot keeps trying to start one. Do
@@ -49,7 +51,7 @@ class SlotAnnouncements:
         """
         if not self._is_removed_until_boot:
             self._is_removed_until_boot = True
-            self.remove()
+            self.remove(keeps_trying=True)
 
     def keep_removed(self) -> None:
         """Remember that no worker is expected in this slot, so that a new balancer can be told.

@@ -539,7 +539,7 @@ class WorkerSlot:
         if self._state is SlotState.SPARE:
             self._offer_to_balancer()
         elif self._announcements.is_removed_until_boot or stays_empty:
-            self._announcements.remove()
+            self._announcements.remove(keeps_trying=self._state is SlotState.SUPERVISED)
         self.processes.connect_new_balancer()
 
     def _offer_to_balancer(self) -> None:

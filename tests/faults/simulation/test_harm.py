@@ -101,15 +101,15 @@ HARMFUL_LIMITS = {
     ): fault_harm.lost_to_kills,
     Mutant(
         "a decline starts the clock",
-        "requests/request_lifecycle.py",
-        "(AttemptFailure.EMPTY, AttemptFailure.UNDELIVERED)",
-        "(AttemptFailure.UNDELIVERED,)",
+        "scheduling/item_clock.py",
+        "{AttemptFailure.EMPTY, ",
+        "{",
     ): item_harm.healthy_items_lost_or_repeated,
     Mutant(
         "items do not wait for a worker that hangs",
         "scheduling/item_clock.py",
-        " or is_replaced",
-        "",
+        "return worker.can_be_killed",
+        "return False",
     ): item_harm.items_harmed_by_bad_ones,
     Mutant(
         "items keep their turn",

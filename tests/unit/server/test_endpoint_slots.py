@@ -4,7 +4,7 @@ from unittest.mock import Mock, call
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.core.events import SlotAdded, StopWorker, WorkerId
+from balancer.core.events import EndpointsLoading, SlotAdded, StopWorker, WorkerId
 from balancer.server.endpoint_slots import EndpointSlots
 
 OLD = "tcp://127.0.0.1:6001"
@@ -31,4 +31,7 @@ def test_a_configuration_from_before_the_stop_does_not_connect_it_again():
         call.remove("a-1"),
         call.add("a-1", NEW, False),
     ]
-    assert transport.emit.mock_calls == [call(SlotAdded("a-1", "a", is_ours=True))]
+    not_loading = call(EndpointsLoading({"a-1": False}))
+    assert [one for one in transport.emit.mock_calls if one != not_loading] == [
+        call(SlotAdded("a-1", "a", is_ours=True))
+    ]

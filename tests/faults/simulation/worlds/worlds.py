@@ -1,4 +1,5 @@
-"""Choose the kind of world for a seed: with or without lanes, and with or without ranges."""
+"""Choose the kind of world for a seed: a batch of items, or requests with or without lanes, and
+with or without ranges."""
 
 from collections.abc import Set
 from random import Random
@@ -6,9 +7,11 @@ from random import Random
 from balancer.core.dispatcher import Dispatcher
 from tests.faults.simulation.simulator import Result, Simulation
 from tests.faults.simulation.tape import Recording, Tape
+from tests.faults.simulation.worlds.items import ItemSimulation
 from tests.faults.simulation.worlds.lanes import LaneSimulation
 from tests.faults.simulation.worlds.ranges import simulation_with_ranges
 
+_SHARE_WITH_ITEMS = 0.15
 _SHARE_WITH_LANES = 0.25
 _SHARE_WITH_RANGES = 0.25
 
@@ -23,9 +26,13 @@ def replay(recording: Recording, core: type[Dispatcher] = Dispatcher) -> Result:
     return _simulation(Tape(recording), core, frozenset()).play()
 
 
-def _simulation(tape: Tape, core: type[Dispatcher], ignored: Set[str]) -> Simulation:
-    # These draws have their own random generators. So a seed without lanes and ranges gives the
-    # same world as in ``simulator.play``.
+def _simulation(
+    tape: Tape, core: type[Dispatcher], ignored: Set[str]
+) -> Simulation | ItemSimulation:
+    # These draws have their own random generators. So a seed without items, lanes and ranges gives
+    # the same world as in ``simulator.play``.
+    if tape.track("items", is_apart=True, salt="items").chance(_SHARE_WITH_ITEMS):
+        return ItemSimulation(tape, core)
     has_lanes = tape.track("world", is_apart=True).chance(_SHARE_WITH_LANES)
     if tape.track("ranges", is_apart=True, salt="ranges").chance(_SHARE_WITH_RANGES):
         return simulation_with_ranges(tape, core, has_lanes=has_lanes, ignored=ignored)

@@ -1,8 +1,21 @@
-"""The timeout of an item, as of a ``map``, begins when its work begins."""
+"""The timeout of an item, as of a ``map``, counts only the item's own time."""
 
 import pytest
 
-from balancer.core.events import Batching, Outcome, RequestsArrived, SlotAdded, SlotSpare
+from balancer.core.events import (
+    Batching,
+    DrainStarted,
+    EndpointsLoading,
+    Outcome,
+    ReplyArrived,
+    RequestsArrived,
+    RetryLater,
+    SlotAdded,
+    SlotRemoved,
+    SlotRetired,
+    SlotSpare,
+    WorkerLost,
+)
 from balancer.core.pool_settings import PoolSettings, WorkerRange
 from tests.support.core.story import (
     POOL,
@@ -13,9 +26,9 @@ from tests.support.core.story import (
     dies,
     empty,
     nothing,
-    replies,
     request,
     undelivered,
+    worker_id,
 )
 
 
@@ -39,23 +52,25 @@ def test_an_attempt_without_work_does_not_start_the_clock(no_work):
     assert story.at(START + 11.9, answer("b"))[0].startswith("2 <- 200 from b")
 
 
-def test_a_death_does_not_restart_the_clock():
+def test_a_death_restarts_the_clock():
     story = Story("a", "b")
     assert story.at(START, item(1)) == ["1 -> a (attempt 1)"]
     assert story.at(START + 2, dies("a")) == ["1 -> b (attempt 2)"]
-    assert story.at(START + 3)[0].startswith("1 <- 504 deadline")
+    assert story.at(START + 4.9) == []
+    assert story.at(START + 5)[0].startswith("1 <- 504 deadline")
 
 
 def test_without_a_worker_the_wait_ends_after_one_timeout():
     story = Story("a")
     story.at(START, SlotAdded("b", POOL, is_ours=True), request(1, once=True), item(2))
-    story.at(START + 5, dies("a"))
+    story.at(START + 5, dies("a"), EndpointsLoading({"a": False, "b": False}))
     assert story.at(START + 7.9) == []
     assert story.at(START + 8) == ["2 <- 503 no_workers"]
 
 
 def test_a_worker_that_comes_back_stops_the_clock_again():
     story = Story("-a")
+    story.at(START, EndpointsLoading({"a": False, "b": False}))
     story.at(START, SlotAdded("b", POOL, is_ours=True), item(1, 9), item(2))
     assert story.at(START + 2, *comes_up("b")) == ["1 -> b (attempt 1)"]
     assert story.at(START + 10, answer("b"))[-1] == "2 -> b (attempt 1)"
@@ -63,16 +78,17 @@ def test_a_worker_that_comes_back_stops_the_clock_again():
 
 def test_a_worker_that_has_declined_is_no_worker_to_wait_for():
     story = Story(pools={"first": "a", "second": "-b"}, revive_grace_s=100)
-    story.at(START, item(1), empty("a"))
+    story.at(START, EndpointsLoading({"b": False}), item(1), empty("a"))
     assert story.at(START + 3) == ["1 <- 503 exhausted after 1 attempt; a empty"]
 
 
-def test_the_items_of_a_batch_begin_together():
+def test_the_items_of_a_slow_batch_begin_anew_one_by_one():
     story = Story("a", batching=Batching.WHOLE, batch_max=4)
     story.at(START, request(1), item(2), item(3))
     assert story.at(START + 9, answer("a"))[-1] == "2, 3 -> a together"
-    assert [line[:8] for line in story.at(START + 12)] == ["2 <- 504", "3 <- 504"]
-    story.at(START + 13, replies("a", Outcome.ANSWER, Outcome.ANSWER))
+    assert story.at(START + 12) == []
+    assert story.at(START + 13, SlotAdded("b", POOL), *comes_up("b")) == ["2 -> b (attempt 2)"]
+    assert story.at(START + 16)[0].startswith("2 <- 504")
 
 
 def test_the_queue_timeout_ends_an_item():
@@ -106,8 +122,69 @@ def test_a_worker_that_hangs_and_cannot_be_killed_is_no_worker_to_wait_for():
     assert story.at(START + 13) == ["2 <- 503 no_workers"]
 
 
-def test_items_that_arrive_together_wait_one_timeout_for_the_first_worker_of_a_range():
+def test_items_that_arrive_together_wait_one_timeout_for_a_range_without_hosts():
     story = Story(pools={POOL: ""}, settings={POOL: PoolSettings(range=WorkerRange(0))})
-    story.at(START, SlotAdded("a", POOL), SlotSpare("a", POOL))
+    story.at(START, SlotAdded("a", POOL), SlotSpare("a", POOL), EndpointsLoading({"a": False}))
     story.at(START, RequestsArrived((item(1), item(2))))
     assert story.at(START + 3) == ["1 <- 503 no_workers", "2 <- 503 no_workers"]
+
+
+def test_a_death_after_retry_does_not_restart_the_clock():
+    story = Story("a", "b")
+    story.at(START, item(1), ReplyArrived(worker_id("a"), RetryLater(Outcome.RETRY)))
+    assert story.at(START + 1) == ["1 -> a (attempt 2)"]
+    story.at(START + 2, dies("a"))
+    assert story.at(START + 3)[0].startswith("1 <- 504")
+
+
+def test_a_death_after_its_own_timeout_does_not_restart_the_clock():
+    story = Story("a", "b", "c")
+    story.at(START, item(1, 12))
+    assert story.at(START + 10) == ["1 -> b (attempt 2)"]
+    story.at(START + 11, dies("b"))
+    assert story.at(START + 12)[0].startswith("1 <- 504")
+
+
+def test_only_three_lost_hosts_restart_the_clock():
+    story = Story(*"abcde")
+    story.at(START, item(1))
+    for second, slot in enumerate("abcd", 1):
+        story.at(START + second, WorkerLost(worker_id(slot), is_silent=True))
+    assert story.at(START + 5.9) == []
+    assert story.at(START + 6)[0].startswith("1 <- 504")
+
+
+def test_revive_grace_ends_the_wait_for_a_loading_worker():
+    story = Story("-a", revive_grace_s=2)
+    story.at(START, item(1))
+    assert story.at(START + 2) == ["1 <- 503 no_workers"]
+
+
+def test_items_fail_like_calls_once_the_starts_have_failed_for_one_timeout():
+    story = Story("-a")
+    story.at(START, SlotRemoved("a", keeps_trying=True))
+    assert story.at(START + 2, item(1), request(2)) == ["2 <- 503 no_workers"]
+    assert story.at(START + 2.9) == []
+    assert story.at(START + 3) == ["1 <- 503 no_workers"]
+    assert story.at(START + 4, item(3)) + story.at(START + 4) == ["3 <- 503 no_workers"]
+
+
+def test_no_item_waits_for_a_slot_that_has_stopped_trying():
+    story = Story("-a", "-b")
+    story.at(START, SlotRemoved("a"), SlotRemoved("b", keeps_trying=True), item(1))
+    assert story.at(START + 1, SlotRetired("b")) == ["1 <- 503 no_workers"]
+
+
+def test_the_last_fifth_of_a_stop_begins_only_calls_and_inner_items():
+    story = Story("a")
+    story.at(START, item(1, 9), item(2), item(3), item(4, outer=2), DrainStarted(5))
+    assert story.at(START + 3.9, answer("a"))[-1] == "2 -> a (attempt 1)"
+    assert story.at(START + 4) == ["3 <- 503 draining"]
+    assert story.at(START + 4.1, answer("a"))[-1] == "4 -> a (attempt 1)"
+
+
+def test_the_last_fifth_of_a_stop_waits_for_a_late_answer_and_begins_no_second_run():
+    story = Story("a", "b", overtime=True)
+    story.at(START, item(1, 30), DrainStarted(12))
+    assert story.at(START + 11) == []
+    assert story.at(START + 11.5, answer("a"))[0].startswith("1 <- 200 from a")

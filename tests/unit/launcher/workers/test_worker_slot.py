@@ -86,7 +86,9 @@ def test_a_new_balancer_is_told_to_remove_a_retired_worker_only_if_it_was_empty(
     sent: list[Any] = []
     context.send_to_balancer = sent.append
     slot.on_balancer_started()
-    assert sent == ([{"op": "removed", "slot": "a-1"}] if was_drained else [])
+    assert sent == (
+        [{"op": "removed", "slot": "a-1", "keeps_trying": False}] if was_drained else []
+    )
 
 
 def test_the_state_cannot_be_assigned(loop: Loop, log: Log) -> None:
