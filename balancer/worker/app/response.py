@@ -9,6 +9,7 @@ from balancer.wire.http_messages import Headers
 _FRAMING_BYTES = 16
 """The most bytes that msgpack adds around one header, or around the status and the body. It is used
 to estimate whether a response fits into one reply."""
+_BODY_BY_PROXY = {b"x-accel-redirect", b"x-sendfile"}
 _is_name = re.compile(rb"[\w!#$%&'*+.^`|~-]+").fullmatch
 _has_control_character = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
 
@@ -82,10 +83,10 @@ class AppResponse:
             self.is_complete = not self._missing_bytes
 
     def end(self) -> None:
-        """Note the end of the body. Raise RuntimeError if it is shorter than announced."""
+        """Note the end of the body. Raise RuntimeError if it lacks bytes that no proxy adds."""
         if not self.status:
             raise RuntimeError("the application has not begun a response")
-        if self._missing_bytes:
+        if self._missing_bytes and not _BODY_BY_PROXY & {name.lower() for name, _ in self.headers}:
             raise RuntimeError(f"the body lacks {self._missing_bytes} bytes of its Content-Length")
         self.is_complete = True
 
