@@ -3,22 +3,21 @@
 The *exchange* carries the response to the balancer, whole or in chunks. Whatever ends a request
 early sets ``client_has_left`` in the exchange, and the application then gets ``http.disconnect``.
 
-Frameworks react to that message by cancelling the task that sends the body. If that task were
-waiting in our ``send()``, the generator of the body would stay suspended, and its ``finally`` would
-not run until a garbage collection. So ``send()`` waits only if it must, and a waiting ``send()``
-returns before ``http.disconnect`` is delivered. The cancellation then arrives at an ``await`` in
-the application's own code.
+Frameworks then cancel the task that sends the body. The body's generator sees that only at an
+``await`` of its own. So ``send()`` waits only if it must, and a waiting ``send()`` returns before
+``http.disconnect`` is delivered. ``left_streams.py`` closes a generator that is missed anyway.
 """
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, BinaryIO
+from time import monotonic
+from typing import Any, BinaryIO, ClassVar
 from urllib.parse import quote, unquote
 
 from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import CHUNK_BYTES_MAX, Exchange
+from balancer.worker.app.left_streams import Collector
 from balancer.worker.app.lifespan import AsgiApp, Message
-from balancer.worker.app.loop_hold import LoopHold
 from balancer.worker.app.request_body import body_bytes_of, open_body
 from balancer.worker.app.request_span import span_of
 from balancer.worker.handler import own_request
@@ -26,6 +25,9 @@ from balancer.worker.handler import own_request
 ONE_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 """A request body up to this size is given to the application in a single ASGI message, because some
 applications read only the first message."""
+GRACE_S, GRACE_PARTS = 0.2, 64
+"""How long, and for how many parts, ``send()`` does not wait after the client has left, so that the
+application can reach an ``await`` of its own. All calls in one turn of the loop share the time."""
 
 
 class AsgiCall:
@@ -41,7 +43,10 @@ class AsgiCall:
     _has_ended_response = False
     _awaits_disconnect = False
     _changed: asyncio.Event | None = None
-    _loop_hold: LoopHold | None = None
+    _dropped_parts = 0
+    _collector = Collector()
+    _sent_at: ClassVar[dict["AsgiCall", float]] = {}
+    """When each call sent its first part in the current turn of the event loop, oldest first."""
 
     def __init__(self, exchange: Exchange, handle_messages: Callable[[], None]) -> None:
         """Prepare the call. ``handle_messages`` makes the worker handle what has arrived from the
@@ -74,6 +79,8 @@ class AsgiCall:
         exchange.remove_temp_dir()
         if not exchange.is_ended:
             self._end()
+        if exchange.is_stream and (exchange.client_has_left or self.is_cancelled):
+            self._collector.schedule()
 
     def advance(self) -> None:
         """Handle the balancer's next message, notice if the worker stops or has lost its balancer,
@@ -150,21 +157,24 @@ class AsgiCall:
         if has_used_sockets:
             self._handle_messages()
         if has_used_sockets or exchange.is_full:
-            await self._pause(len(part))
+            await self._pause()
 
-    async def _pause(self, size_bytes: int) -> None:
+    async def _pause(self) -> None:
         """Wait while too much of the response is unsent, because the client reads slowly. Also give
         the event loop a turn if the application writes without ever awaiting anything else."""
-        exchange = self._exchange
-        hold = self._loop_hold = self._loop_hold or LoopHold()
-        if exchange.client_has_left:
-            if hold.exceeds_limits_with(size_bytes):
-                await asyncio.sleep(0)
-        elif hold.is_loop_held or exchange.is_full:
+        exchange, sent_at = self._exchange, self._sent_at
+        must_wait = self in sent_at or exchange.is_full
+        if must_wait and exchange.client_has_left and sent_at:
+            self._dropped_parts += 1
+            held_s = monotonic() - next(iter(sent_at.values()))
+            must_wait = held_s > GRACE_S or self._dropped_parts > GRACE_PARTS
+        if must_wait:
             await asyncio.sleep(0)
             while exchange.is_full:
                 await self._wait()
-        hold.begin()
+        if not sent_at:
+            asyncio.get_running_loop().call_soon(sent_at.clear)
+        sent_at.setdefault(self, monotonic())
 
     def _end(self) -> None:
         with self._exchange.lock:

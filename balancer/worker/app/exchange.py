@@ -52,7 +52,7 @@ a WSGI response is complete, the next write raises that error at once. If it lea
 no effect.
 """
 
-from contextlib import AbstractContextManager
+from _thread import RLock
 from enum import StrEnum
 from math import inf
 from time import monotonic
@@ -149,22 +149,12 @@ class NoReader(BrokenPipeError):
     """Raised in an application that writes what nobody reads."""
 
 
-class StartsTicks(Protocol):
-    """The ticker of a lane. After ``start`` it calls the exchange's ``advance`` every TICK_S, for
-    as long as the exchange has something to send (``has_news``)."""
-
-    def start(self) -> None: ...
-
-
 class Sockets(Protocol):
     """What an exchange needs in order to talk to the balancer. Each kind of lane provides it."""
 
     max_body_bytes: int
+    lock: RLock
 
-    @property
-    def ticker(self) -> StartsTicks: ...
-    @property
-    def lock(self) -> AbstractContextManager[object]: ...
     @property
     def is_stopped(self) -> bool: ...
     @property
@@ -172,12 +162,14 @@ class Sockets(Protocol):
     def receive_continuation(self, timeout_ms: int) -> Task | None: ...
     def send(self, reply: list[bytes]) -> None: ...
     def finish(self, reply: list[bytes] | None) -> None: ...
+    def start_ticks(self) -> None:
+        """Make the ticker call ``advance`` every TICK_S, for as long as ``has_news`` is true."""
 
 
 class Exchange(TempDirOwner):
     """One request to an application, from its arrival until the worker's last reply to it.
 
-    The ticker may run in another thread, so hold ``lock`` when you call a method that changes the
+    The ticker runs in another thread, so hold ``lock`` when you call a method that changes the
     exchange.
     """
 
@@ -258,7 +250,7 @@ class Exchange(TempDirOwner):
         if is_due:
             self._next_receive_at = now + RECEIVE_INTERVAL_S
             self.advance()
-        self._lane.ticker.start()
+        self._lane.start_ticks()
         return is_due
 
     def _drop(self, part: bytes, now: float) -> None:
@@ -306,7 +298,7 @@ class Exchange(TempDirOwner):
             self._body_held_until = monotonic() + HOLD_S
         elif self._body in _IN_STREAM:
             self.advance()
-        self._lane.ticker.start()
+        self._lane.start_ticks()
 
     def fail(self, error: BaseException) -> None:
         """Handle an exception of the application, and ignore NoReader. If the response is not
@@ -326,7 +318,7 @@ class Exchange(TempDirOwner):
         self.is_ended = True
         self.advance()
         if self._turn is not Turn.OVER:
-            self._lane.ticker.start()
+            self._lane.start_ticks()
 
     @property
     def is_full(self) -> bool:

@@ -15,14 +15,13 @@ class Ticker:
 
     def __init__(self, tick: Callable[[], bool]) -> None:
         self._tick = tick
-        self._has_thread = False
+        self.thread: int | None = None
         self._asleep = allocate_lock()
 
     def start(self) -> None:
         """Start the ticks, or resume them. Only the main thread may call this."""
-        if not self._has_thread:
-            start_new_thread(self._run, ())
-            self._has_thread = True
+        if self.thread is None:
+            self.thread = start_new_thread(self._run, ())
         elif self._asleep.locked():
             self._asleep.release()
 

@@ -6,7 +6,7 @@ balancer, whole or as a stream of chunks.
 """
 
 import asyncio
-from _thread import RLock
+from _thread import RLock, get_ident
 from collections.abc import Callable
 from functools import partial
 from wsgiref.types import WSGIApplication
@@ -17,8 +17,8 @@ from balancer.wire.encoding import WireError
 from balancer.wire.http_messages import TELLS_VERSION
 from balancer.worker.app.asgi import TASKS_SHARE_OF_GRACE, running
 from balancer.worker.app.asgi_call import AsgiCall
-from balancer.worker.app.exchange import SILENCE_S, Exchange, StartsTicks
-from balancer.worker.app.flush_thread import TICK_S
+from balancer.worker.app.exchange import SILENCE_S, Exchange
+from balancer.worker.app.flush_thread import Ticker
 from balancer.worker.app.lifespan import AsgiApp
 from balancer.worker.app.open_exchange import open_exchange
 from balancer.worker.app.wsgi import WsgiCall
@@ -38,9 +38,8 @@ async def serve_asgi(app: AsgiApp, listen: ListenWithLanes, stop_grace_s: float)
     tasks = Tasks(current_request.concurrency)
 
     def start(lane: Lane) -> None:
-        sockets = AppSockets(lane, setup.max_body_bytes)
-        if (exchange := sockets.open()) is not None:
-            call = LaneCall(lane, sockets, exchange, silence_s)
+        if (exchange := AppSockets(lane, setup.max_body_bytes, flusher).open()) is not None:
+            call = LaneCall(lane, exchange, silence_s)
             tasks.run(lane, partial(call.asgi.run, app, state))
 
     def silence_s() -> float:
@@ -49,6 +48,7 @@ async def serve_asgi(app: AsgiApp, listen: ListenWithLanes, stop_grace_s: float)
     async with running(app, tasks.running, stop_grace_s) as state:
         with listen() as setup:
             router = Router(setup, start, {})
+            flusher = Flusher(router)
             await router.serve()
 
 
@@ -57,30 +57,51 @@ async def serve_wsgi(app: WSGIApplication, listen: ListenWithLanes, stop_grace_s
     threads = Threads()
 
     def start(lane: Lane) -> None:
-        sockets = AppSockets(lane, setup.max_body_bytes)
-        if (exchange := sockets.open()) is not None:
+        if (exchange := AppSockets(lane, setup.max_body_bytes, flusher).open()) is not None:
             threads.run(lane, lambda _: WsgiCall(exchange, is_in_thread=True).run(app))
 
     with listen() as setup:
-        await Router(setup, start, {}).serve()
+        router = Router(setup, start, {})
+        flusher = Flusher(router)
+        await router.serve()
     # Give the threads time to finish. An application whose stream was ended notices that only at
     # its next write.
     await threads.wait_until_idle(stop_grace_s * TASKS_SHARE_OF_GRACE)
 
 
-class AppSockets:
-    """Adapts a lane to the interface that an ``Exchange`` needs. It is also the exchange's
-    *ticker*, which sends waiting output at intervals, and uses timers of the event loop for that.
-    """
+class Flusher:
+    """Sends the waiting output of all lanes from a thread, since the event loop may be blocked."""
 
-    def __init__(self, lane: Lane, max_body_bytes: int) -> None:
+    def __init__(self, router: Router) -> None:
+        self.exchanges: set[Exchange] = set()
+        self.ticker = Ticker(self._tick)
+        self._router = router
+
+    def _tick(self) -> bool:
+        self._router.read_ahead()
+        for exchange in self.exchanges.copy():
+            # Never block on the lock: a WSGI thread holds it while it waits for a slow client.
+            if exchange.lock.acquire(blocking=False):
+                try:
+                    if exchange.has_news:
+                        exchange.advance()
+                    else:
+                        self.exchanges.discard(exchange)
+                finally:
+                    exchange.lock.release()
+        return bool(self.exchanges)
+
+
+class AppSockets:
+    """Adapts a lane to the interface that an ``Exchange`` needs."""
+
+    def __init__(self, lane: Lane, max_body_bytes: int, flusher: Flusher) -> None:
         self.max_body_bytes = max_body_bytes
         self.lock = RLock()
-        self.on_advanced: Callable[[], object] | None = None
         self._lane = lane
+        self._flusher = flusher
         self._loop = asyncio.get_running_loop()
         self._exchange: Exchange | None = None
-        self._is_ticking = False
         self._has_sent_chunk = False
 
     def open(self) -> Exchange | None:
@@ -116,34 +137,16 @@ class AppSockets:
 
     def finish(self, reply: list[bytes] | None) -> None:
         self._exchange = None
-        self.on_advanced = None
-        self._lane.finish(reply)
+        if get_ident() == self._flusher.ticker.thread:
+            self._loop.call_soon_threadsafe(self._lane.finish, reply)
+        else:
+            self._lane.finish(reply)
 
-    @property
-    def ticker(self) -> StartsTicks:
-        return self
-
-    def start(self) -> None:
-        """Start the ticks. Every TICK_S they send what the application has written and not sent
-        itself, until nothing is left."""
-        if not self._is_ticking:
-            self._is_ticking = True
-            self._lane.in_loop(self._loop.call_later, TICK_S, self._tick)
-
-    def _tick(self) -> None:
-        # Never block on the lock here. A WSGI thread holds it while it waits for a message, and
-        # only this event loop can deliver that message.
-        if not self.lock.acquire(blocking=False):
-            self._loop.call_later(TICK_S, self._tick)
-            return
-        try:
-            exchange = self._exchange
-            self._is_ticking = exchange is not None and exchange.has_news
-            if exchange is not None and self._is_ticking:
-                (self.on_advanced or exchange.advance)()
-                self._loop.call_later(TICK_S, self._tick)
-        finally:
-            self.lock.release()
+    def start_ticks(self) -> None:
+        exchange, flusher = self._exchange, self._flusher
+        if exchange is not None and exchange not in flusher.exchanges and exchange.has_news:
+            flusher.exchanges.add(exchange)
+            self._lane.in_loop(flusher.ticker.start)
 
 
 class LaneCall:
@@ -159,9 +162,7 @@ class LaneCall:
     an earlier release, which reports a client that has left only in its answer to a message.
     """
 
-    def __init__(
-        self, lane: Lane, sockets: AppSockets, exchange: Exchange, silence_s: Callable[[], float]
-    ) -> None:
+    def __init__(self, lane: Lane, exchange: Exchange, silence_s: Callable[[], float]) -> None:
         self._lane = lane
         self._exchange = exchange
         self._silence_s = silence_s
@@ -171,11 +172,11 @@ class LaneCall:
         lane.on_message = self._handle_messages
         lane.on_silence = self._break_silence
         lane.silent_at = lane.began_at + SILENCE_S
-        sockets.on_advanced = self._handle_messages
 
     def _handle_messages(self) -> None:
         self.asgi.is_cancelled = self._lane.is_cancelled
-        self.asgi.advance()
+        with self._exchange.lock:
+            self.asgi.advance()
         lane, exchange = self._lane, self._exchange
         if exchange.is_stream or not self._is_told_of_departures:
             pause_s = (lane.ends_at - lane.began_at) / 3

@@ -35,7 +35,7 @@ class Lane:
         self.max_body_bytes = setup.max_body_bytes
         self.lock = RLock()
         """Held by the thread that uses the sockets or changes the exchange."""
-        self.ticker = Ticker(self._tick)
+        self.start_ticks = Ticker(self._tick).start
         self.exchange: Exchange | None = None
         self._inbox = setup.inbox
         self._stop = setup.stop

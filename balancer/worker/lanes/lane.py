@@ -40,7 +40,7 @@ class Address(NamedTuple):
 
 
 class Owner(Protocol):
-    """What a lane needs of its router. Only the thread of the event loop may call these."""
+    """What a lane needs of its router. Only the thread of the event loop may call ``finish``."""
 
     def send(self, address: Address, reply: list[bytes]) -> None: ...
     def report_length(self, lane: "Lane") -> None: ...
@@ -101,11 +101,14 @@ class Lane(TempDirOwner):
     def deliver(self, message: Task | None) -> None:
         """Queue a message from the balancer for this request, and wake the code that waits for it.
         With None, only wake that code."""
+        self.queue(message)
+        self.on_message()
+
+    def queue(self, message: Task | None) -> None:
         if message is not None and message.stream == worker_messages.NEXT:
             self.task = self.task._replace(remaining_s=message.remaining_s)
             self.began_at = monotonic()
         self._messages.put(message)
-        self.on_message()
 
     def cancel(self, *, is_late: bool) -> None:
         """Stop the request's work if that is possible, and end its stream at the next chunk. The

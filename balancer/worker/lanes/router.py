@@ -4,7 +4,7 @@ lane.
 A *lane* carries one request at a time, and is identified by the ZeroMQ envelope of its messages. A
 plain client has one lane. A balancer has many, which it numbers from 1, and it uses *lane 0* for
 messages about the whole process. There it first sends a *ping*, and then a *pulse* at intervals.
-The event loop does all I/O, so its answers to the pulses show that it is not blocked.
+Only the event loop answers the pulses, so these answers show that it is not blocked.
 
 If the balancer is lost or a new one connects, the lanes of the earlier balancer are *abandoned*.
 That ends their streams. Other requests keep their lanes until they end or their time is over.
@@ -12,9 +12,10 @@ That ends their streams. Other requests keep their lanes until they end or their
 
 import asyncio
 import math
-from _thread import RLock
+from _thread import RLock, get_ident
+from collections import deque
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from contextvars import copy_context
 from time import monotonic
 from typing import NamedTuple
@@ -28,7 +29,7 @@ from balancer.worker.calls.traced_calls import record_lost
 from balancer.worker.handler import current_request
 from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
 from balancer.worker.lanes.lane import Address, Lane
-from balancer.worker.lanes.sockets import LaneSockets
+from balancer.worker.lanes.sockets import LaneSockets, Message
 from balancer.worker.lifetime.background_work import background_work
 from balancer.worker.lifetime.recycling import RecycleLimits
 from balancer.worker.lifetime.stop_signal import StopSignal
@@ -78,7 +79,9 @@ class Router:
         """The context variables as they were at the start. Messages are read in this context, and
         each request starts in a copy of it, so that no request sees the variables of another."""
         self._lock = RLock()
-        """Held while the sockets are used, because the watchdog's thread sends, too."""
+        """Held while the sockets are used, because the watchdog and the ticker use them, too."""
+        self._loop_thread = get_ident()
+        self._unread = deque[Message]()
         self.lanes: dict[Address, Lane] = {}
         self._waiting: dict[Lane, None] = {}
         """The lanes whose requests wait until a running one ends, oldest first; the dict is used as
@@ -108,6 +111,8 @@ class Router:
             with self._watchdog:
                 await self._until_stopped()
         finally:
+            with self._lock:
+                self._stopped.cancel()
             self._timer.cancel()
             self._loop.remove_reader(descriptor)
 
@@ -169,12 +174,12 @@ class Router:
         raises it, which ends the worker."""
         if self._stopped.done():
             return
-        self._will_read = True
+        sockets, self._will_read = self._setup.sockets, True
         try:
             self._close_if_asked()
             for _ in range(MESSAGES_PER_TURN):
                 with self._lock:
-                    message = self._setup.sockets.receive()
+                    message = self._unread.popleft() if self._unread else sockets.receive()
                 if message is None:
                     self._will_read = False
                     break
@@ -184,6 +189,20 @@ class Router:
                 self._loop.call_soon(self._read, context=self._context)
         except Exception as error:
             self._stopped.set_exception(error)
+
+    def read_ahead(self) -> None:
+        """From another thread, give streams the balancer's answers to their chunks. All other
+        messages wait for the event loop, so a blocked loop still answers no pulse."""
+        with self._lock:
+            while not self._stopped.done() and (message := self._setup.sockets.receive()):
+                lane, frames = self.lanes.get(Address(*message[:2])), message[2]
+                with suppress(WireError):  # the event loop answers an invalid message
+                    if lane is not None and worker_messages.continues_stream(frames):
+                        lane.queue(worker_messages.decode_task(frames))
+                        self._loop.call_soon_threadsafe(lane.on_message)
+                        continue
+                self._unread.append(message)
+                self._loop.call_soon_threadsafe(self._read, context=self._context)
 
     def _on_message(self, address: Address, frames: Sequence[Blob]) -> None:
         lane = self.lanes.get(address)
@@ -256,12 +275,15 @@ class Router:
             address.socket.send_to(address.envelope, reply)
         # ZeroMQ's descriptor signals only changes, and a send may use up the signal for a message
         # that has just arrived. So read once after sending.
-        if not self._will_read:
+        if get_ident() != self._loop_thread:
+            self.read_ahead()
+        elif not self._will_read:
             self._will_read = True
             self._loop.call_soon(self._read, context=self._context)
 
     def finish(self, lane: Lane, reply: list[bytes] | None) -> None:
-        del self.lanes[lane.address]
+        with self._lock:
+            del self.lanes[lane.address]
         lane.close()
         if current_request.replacement_reason is not None:
             # The handler has asked for its replacement. Tell the balancer before the reply goes
@@ -298,11 +320,8 @@ class Router:
 
     def _report_blocker(self, lane: Lane) -> None:
         """Tell the balancer which request blocks the loop. This runs in the watchdog's thread."""
-        balancer = self._balancer
-        with self._lock:
-            if balancer is not None and lane.address.envelope[0] == balancer.envelope[0]:
-                notice = Notice("blocked", lane_messages.lane_of(lane.address.envelope[1]))
-                balancer.socket.send_to(balancer.envelope, lane_messages.encode_notice(notice))
+        if self._is_for_balancer(lane):
+            self._notify(Notice("blocked", lane_messages.lane_of(lane.address.envelope[1])))
 
     # --- a new balancer, and the end of the worker ------------------------------------------------
 
