@@ -60,8 +60,8 @@ SESSIONS: dict[str, Slips] = {
             "            pass\n",
         ),
         "with batches, the end of the wait for a key's worker is ignored": (
-            "self._core.pools.must_reschedule = True",
-            "pass",
+            "self._core.pools.must_reschedule = True\n        else:",
+            "pass\n        else:",
         ),
     },
     "scheduling/attempts.py": {
