@@ -19,10 +19,11 @@ from collections.abc import Callable
 
 from balancer.containment.handover import UNWIND_SIGNAL, Handover
 from balancer.containment.leftovers import Leftovers
-from balancer.containment.marks import all_pids, has_mark, kill_if_marked
+from balancer.containment.marks import freeze_programs, kill_if_marked, programs_of
 from balancer.containment.memory import MemoryMeter
 from balancer.containment.memory_watch import memory_watch_of
 from balancer.containment.stacks import own_stack
+from balancer.containment.thread_programs import is_of_other_thread
 from balancer.process.child_process import Process
 from balancer.process.event_loop import Loop
 from balancer.text.units import format_size_bytes
@@ -100,11 +101,12 @@ class Containment:
             if may_unwind:
                 self._unwind()
             else:
+                freeze_programs(self._process.pid or 0, self._mark)
                 self._process.abort()
         self._loop.after(UNWIND_S if may_unwind else grace_s, self.kill)
 
     def _unwind(self) -> None:
-        """Send the signal that raises an exception in the handler, and kill the worker's programs.
+        """Send the signal that raises an exception in the handler, and kill its thread's programs.
 
         A handler that waits for a program in C code, as in ``os.system``, cannot get the exception
         until that program has ended. The signal is sent first, so that the handler gets the
@@ -112,7 +114,8 @@ class Containment:
         """
         # List the programs before the signal is sent. A program that a ``finally`` block starts is
         # then not in the list, and may run until UNWIND_S is over.
-        programs = [pid for pid in all_pids() - {self._process.pid} if has_mark(pid, self._mark)]
+        own = self._process.pid or 0
+        programs = [pid for pid in programs_of(own, self._mark) if not is_of_other_thread(pid, own)]
         self._process.signal(UNWIND_SIGNAL)
         for pid in programs:
             kill_if_marked(pid, self._mark)

@@ -16,8 +16,9 @@ from balancer.containment.marks import new_mark
 from balancer.containment.temp_dirs import is_prefix, new_prefix
 
 HANDOVER_VARIABLE = "FAILOVER_CLUSTER_CONTAINMENT"
-UNWIND_SIGNAL = signal.SIGRTMAX - 2 if sys.platform == "linux" else signal.SIGXCPU
-"""Tells a worker to write its stack, raise an exception in its handler, and end."""
+UNWIND_SIGNAL = signal.SIGRTMAX - 7 if sys.platform == "linux" else signal.SIGXCPU
+"""Tells a worker to write its stack, raise an exception in its handler, and end. A JVM inside the
+worker would take SIGRTMAX - 2 for itself."""
 
 
 class Handover(NamedTuple):

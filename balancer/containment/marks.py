@@ -15,6 +15,7 @@ import resource
 import signal
 import sys
 import time
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
 NO_MARK = 0
@@ -80,8 +81,19 @@ def has_mark(pid: int, mark: int) -> bool:
     return mark in (marks_of(pid) or ())
 
 
-def kill_if_marked(pid: int, mark: int) -> bool:
-    """Kill the process if it has the mark. Return True if the signal was sent."""
+def programs_of(worker_pid: int, mark: int) -> list[int]:
+    return [pid for pid in all_pids() - {worker_pid} if has_mark(pid, mark)]
+
+
+def freeze_programs(worker_pid: int, mark: int) -> None:
+    """Stop the programs of a worker that is about to die, so that none acts on that death before it
+    is killed. The resource tracker of ``multiprocessing`` would remove a caller's shared memory."""
+    for pid in programs_of(worker_pid, mark):
+        kill_if_marked(pid, mark, signal.SIGSTOP)
+
+
+def kill_if_marked(pid: int, mark: int, number: int = signal.SIGKILL) -> bool:
+    """Signal the process if it has the mark. Return True if the signal was sent."""
     if sys.platform != "linux":
         return False
     with suppress(OSError), ExitStack() as stack:
@@ -95,15 +107,15 @@ def kill_if_marked(pid: int, mark: int) -> bool:
         if not has_mark(pid, mark):
             return False
         if descriptor is None:
-            os.kill(pid, signal.SIGKILL)
+            os.kill(pid, number)
         else:
-            signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+            signal.pidfd_send_signal(descriptor, number)
         return True
     return False
 
 
-def kill_all_marked(mark: int) -> set[int]:
-    """Kill every process that has the mark, except this one, and return their pids.
+def kill_all_marked(mark: int, is_spared: Callable[[int], bool] = lambda _: False) -> set[int]:
+    """Kill every process that has the mark, except this one and the spared, and return their pids.
 
     A marked process may fork after the list of processes was read, and before it is killed or ends.
     So the list is read again as long as the last round has found a process that had the mark, or
@@ -121,7 +133,7 @@ def kill_all_marked(mark: int) -> set[int]:
         for pid in sorted(all_pids() - seen, reverse=True):
             seen.add(pid)
             marks = marks_of(pid)
-            if marks is None or mark in marks:
+            if marks is None or (mark in marks and not is_spared(pid)):
                 may_have_forked = not is_last_round
                 if kill_if_marked(pid, mark):
                     killed.add(pid)

@@ -207,7 +207,7 @@ def print_tasks_on(number: signal.Signals) -> None:
     stack_output.write_stack_on_crash()
 
 
-def unwind_request(on_unwound: Callable[[object], None]) -> bool:
+def unwind_request(on_unwound: Callable[[], None]) -> bool:
     """Make the running request run its ``finally`` blocks, because its worker is about to be ended.
 
     Print where the tasks wait, cancel the request's task, and call ``on_unwound`` when it has
@@ -218,10 +218,18 @@ def unwind_request(on_unwound: Callable[[object], None]) -> bool:
     if task is None:
         # The request runs in a plain function, of a handler that also has async ones.
         return True
+
+    def on_done(_: object) -> None:
+        try:
+            task.result()
+        except BaseException as error:  # its traceback would keep the request's objects alive
+            error.__traceback__ = error.__context__ = None
+        on_unwound()
+
     _print_tasks()
     if task.done():
-        on_unwound(task)
-    task.add_done_callback(on_unwound)
+        on_done(task)
+    task.add_done_callback(on_done)
     running = asyncio.current_task(task.get_loop())
     if running is not task:
         task.get_loop().call_soon_threadsafe(task.cancel)

@@ -1,11 +1,12 @@
 """*Unwinding*: let the handler run its ``finally`` and ``with`` blocks before its worker is ended.
 
 The supervisor sends UNWIND_SIGNAL, which raises an exception in the handler, and kills the process
-a second later. It sends that signal only if the request will not run again on another worker. After
-the signal the worker sends no reply, whatever the handler does.
+a second later. It sends that signal only if the core allows it (``core/outcomes/unwinding.py``).
+After the signal the worker sends no reply, whatever the handler does.
 """
 
 import faulthandler
+import gc
 import os
 import signal
 import sys
@@ -17,7 +18,8 @@ from types import FrameType
 from typing import NoReturn
 
 from balancer.containment.handover import UNWIND_SIGNAL
-from balancer.containment.marks import kill_all_marked, still_runs
+from balancer.containment.marks import NO_MARK, freeze_programs, kill_all_marked, still_runs
+from balancer.containment.thread_programs import is_of_other_thread
 from balancer.worker.handler import current_request
 from balancer.worker.lifetime.exit_codes import EXIT_UNWOUND
 
@@ -25,6 +27,7 @@ PROGRAMS_WAIT_S_MAX = 0.25
 """The longest time to wait for the worker's killed programs to end. One may be stuck in the kernel,
 and the handler needs the rest of the second that it has for unwinding."""
 PROGRAMS_CHECK_INTERVAL_S = 0.002
+_mark = NO_MARK
 
 
 class AttemptEnded(BaseException):
@@ -35,14 +38,16 @@ def unwind_on_signal(stack_descriptor: int, mark: int) -> None:
     """Install the signal handler for UNWIND_SIGNAL. It writes the stacks to the descriptor, kills
     the programs that this worker has started (they have its ``mark``), and raises an exception in
     the user's handler."""
-    signal.signal(UNWIND_SIGNAL, partial(_unwind, mark))
+    global _mark
+    _mark = mark
+    signal.signal(UNWIND_SIGNAL, _unwind)
     faulthandler.register(UNWIND_SIGNAL, stack_descriptor, all_threads=True, chain=True)
     # faulthandler has asked the kernel to restart a system call that this signal interrupts. User
     # code that waits in a system call would then never get its exception, so undo that.
     signal.siginterrupt(UNWIND_SIGNAL, True)
 
 
-def _unwind(mark: int, number: int, frame: FrameType | None) -> None:
+def _unwind(number: int, frame: FrameType | None) -> None:
     if current_request.make_current is None:
         _exit()  # no handler is running, so there is nothing to unwind
     current_request.is_unwinding = True
@@ -50,16 +55,16 @@ def _unwind(mark: int, number: int, frame: FrameType | None) -> None:
     # batch do not begin. The request loop checks this reason after each request anyway, and looks
     # at ``is_unwinding`` only if there is one.
     current_request.replacement_reason = "its attempt was ended"
-    _end_programs(mark)
+    _end_programs(_mark)
     async_handlers = sys.modules.get("balancer.worker.async_handlers")
     if async_handlers is None or async_handlers.unwind_request(_exit):
         raise AttemptEnded("the time of this attempt is over, or its call was cancelled")
 
 
 def _end_programs(mark: int) -> None:
-    """Kill the programs that this worker has started, and wait until they are gone. The handler's
+    """Kill the programs, except those of other threads, and wait until they are gone. The handler's
     cleanup may need that: a ``TemporaryDirectory`` cannot be removed while a program adds files."""
-    dying = kill_all_marked(mark)
+    dying = kill_all_marked(mark, partial(is_of_other_thread, worker_pid=os.getpid()))
     ends_at = monotonic() + PROGRAMS_WAIT_S_MAX
     while any(still_runs(pid, mark) for pid in dying) and monotonic() < ends_at:
         sleep(PROGRAMS_CHECK_INTERVAL_S)
@@ -77,7 +82,10 @@ def exit_if_unwinding() -> None:
         _exit()
 
 
-def _exit(_: object = None) -> NoReturn:
+def _exit() -> NoReturn:
     # Skip the handler's close() and all exit functions. The exception has interrupted user code at
-    # an arbitrary point, so its state may be inconsistent.
+    # an arbitrary point, so its state may be inconsistent. But collect garbage: a framework's
+    # request may hold a temporary file in a reference cycle, as Django's does for a large upload.
+    gc.collect()
+    freeze_programs(os.getpid(), _mark)
     os._exit(EXIT_UNWOUND)

@@ -80,6 +80,7 @@ def _supervise(options: SimpleNamespace, json_log: WorkerLog | None) -> int:
         greeting=supervisor.greeting,
         watch_end=supervisor.watch_end,
     )
+    supervisor.has_balancer = connections.has_peers
     keys.watch(loop.after, write)
     while supervisor.exit_code is None:
         loop.turn()

@@ -96,6 +96,9 @@ class PeerConnections:
             on_accepted=self._on_connected,
         )
 
+    def has_peers(self) -> bool:
+        return bool(self._peers)
+
     def finish(self) -> None:
         """Stop listening, and wait a short time until the last reply has left."""
         self._listener.close()

@@ -19,7 +19,7 @@ killed if its event loop stays blocked, or if a request of an earlier balancer h
 
 Before it is killed, the handler may *unwind*, that is, run its ``finally`` blocks. It does so if
 the kill order allows it, or if the balancer has said that the request cannot run again after the
-time limit.
+time limit, and is still connected: only a balancer can tell that another run has answered.
 """
 
 import json
@@ -188,6 +188,7 @@ class Supervisor:
         self.exit_code: int | None = None
         self.loop = Loop()
         self.on_first_ready: Callable[[], None] = partial(systemd.notify, "READY=1")
+        self.has_balancer: Callable[[], bool] = lambda: False
         self._log = log if json_log is None else json_log.write
         self._on_output = None if json_log is None else json_log.write_output
         self._options = options
@@ -400,7 +401,7 @@ class Supervisor:
             return
         self._log(f"worker {self._name} {why}; its stack:", "warning")
         if order is None:
-            self._abort(may_unwind=worker.request.may_unwind)
+            self._abort(may_unwind=worker.request.may_unwind and self.has_balancer())
         else:
             # Since the order came, the worker may have begun a request from another connection.
             # That request may run again elsewhere, so the handler must not unwind: a ``finally``

@@ -6,6 +6,8 @@ import mmap
 import os
 import signal
 import subprocess
+import tempfile
+import threading
 import time
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -49,6 +51,31 @@ def working(folder):
         yield
     finally:
         Path(folder, "unwound").touch()
+
+
+class Upload:
+    """Holds a file that only the garbage collector removes."""
+
+    def __init__(self, folder):
+        self.file = tempfile.NamedTemporaryFile(dir=folder, suffix=".upload")  # noqa: SIM115
+        self.cycle = self
+
+
+def read_from_program(folder):
+    """Wait for a grandchild, and leave the file ``went on`` when it has ended."""
+    subprocess.run(
+        ["sh", "-c", '"$@"; true', "-", "sh", "-c", SLEEP, f"{folder}/pids"], check=False
+    )
+    Path(folder, "went on").touch()
+
+
+def watch_worker(folder):
+    """Start a program that acts on the worker's death, as the tracker of shared memory does."""
+    script = 'echo $$ >> pids; read line; : > "went on"'
+    program = subprocess.Popen(
+        ["sh", "-c", script], cwd=folder, stdin=subprocess.PIPE, start_new_session=True
+    )
+    program.wait()
 
 
 def hang(how):
@@ -139,6 +166,9 @@ class Jobs:
 
     @task
     def hang(self, folder, how):
+        _upload = Upload(folder)
+        if how == "beside a JVM":
+            signal.signal(signal.SIGRTMAX - 2, lambda *_: None)
         with working(folder):
             hang(how)
         return "too late"
@@ -156,6 +186,28 @@ class Jobs:
             time.sleep(600)
         finally:
             Path(folder, "input").unlink()
+
+    def hang_at_first(self, folder):
+        if current().attempt == 1:
+            with working(folder):
+                hang("")
+        return "done"
+
+    def hang_at_first_in_stream(self, folder):
+        yield self.hang_at_first(folder)
+
+    def hang_beside_threads(self, folder):
+        (pids := Path(folder, "pids")).touch()
+        for target in (read_from_program, watch_worker):
+            threading.Thread(target=target, args=(folder,)).start()
+        while len(pids.read_text().split()) < 2:
+            time.sleep(0.005)
+        try:
+            Path(folder, "begun").write_text(str(os.getpid()))
+            hang("in Popen")
+        finally:
+            running = [*filter(is_running, pids.read_text().split())]
+            Path(folder, "unwound").write_text(f"{len(running)} running")
 
     def hang_in_stream(self, folder):
         with working(folder):
@@ -206,6 +258,7 @@ class Jobs:
 class AsyncJobs:
     @task
     async def hang(self, folder, how):
+        _upload = Upload(folder)
         with working(folder):
             if how == "blocks":
                 hang("")
@@ -218,6 +271,7 @@ class AsyncJobs:
 
 
 def wsgi(environ, start_response):
+    _upload = Upload(environ["QUERY_STRING"])
     with working(environ["QUERY_STRING"]):
         if environ["PATH_INFO"] == "/hang":
             hang("")
@@ -228,6 +282,7 @@ def wsgi(environ, start_response):
 async def asgi(scope, receive, send):
     if scope["type"] != "http":
         return
+    _upload = Upload(scope["query_string"].decode())
     with working(scope["query_string"].decode()):
         if scope["path"] == "/hang":
             await asyncio.Event().wait()

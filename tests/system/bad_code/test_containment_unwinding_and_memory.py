@@ -136,6 +136,17 @@ def test_programs_are_gone_when_a_handler_unwinds_and_it_may_start_new_ones(site
 
 
 @EVERY_KIND
+def test_the_programs_of_other_threads_die_only_with_the_worker(site, folder):
+    call = submit(site, "hang_beside_threads", folder)
+    old = worker_of(folder)
+    call.cancel()
+    next_worker(site, old)
+    assert (folder / "unwound").read_text() == "2 running"
+    assert not [*filter(is_alive, programs(folder))]
+    assert not (folder / "went on").exists()
+
+
+@EVERY_KIND
 def test_a_run_does_not_unwind_if_its_request_runs_again(site, folder):
     (folder / "input").write_text("kept")
     assert submit(site, "hang_once", folder).result() == "kept"
@@ -148,6 +159,7 @@ def test_a_run_does_not_unwind_if_its_request_runs_again(site, folder):
         ("in os.system", True),
         ("in Popen", True),
         ("and answer", True),
+        ("beside a JVM", True),
         ("in a bare except", False),
         ("in finally", False),
         ("in C", False),
@@ -161,6 +173,7 @@ def test_a_cancelled_handler_is_replaced_whatever_it_does(site, folder, how, unw
     next_worker(site, old)
     assert not is_alive(old)
     assert (folder / "unwound").exists() == unwinds
+    assert any(folder.glob("*.upload")) != unwinds
     assert not any(map(Path.exists, temp_dirs(folder)))
 
 
@@ -177,9 +190,11 @@ def test_an_async_handler_unwinds_whether_it_waits_or_blocks(tmp_path):
         for how in ("waits", "blocks"):
             (folder := tmp_path / how).mkdir()
             call = site.client.submit({"folder": str(folder), "how": how}, route="hang")
-            worker_of(folder)
+            old = worker_of(folder)
             call.cancel()
-            wait_until((folder / "unwound").exists)
+            wait_until(lambda old=old: not is_alive(old))
+            assert (folder / "unwound").exists()
+            assert not any(folder.glob("*.upload"))
 
 
 @pytest.mark.parametrize("app", ["wsgi", "asgi"])
@@ -197,6 +212,7 @@ def test_an_application_unwinds_and_loses_its_temp_dir(tmp_path, app):
         caught.value.close()
         cluster.wait_for_log("exited with code 5")
         assert (tmp_path / "unwound").exists()
+        assert not any(tmp_path.glob("*.upload"))
         assert f" in {app}" in cluster.log()
         assert "Traceback" not in cluster.log()
 

@@ -1,0 +1,73 @@
+"""The cleanup of a hung run does not undo what another run of its request has answered."""
+
+import shutil
+import signal
+from contextlib import ExitStack
+
+import pytest
+
+from balancer import Client
+from tests.support.cluster import Cluster
+from tests.support.containment import jobs
+from tests.support.containment.clusters import JOBS, worker_of
+from tests.support.machines.dask_cluster import dask_cluster
+from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
+from tests.support.processes import is_alive
+from tests.support.waiting import wait_until
+
+HANDLER = f"{JOBS}:Jobs"
+LIMITS = ("--try-timeout", "0.5s", "--overtime")
+
+
+def has_unwound(folder):
+    """Wait for the end of the run that hangs, and return whether its cleanup has run."""
+    hung = worker_of(folder)
+    wait_until(lambda: not is_alive(hung))
+    return (folder / "unwound").exists()
+
+
+@pytest.mark.parametrize(
+    "options", [(), ("--preload", "--hedge-after", "0.1s")], ids=["slow", "hedged"]
+)
+def test_a_local_run_is_killed_after_a_call_an_item_and_a_stream(tmp_path, options):
+    call, item, stream = folders = [tmp_path / name for name in ("call", "item", "stream")]
+    for folder in folders:
+        folder.mkdir()
+    with (
+        Cluster(HANDLER, "-w", "4", *LIMITS, *options) as cluster,
+        Client(cluster.address) as client,
+    ):
+        assert client.call(str(call), route="hang_at_first") == "done"
+        assert [*client.map([str(item)], route="hang_at_first")] == ["done"]
+        assert [*client.stream(str(stream), route="hang_at_first_in_stream")] == ["done"]
+        assert not [*filter(has_unwound, folders)]
+
+
+@pytest.mark.parametrize("end", [None, signal.SIGTERM], ids=["cluster runs", "cluster stops"])
+def test_a_remote_run_does_not_unwind_at_the_limit_of_its_supervisor(tmp_path, end):
+    with ExitStack() as stack:
+        addresses = []
+        for name in "ab":
+            (tmp_path / name).mkdir()
+            addresses.append(stack.enter_context(Worker(tmp_path / name, HANDLER)).address)
+        options = *LIMITS, "--hang-kill-after", "600s"
+        cluster = stack.enter_context(cluster_for(tmp_path, '", "'.join(addresses), *options))
+        wait_for_links(cluster, 2)
+        assert cluster.client.call(str(tmp_path), route="hang_at_first", timeout=3) == "done"
+        if end:
+            cluster.launcher.send_signal(end)
+        assert not has_unwound(tmp_path)
+
+
+def test_a_run_on_dask_is_killed_before_the_limit_of_its_supervisor(tmp_path):
+    (project := tmp_path / "project").mkdir()
+    shutil.copy(jobs.__file__, project)
+    options = "-w", "2", *LIMITS, "--hang-kill-after", "600s"
+    with (
+        dask_cluster(tmp_path) as dask,
+        Cluster("jobs:Jobs", *options, "--on", dask.on, cwd=project) as cluster,
+        Client(cluster.address) as client,
+    ):
+        cluster.wait_for_workers(2)
+        assert client.call(str(tmp_path), route="hang_at_first", timeout=3) == "done"
+        assert not has_unwound(tmp_path)
