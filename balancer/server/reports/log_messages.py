@@ -233,6 +233,12 @@ def ejected(action: Ejected) -> LogMessage:
     return LogMessage("warning", text, {"event": "ejected", "worker": slot})
 
 
+def paused(slot: str) -> LogMessage:
+    text = f"worker {slot} is paused after several errors in a row, so requests may wait; if bad"
+    text += " inputs are the cause, raise BadRequest for them, or set --ejection off (logged once)"
+    return LogMessage("warning", text, {"event": "paused", "worker": slot})
+
+
 def readmitted(action: Readmitted) -> LogMessage:
     slot = action.worker.slot
     text = f"worker {slot} is back in rotation after its ejection"

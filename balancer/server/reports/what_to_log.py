@@ -75,6 +75,7 @@ class ActionLog:
         self._throttle = Throttle()
         self._watched_throttle = Throttle()
         self._once_a_minute = LogThrottle()
+        self._has_logged_pause = False
 
     def messages(self, now: float, action: Action, following: Sequence[Action]) -> list[LogMessage]:
         """Return the messages about an action, as far as the rate limits allow.
@@ -96,7 +97,7 @@ class ActionLog:
         return lines
 
     def _throttled(self, now: float, message: LogMessage) -> list[LogMessage]:
-        if message.is_logged and self.has_access_log:
+        if message.is_logged and (self.has_access_log or message.fields.get("event") == "paused"):
             return [message]
         throttle = self._throttle if message.is_logged else self._watched_throttle
         suppressed = throttle.admit(now)
@@ -130,6 +131,9 @@ class ActionLog:
                 return [log_messages.failing(action)]
             case Ejected(after_errors=False):
                 return [log_messages.ejected(action)]
+            case Ejected() if not self._has_logged_pause:
+                self._has_logged_pause = True
+                return [log_messages.paused(action.worker.slot)]
             case Readmitted(after_errors=False):
                 return [log_messages.readmitted(action)]
         return []

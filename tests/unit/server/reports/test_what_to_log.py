@@ -2,9 +2,9 @@
 
 import pytest
 
-from balancer.core.events import Reason, Refuse, RequestId
+from balancer.core.events import Ejected, Reason, Refuse, RequestId
 from balancer.server.reports.log_messages import LINES_BURST, LINES_PER_SECOND, LogMessage, Throttle
-from tests.unit.server.reports.monitored_core import NOW, A, R, Story, arrived, forward
+from tests.unit.server.reports.monitored_core import NOW, A, B, R, Story, arrived, forward
 
 
 def test_a_burst_of_lines_is_admitted_and_then_a_steady_rate() -> None:
@@ -80,3 +80,11 @@ def test_a_storm_of_failures_costs_a_bounded_number_of_lines(story: Story) -> No
     assert after[0] == f"warning: {10_000 - LINES_BURST} messages about requests suppressed"
     assert "exhausted" in after[1]
     assert story.totals()["by_reason"] == {"exhausted": 10_001}
+
+
+def test_the_first_pause_after_errors_is_logged_even_in_a_storm_of_lines(story: Story) -> None:
+    for _ in range(2 * LINES_BURST):
+        story.at(NOW, arrived(), Refuse(R, Reason.EXHAUSTED))
+    (line,) = story.lines(NOW, None, Ejected(A, 0.125, after_errors=True))
+    assert all(words in line for words in ("a-1 is paused", "BadRequest", "--ejection off"))
+    assert story.lines(NOW + 600, None, Ejected(B, 5.0, after_errors=True)) == []
