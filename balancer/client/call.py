@@ -229,8 +229,6 @@ class Call(Generic[Owner]):
     The reply is None if that cluster is stopping."""
     extension_s: float = 0.0
     """How much time the cluster's ``deadline`` has added to the timeout of the request."""
-    left_s: float = 0.0
-    """The seconds that were left until the deadline when the call was last sent."""
 
     @property
     def timeout_s(self) -> float:
@@ -252,18 +250,18 @@ class Call(Generic[Owner]):
         return self.deadline + GRACE_S
 
     def take_back(self, now: float) -> None:
-        """Mark the call as unsent, because no balancer has it any more. An item gets back the time
-        that it had left when it was sent."""
+        """Mark the call as unsent, because no balancer has it any more. An item gets a whole
+        timeout to find the next one."""
         if self.request.item_of is not None and self.is_sent:
-            self.deadline = now + self.left_s
+            self.deadline = now + self.timeout_s
         self.dealer = None
 
     def frames(self, now: float) -> list[bytes]:
         """Return the ZeroMQ frames of the request, with the timeout that is left at ``now``."""
         request, extra = self.request, self.request.extra
-        self.left_s = self.deadline - now
+        left_s = self.deadline - now if request.item_of is None else self.timeout_s
         options = (
-            round((self.left_s if request.item_of is None else self.timeout_s) * 1000) or 1,
+            round(left_s * 1000) or 1,
             request.try_timeout_s,
             request.once,
             request.exclusive,

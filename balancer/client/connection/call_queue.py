@@ -208,7 +208,7 @@ class CallDeadlines(Generic[Owner]):
                 if call.is_sent and call.request.item_of is not None:
                     # The item (a request whose timeout begins with its work) is at a balancer. Only
                     # the balancer knows when its time is over, so the client keeps waiting.
-                    call.deadline = now + call.left_s
+                    call.deadline = now + call.timeout_s
                 if call.ends_at > now:  # The deadline has moved since this entry was made.
                     heapreplace(self._heap, (call.ends_at, call.id))
                     continue

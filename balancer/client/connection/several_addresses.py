@@ -259,6 +259,8 @@ class SeveralAddresses(OfOneProcess, Generic[Owner]):
         if isinstance(answer, bytes) and is_passed_on:
             self._place_at = now
             final = None if answer is call.refusal else answer
+            if final is None and call.request.item_of is not None:
+                call.refused_by = None  # An item may have waited here long after those refusals.
             call.refused_by = {**(call.refused_by or {}), connection.dialer.address: final}
             call.take_back(now)
             call.may_have_run = call.losses > 0

@@ -12,11 +12,12 @@ from balancer.client import AsyncClient, Client
 from balancer.client.call import DefaultTimeout, PackedRequest
 from balancer.client.connection import asyncio_connection
 from balancer.client.connection.connection import Connection
+from balancer.client.connection.several_addresses import connect
 from balancer.core.events import Reason
 from balancer.errors import Overloaded
-from tests.support.fakes.fake_balancer import balancing, echo, held, refused, silence
+from tests.support.fakes.fake_balancer import Later, balancing, echo, held, refused, silence
 from tests.support.ports import free_address
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.usefixtures("both_sockets")
 
@@ -75,9 +76,9 @@ def test_the_client_counts_only_the_time_without_a_balancer():
         assert call.answer is None
         up.stop()
         wait_until(lambda: not call.is_sent, step=lambda: connection.advance(1000.0))
-        connection.advance(1008.9)
+        connection.advance(1009.9)
         assert call.answer is None
-        connection.advance(1009.1)
+        connection.advance(1010.1)
         assert call.reply().reason == "connection_lost"
 
 
@@ -182,3 +183,46 @@ def test_without_a_balancer_all_submitted_items_end_after_one_timeout(submit, mo
     results = submit(free_address(), 200)
     assert {one.reason for one in results} == {"unreachable"}
     assert len(sent) < 200
+
+
+def stopping_later(asked):
+    return Later(NEVER_S, refused(Reason.DRAINING))
+
+
+def item(once):
+    return PackedRequest(b"\x01", 10.0, once, request_id=b"id", item_of=b"map")
+
+
+@pytest.mark.parametrize("once", [False, True])
+def test_an_item_that_a_stop_refuses_late_has_a_whole_timeout_for_the_next_cluster(
+    once, monkeypatch
+):
+    with balancing(stopping_later) as old, closing(Connection(old.address, 0.0)) as connection:
+        call = connection.submit(item(once), None, -8.0)  # it has waited for this cluster, too
+        wait_until(lambda: old.asked, step=lambda: connection.advance(0.0))
+        connection.advance(500.0)
+        old.release()
+        with monkeypatch.context() as patch:
+            patch.setattr(connection, "reconnect", lambda now: None)  # not to the same cluster
+            wait_until(lambda: call.refusal, step=lambda: connection.advance(500.0))
+        old.stop()
+        with balancing(echo, old.port) as new:
+            wait_until(lambda: call.answer, step=lambda: connection.advance(509.0))
+    assert call.reply().body == 1
+    assert [one.header.timeout_s for one in new.asked] == [10]
+
+
+@pytest.mark.parametrize("once", [False, True])
+def test_an_item_that_a_stop_refuses_goes_to_a_cluster_that_had_no_workers_earlier(once):
+    with (
+        balancing(refusing_first(Reason.NO_WORKERS)) as first,
+        balancing(stopping_later) as second,
+        closing(connect([first.address, second.address], 0.0, None, may_be_plain=False)) as both,
+    ):
+        call = both.submit(item(once), None, 0.0)
+        wait_until(lambda: second.asked, step=lambda: both.advance(0.0))
+        both.advance(500.0)
+        second.release()
+        wait_until(lambda: call.answer, step=lambda: both.advance(500.0))
+    assert call.reply().body == 1
+    assert [one.header.timeout_s for one in first.asked] == [10, 10]
