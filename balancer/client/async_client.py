@@ -241,7 +241,8 @@ class _Map:
         if not self._fetch.done():
             return False
         fetch, self._fetch = self._fetch, None
-        self._plan.add_next(iter(fetch.result()))
+        # The generator delays ``result()``, so that the plan catches an error of the iterator.
+        self._plan.add_next(payload for task in [fetch] for payload in task.result())
         return True
 
     def _on_call_ended(self, call: AsyncCall) -> None:

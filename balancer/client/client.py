@@ -239,11 +239,11 @@ class Client(BaseClient):
     ) -> Iterator[Any]:
         """Return an iterator over the results of many payloads, in their order.
 
-        - ``payloads``: an iterable; it is read while the requests run.
+        - ``payloads``: an iterable; it is read while the requests run. If it raises an error, the
+          results of the earlier payloads come first.
         - ``timeout``: seconds for each request, from the start of its work.
         - ``once``: never run a request twice.
-        - ``window``: the most requests in flight. The client starts with fewer and adapts their
-          number to the cluster.
+        - ``window``: the most requests in flight. They are fewer while the cluster has no room.
         - ``return_exceptions``: yield the exception of a failed request in place of its result.
           Otherwise the first failure raises it and ends the map.
         - ``ordered``: if False, yield a pair of payload and result as soon as a result is there.

@@ -7,9 +7,14 @@ from typing import Any
 from balancer.client.call import Call, PackedRequest
 from balancer.client.window import LACK_OF_ROOM, Window
 from balancer.errors import outcome
+from balancer.text.units import SECONDS_MAX
+from balancer.values.payloads import pack_value
 from balancer.wire.reply import Reply
 
 WINDOW_AT_START = 16
+"""How many items a map sends before it asks the balancer, with a hello, whether it knows items."""
+HELLO = -1
+"""What stands for that hello in place of an item's index."""
 BUFFERED_WINDOWS = 8
 """How far a map may run ahead of the results that its caller has taken, as a multiple of its
 argument ``window``. This bounds the answers that are kept while an earlier answer is missing."""
@@ -56,6 +61,8 @@ class MapPlan:
         self._added = self._taken = 0
         self._is_complete = False
         """True once the map takes no more payloads: they have run out, or an item has failed."""
+        self._input_error: Exception | None = None
+        self._must_ask = window > WINDOW_AT_START
 
     @property
     def is_done(self) -> bool:
@@ -74,8 +81,14 @@ class MapPlan:
         return not (can_send or self._has_answer() or self.is_done)
 
     def add_next(self, payloads: Iterator[Any]) -> None:
-        """Queue the next payload, or note that there is none. If the payload cannot be packed,
-        raise the error; with ``return_exceptions``, make the error the payload's result instead."""
+        """Queue the next payload, or note that there is none. An error in reading or packing it
+        ends the input. With ``return_exceptions``, one in packing is the payload's result."""
+        try:
+            self._add_next(payloads)
+        except Exception as error:
+            self._input_error, self._is_complete = error, True
+
+    def _add_next(self, payloads: Iterator[Any]) -> None:
         if (payload := next(payloads, _NO_MORE)) is _NO_MORE:
             self._is_complete = True
             return
@@ -95,6 +108,9 @@ class MapPlan:
 
     def next_to_send(self, now: float) -> tuple[int, PackedRequest] | None:
         """Return the index and the request that is to be sent now, if there is one."""
+        if self._must_ask and len(self.window.in_flight) >= WINDOW_AT_START:
+            self._must_ask = False
+            return HELLO, _MapRequest(pack_value(None), SECONDS_MAX, extra={"hello": True})
         number = self.window.next_to_send(now)
         if number is None:
             return None
@@ -105,18 +121,23 @@ class MapPlan:
         """Record the end of an item's call. If the cluster had no room for the item, it may be
         queued to be sent again."""
         reply = call.reply()
-        if self.window.is_final(number, call, reply, now):
+        if number == HELLO:
+            if isinstance(reply.body, dict) and reply.body.get("items") is True:
+                self.window.open()
+        elif self.window.is_final(number, call, reply, now):
             del self._requests[number]
             self._answers[number] = reply
             self._is_complete |= reply.status != 200 and not self._returns_exceptions
 
     def results(self) -> Iterator[Any]:
-        """Yield what the map may hand out now. Raise the exception of a failed item."""
+        """Yield the results that are due. Raise a failed item's error, and the input's last."""
         while self._has_answer():
             number = self._taken if self._is_ordered else next(iter(self._answers))
             self._taken += 1
             result = outcome(self._answers.pop(number), self._returns_exceptions)
             yield result if self._is_ordered else (self._payloads.pop(number), result)
+        if self._input_error is not None and self.is_done:
+            raise self._input_error
 
     def _has_answer(self) -> bool:
         return self._taken in self._answers if self._is_ordered else bool(self._answers)

@@ -9,10 +9,10 @@ window is then halved, and counts only the requests that are sent from then on, 
 that is already running does not keep the others waiting. A refusal is final when there have been
 only refusals for a whole timeout, and no other request is in flight.
 
-A long queue makes no cluster faster, so the window grows only while answers are quick. At first it
-grows by one with each answer that took at most a quarter of the timeout. After a slower answer or a
-refusal, it grows by one for each full window of answers that took at most half of the timeout. This
-also keeps items from timing out in an older cluster, which counts their timeout from their arrival.
+The window grows by one for each full window of answers. An older cluster counts an item's timeout
+from its arrival, so a long queue makes items fail. Until ``open`` rules that out, only answers that
+took at most half of the timeout count. Before the first refusal, and while all answers take at most
+a quarter of the timeout, each of them adds one.
 """
 
 import math
@@ -59,7 +59,12 @@ class Window(Generic[Key]):
         self._quick_answers = 0
         self._refused_since = math.inf
         self._is_growing_fast = True
+        self._is_waiting_free = False
         self._resumes_at = -math.inf
+
+    def open(self) -> None:
+        """Use the whole window, because waiting in this cluster's queue costs an item no time."""
+        self.size, self._is_waiting_free = self._size_max, True
 
     def add(self, key: Key, request: PackedRequest) -> None:
         """Let a request wait for its turn."""
@@ -98,7 +103,7 @@ class Window(Generic[Key]):
         refused and is queued to be sent again."""
         sent_at = self.in_flight.pop(key, now)
         if reply.status == 200:
-            self._grow((now - sent_at) / call.timeout_s)
+            self._grow(0 if self._is_waiting_free else (now - sent_at) / call.timeout_s)
         if (reply.status, reply.reason) not in self._refusals or reply.may_have_run:
             self._refused_since = math.inf
         elif call.request.item_of is not None:

@@ -142,8 +142,8 @@ def encode_welcome(
 ) -> bytes:
     """Encode what the balancer tells a client that connects: the id of this run of the cluster, the
     size limit for requests, the total time for calls without a timeout, and whether the cluster is
-    ready."""
-    body: dict[str, Any] = {"life": cluster_run_id}
+    ready. ``items`` says that this balancer knows the header field ``item_of``."""
+    body: dict[str, Any] = {"life": cluster_run_id, "items": True}
     if not is_ready:
         body["ready"] = False
     if max_body_bytes is not None:

@@ -165,9 +165,10 @@ class FakeBalancer:
         found = client_request.decode_request(frames[1:])
         assert not isinstance(found, client_request.Unreadable), found
         header, payload = found
+        is_known = tuple(envelope) in self._payloads
         if header.hello and decode_map(frames[-2]).get("cancel"):
             self.cancelled.append(self._payloads[*envelope])
-        if header.hello and decode_map(frames[-2]).get("withdraw"):
+        if header.hello and decode_map(frames[-2]).get("withdraw") and is_known:
             self.withdrawn.append(self._payloads[*envelope])
         if header.hello:
             self.hellos += 1

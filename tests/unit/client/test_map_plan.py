@@ -7,16 +7,18 @@ from collections.abc import Iterator
 
 import pytest
 
-from balancer.client.map_plan import BUFFERED_WINDOWS, WINDOW_AT_START, MapPlan
+from balancer.client.map_plan import BUFFERED_WINDOWS, HELLO, WINDOW_AT_START, MapPlan
 from balancer.client.window import PAUSE_MAX_S, PAUSE_MIN_S
 from balancer.errors import ClusterError
 from balancer.wire.reply import Reply
 from tests.unit.client.simulated_map import (
     DONE,
     EXPIRED,
+    OLDER_WELCOME,
     QUEUE_FULL,
     START,
     TIMEOUT_S,
+    WELCOME,
     end,
     plan_of,
     sending,
@@ -47,7 +49,10 @@ class Cluster:
             if plan.wants_payload(self.now):
                 plan.add_next(items)
             while (sent := plan.next_to_send(self.now)) is not None:
-                self._arrive([sent[0], 0])
+                if sent[0] == HELLO:
+                    end(plan, HELLO, OLDER_WELCOME if self._is_earlier else WELCOME, self.now)
+                else:
+                    self._arrive([sent[0], 0])
             if plan.must_wait(self.now):
                 self._step(plan)
             yield from plan.results()
@@ -109,7 +114,9 @@ def failure_of(plan: MapPlan) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize("once", [False, True])
-@pytest.mark.parametrize(("work_s", "is_earlier"), [(1.0, False), (5.0, False), (1.0, True)])
+@pytest.mark.parametrize(
+    ("work_s", "is_earlier"), [(1.0, False), (5.0, False), (1.0, True), (4.0, True)]
+)
 def test_a_thousand_items_on_four_workers_take_nearly_the_ideal_time(work_s, is_earlier, once):
     cluster = Cluster([work_s] * 1000, workers=4, is_earlier=is_earlier)
     assert list(cluster.carry_out(plan_of(once=once))) == [*range(1000)]

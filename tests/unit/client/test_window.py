@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.client.map_plan import WINDOW_AT_START
+from balancer.client.map_plan import HELLO, WINDOW_AT_START
 from balancer.wire.reply import Reply
 from tests.unit.client.simulated_map import (
     DONE,
@@ -10,13 +10,14 @@ from tests.unit.client.simulated_map import (
     QUEUE_FULL,
     START,
     TIMEOUT_S,
+    WELCOME,
     end,
     plan_of,
     sending,
 )
 
 
-def test_the_window_begins_small_and_grows_with_quick_answers_up_to_its_size() -> None:
+def test_for_an_older_cluster_the_window_begins_small_and_grows_with_quick_answers() -> None:
     plan = plan_of(64)
     now = START
     under_way = sending(plan)
@@ -29,7 +30,7 @@ def test_the_window_begins_small_and_grows_with_quick_answers_up_to_its_size() -
     assert len(under_way) == plan.window.size == 64
 
 
-def test_the_window_does_not_grow_while_answers_take_more_than_half_of_their_time() -> None:
+def test_for_an_older_cluster_the_window_does_not_grow_with_slow_answers() -> None:
     plan = plan_of(64)
     for number in sending(plan):
         end(plan, number, DONE, START + 0.6 * TIMEOUT_S)
@@ -62,3 +63,14 @@ def test_an_overload_failure_halves_the_window_and_the_item_is_sent_again(reply:
 def test_a_window_of_zero_is_refused() -> None:
     with pytest.raises(ValueError, match="window"):
         plan_of(0)
+
+
+def test_a_halved_window_grows_again_however_long_the_jobs_take() -> None:
+    plan = plan_of(40)
+    sending(plan)
+    end(plan, HELLO, WELCOME, START)
+    assert sending(plan)[-1] == 39
+    end(plan, 39, QUEUE_FULL, START)
+    for number in range(20):
+        end(plan, number, DONE, START + 0.9 * TIMEOUT_S)
+    assert plan.window.size == 21

@@ -164,13 +164,17 @@ def test_an_answer_is_shortened_to_an_error_that_says_the_same_of_worker_and_att
 def test_a_hello_is_answered_with_the_run_id_and_its_own_id() -> None:
     assert accepted(*client_request.encode_request(None, hello=True)).header == Header(hello=True)
     welcome = reply_encoding.encode_welcome("cafe", b"x")
-    assert msgpack.unpackb(welcome) == {"status": 200, "body": {"life": "cafe"}, "id": b"x"}
-    fields = {"status": 200, "body": {"life": "cafe"}}
+    assert msgpack.unpackb(welcome) == {
+        "status": 200,
+        "body": {"life": "cafe", "items": True},
+        "id": b"x",
+    }
+    fields = {"status": 200, "body": {"life": "cafe", "items": True}}
     assert msgpack.unpackb(reply_encoding.encode_welcome("cafe", None)) == fields
     assert read_welcome(welcome).cluster_run_id == "cafe"
 
 
 def test_the_answer_to_a_hello_includes_max_body() -> None:
     welcome = reply_encoding.encode_welcome("cafe", None, max_body_bytes=1000)
-    assert msgpack.unpackb(welcome)["body"] == {"life": "cafe", "max_body": 1000}
+    assert msgpack.unpackb(welcome)["body"] == {"life": "cafe", "items": True, "max_body": 1000}
     assert read_welcome(welcome).cluster_run_id == "cafe"

@@ -120,6 +120,7 @@ def test_a_hello_is_answered_with_run_id_and_limits_and_makes_no_event(
     loop.frontend.flush()
     body = {
         "life": "cafe",
+        "items": True,
         "max_body": LIMITS.max_body_bytes,
         "deadline_ms": LIMITS.deadline_s * 1000,
     }
