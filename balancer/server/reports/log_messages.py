@@ -234,7 +234,7 @@ def ejected(action: Ejected) -> LogMessage:
 
 
 def paused(slot: str) -> LogMessage:
-    text = f"worker {slot} is paused after several errors in a row, so requests may wait; if bad"
+    text = f"worker {slot} is paused after repeated errors, so requests may wait; if bad"
     text += " inputs are the cause, raise BadRequest for them, or set --ejection off (logged once)"
     return LogMessage("warning", text, {"event": "paused", "worker": slot})
 
