@@ -196,7 +196,7 @@ class Attempts:
                     expires_at,
                     wants_time,
                     declined,
-                    told_at >= deadline,
+                    told_at >= deadline and not (is_batch and request.arrival.is_item),
                 )
             )
         return forwards
