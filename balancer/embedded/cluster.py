@@ -198,7 +198,7 @@ class Cluster(Client):
             yield from plan.results()
 
     def close(self) -> None:
-        """Answer the requests that the cluster has accepted, then end it."""
+        """Answer the accepted requests as far as ``drain_timeout`` allows, then end the cluster."""
         if self._local is not None:
             self._local.close()
             return

@@ -38,7 +38,9 @@ class Cancellation:
         """Refuse the client's requests on which no worker has worked. The client has asked to have
         them back, in order to send them elsewhere."""
         for request in self._requests.of(event.client):
-            if not request.has_begun and not request.history.may_have_run:
+            was_put_off = any(one.why is AttemptFailure.RETRY for one in request.history.tried)
+            has_run = was_put_off or request.history.may_have_run
+            if not (has_run or request.runs.has_running_attempt):
                 self._requests.refuse(request, Reason.NO_WORKERS, now)
 
     def _workers_to_kill(self, request: Request) -> list[Worker]:

@@ -51,7 +51,7 @@ from enum import StrEnum
 from math import inf
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import AttemptFailure, RequestArrived, RequestId, StreamId, WorkerId
+from balancer.core.events import RequestArrived, RequestId, StreamId, WorkerId
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity
 from balancer.core.requests.request_parts import NO_FAILURES, NO_WAITS, Placement, Runs
@@ -166,16 +166,6 @@ class Request:
         return runs.attempts
 
     # --- how long a request can wait for its next attempt -----------------------------------------
-
-    @property
-    def has_begun(self) -> bool:
-        """Return True if a worker has the request now, or may have worked on it in an earlier
-        attempt. An attempt that was declined or not delivered does not count."""
-        if self.phase is not Phase.QUEUED:
-            return True
-        without_work = (AttemptFailure.EMPTY, AttemptFailure.UNDELIVERED)
-        tried = self.history.tried
-        return bool(tried) and any(attempt.why not in without_work for attempt in tried)
 
     @property
     def awaits_clock(self) -> bool:

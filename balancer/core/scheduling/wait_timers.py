@@ -127,7 +127,8 @@ class WaitTimers:
         """Give up a request whose worker has not come back. An item outlasts a short outage."""
         request = self._requests[event.request]
         is_patient = request.arrival.is_item and self._core.limits.revive_grace_s is None
-        if is_patient and now < (ends_at := bears_outage_until(request)):
+        ends_at = bears_outage_until(request)
+        if is_patient and request.history.done is None and now < ends_at:
             timer = self._core.timers.set(ends_at, event)
             request.waits = request.waits._replace(grace_timer=timer)
         else:

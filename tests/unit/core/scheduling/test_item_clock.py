@@ -15,6 +15,7 @@ from balancer.core.events import (
     SlotRetired,
     SlotSpare,
     WorkerLost,
+    WorkerReply,
 )
 from balancer.core.pool_settings import PoolSettings, WorkerRange
 from tests.support.core.story import (
@@ -188,3 +189,10 @@ def test_the_last_fifth_of_a_stop_waits_for_a_late_answer_and_begins_no_second_r
     story.at(START, item(1, 30), DrainStarted(12))
     assert story.at(START + 11) == []
     assert story.at(START + 11.5, answer("a"))[0].startswith("1 <- 200 from a")
+
+
+def test_an_item_whose_work_is_done_does_not_wait_for_a_broken_pool():
+    story = Story(pools={"first": "a", "second": "-b"})
+    done = ReplyArrived(worker_id("a"), WorkerReply(Outcome.DONE))
+    lines = story.at(START, SlotRemoved("b", keeps_trying=True), item(1), done) + story.at(START)
+    assert lines[-1].startswith("1 <- 200 from a")
