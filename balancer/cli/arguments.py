@@ -14,7 +14,7 @@ from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.file_and_environment import read_settings
 from balancer.config.options import GROUPS, OPTIONS, POOL_OPTIONS, Option
 from balancer.config.pools import POOL_KEYS
-from balancer.config.value_types_and_ranges import SWITCH
+from balancer.config.value_types import SWITCH
 from balancer.control.discovery import look_first_in
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, short_message
 from balancer.text.run_and_install_commands import PROGRAM, TO_TYPE, how_to_install, manual_page

@@ -13,7 +13,7 @@ from typing import Any, Unpack
 from balancer.client.call import CallOptions, PackedRequest
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, BaseClient
 from balancer.client.connection.asyncio_connection import AsyncCall, CallTask, LoopConnection
-from balancer.client.connection.dial_and_reconnect import KeyPath
+from balancer.client.connection.dialer import KeyPath
 from balancer.client.map_plan import MapPlan
 from balancer.client.named_calls import CallableByName
 from balancer.client.streams import ClientStreamSteps, async_chunks_of

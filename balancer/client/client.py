@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Unpack
 
 from balancer.client.call import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
 from balancer.client.call import Call, CallOptions, PackedRequest
-from balancer.client.connection.dial_and_reconnect import KeyPath
+from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_plan import MapPlan
 from balancer.client.named_calls import CallableByName

@@ -36,7 +36,7 @@ from balancer.config.pools import (
     check_weights,
     read_pool,
 )
-from balancer.config.value_types_and_ranges import DURATION_MIN_S, HANDLER, WORKERS_MAX, WorkerCount
+from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX, WorkerCount
 from balancer.control.runtime_directory import path_of
 from balancer.core.default_limits import Limits
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange

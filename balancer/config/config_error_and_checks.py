@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from balancer.config.value_types_and_ranges import SWITCH, ValueType
+from balancer.config.value_types import SWITCH, ValueType
 from balancer.text.printable_text import quoted, short_message
 from balancer.text.similar_names import intended_name
 

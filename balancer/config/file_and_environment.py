@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
 from balancer.config.options import FILE_KINDS, OPTIONS, VARIABLE_PREFIX, VARIABLES
 from balancer.config.pools import POOL_KEYS, read_pool
-from balancer.config.value_types_and_ranges import HANDLER
+from balancer.config.value_types import HANDLER
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
 from balancer.text.similar_names import SIMILARITY_MIN
 from balancer.text.text_files import check_line, lookalike_hint, read_lines

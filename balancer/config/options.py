@@ -4,7 +4,7 @@ are all derived from it."""
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from balancer.config.value_types_and_ranges import (
+from balancer.config.value_types import (
     ADDRESS,
     APP,
     BATCH,

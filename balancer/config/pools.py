@@ -17,9 +17,9 @@ from typing import Any
 
 from balancer.config.addresses import is_dns_name
 from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
-from balancer.config.cpus_and_thread_limits import usable_cpus
+from balancer.config.cpus import usable_cpus
 from balancer.config.options import FILE_KINDS, ON_EMPTY, POOL_OPTIONS
-from balancer.config.value_types_and_ranges import (
+from balancer.config.value_types import (
     CONCURRENCY,
     ENDPOINT,
     HANDLER,

@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import IO, Any
 
 from balancer.config.cluster import Config, to_json
-from balancer.config.value_types_and_ranges import WORKERS_MAX
+from balancer.config.value_types import WORKERS_MAX
 from balancer.errors import ClusterFailed
 from balancer.process.child_process import python
 from balancer.text.printable_text import marked_lines, printable_block

@@ -16,7 +16,7 @@ from threading import TIMEOUT_MAX
 from time import monotonic
 from typing import Any, Never, ParamSpec, TypeVar
 
-from balancer.config.cpus_and_thread_limits import thread_limits, usable_cpus
+from balancer.config.cpus import thread_limits, usable_cpus
 from balancer.executor.call_future import CallFuture
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.text.units import checked_seconds

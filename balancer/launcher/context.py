@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from balancer.config.cluster import Config
 from balancer.control.balancer_protocol import Command
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
+from balancer.launcher.console import Console
 from balancer.launcher.endpoint_lists import EndpointLists
-from balancer.launcher.text_and_json_log import Console
 from balancer.process.child_process import NoProcess
 from balancer.process.deploy_symlink import DeploySymlink, Release
 from balancer.process.event_loop import Loop

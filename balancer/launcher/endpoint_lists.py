@@ -11,7 +11,7 @@ from itertools import chain, count
 from balancer.config.addresses import is_dns_name
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.config.value_types_and_ranges import WORKERS_MAX
+from balancer.config.value_types import WORKERS_MAX
 
 
 class EndpointLists:

@@ -23,6 +23,7 @@ from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands.control_server import ControlServer
 from balancer.launcher.commands.worker_commands import CommandRefused, Operations
+from balancer.launcher.console import Console, as_json
 from balancer.launcher.context import BAD_CONFIGURATION, LauncherContext
 from balancer.launcher.passed_socket import take_http_socket
 from balancer.launcher.reload.config_reload import Reload, missing_package
@@ -32,7 +33,6 @@ from balancer.launcher.services.dns_process import DnsProcess
 from balancer.launcher.services.gateway_processes import CurveProcess, DashboardProcess, HttpProcess
 from balancer.launcher.shutdown import Shutdown
 from balancer.launcher.supervised_process import SupervisedProcess
-from balancer.launcher.text_and_json_log import Console, as_json
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.net.log_throttle import LogThrottle
 from balancer.process import systemd

@@ -31,7 +31,7 @@ import time
 from collections.abc import Iterable
 
 from balancer.config.cluster import Config, from_json
-from balancer.config.value_types_and_ranges import WORKERS_MAX
+from balancer.config.value_types import WORKERS_MAX
 from balancer.control.balancer_protocol import Command, Dial, Figures, Pulse
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (

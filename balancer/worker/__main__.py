@@ -83,7 +83,7 @@ def main() -> int:
     """Run the worker; the result is its exit code."""
     options = parse_arguments(is_own_command=__name__ == "__main__")
     if options.workers and options.launcher_fd is None:
-        from balancer.config.cpus_and_thread_limits import thread_limits
+        from balancer.config.cpus import thread_limits
 
         # Set the thread limits of native libraries here, so that all workers inherit them. If there
         # are several workers, each gets its own WORKER_NUMBER later.

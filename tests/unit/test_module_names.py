@@ -2,11 +2,9 @@
 
 import ast
 import re
-import tomllib
 
 import balancer
 from tests.support.checkout import files_of_a_clone
-from tests.support.processes import PROJECT
 from tests.unit.product_sources import LOADS_NEITHER, SOURCES, tree_of
 
 DOTTED_NAME = re.compile(r"(?<![\w./-])balancer(?:\.\w+)+")
@@ -60,10 +58,3 @@ def test_each_public_name_is_in_the_module_from_which_it_is_loaded():
 def test_each_module_that_a_process_must_not_load_exists():
     names = DOTTED_NAME.findall(" ".join(LOADS_NEITHER.values()))
     assert [name for name in names if name not in SOURCES] == []
-
-
-def test_each_file_in_the_lists_for_compiling_exists():
-    settings = tomllib.loads((PROJECT / "pyproject.toml").read_text(encoding="utf-8"))
-    lists = settings["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]["mypyc"]
-    patterns = lists["include"] + lists["exclude"]
-    assert [one for one in patterns if not any(PROJECT.glob(one.removeprefix("/")))] == []

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, TypeVar
 from balancer.cli.arguments import parse_command
 from balancer.cli.bench.schedule import CONCURRENCY_DEFAULT, BenchPlan
 from balancer.config.config_error_and_checks import ConfigError
-from balancer.config.value_types_and_ranges import ADDRESS, COUNT, DURATION, SIZE, duration
+from balancer.config.value_types import ADDRESS, COUNT, DURATION, SIZE, duration
 from balancer.text.printable_text import excerpt, quoted
 from balancer.text.units import format_size_bytes, parse_size_bytes
 from balancer.wire.client_request import encode_payload

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Generic
 
 from balancer.client.call import Owner
 from balancer.client.connection.connection import Connection
-from balancer.client.connection.dial_and_reconnect import HINT
+from balancer.client.connection.dialer import HINT
 from balancer.net.host_lookup import Lookup, needs_lookup
 from balancer.text.printable_text import quoted
 

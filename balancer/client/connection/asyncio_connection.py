@@ -10,7 +10,7 @@ from typing import Any
 
 from balancer.client.call import Call, PackedRequest
 from balancer.client.connection.connection import Connection
-from balancer.client.connection.dial_and_reconnect import KeyPath
+from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.several_addresses import SeveralAddresses, connect
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
 from balancer.client.window import SubmitWindow

@@ -41,7 +41,7 @@ from balancer.client.call import (
 )
 from balancer.client.connection.call_queue import CallDeadlines, CallQueue
 from balancer.client.connection.dealer import HEARTBEAT_INTERVAL_S, Dealer, PlainDealer
-from balancer.client.connection.dial_and_reconnect import Dialer
+from balancer.client.connection.dialer import Dialer
 from balancer.client.error_replies import (
     CLOSED,
     LOST,

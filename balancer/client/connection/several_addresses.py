@@ -35,7 +35,7 @@ from balancer.client.call import (
 from balancer.client.connection.addresses import Address, as_list, host_name_in
 from balancer.client.connection.call_queue import CallDeadlines
 from balancer.client.connection.connection import Connection, OfOneProcess
-from balancer.client.connection.dial_and_reconnect import KeyPath, read_keys
+from balancer.client.connection.dialer import KeyPath, read_keys
 from balancer.client.error_replies import (
     CLOSED,
     STREAM_LOST,

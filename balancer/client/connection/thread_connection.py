@@ -24,7 +24,7 @@ from time import monotonic, sleep
 
 from balancer.client.call import Call, PackedRequest
 from balancer.client.connection.connection import Connection
-from balancer.client.connection.dial_and_reconnect import KeyPath
+from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.several_addresses import SeveralAddresses, connect
 from balancer.client.error_replies import USED_AFTER_CLOSE
 from balancer.client.interruptible_lock import InterruptibleLock

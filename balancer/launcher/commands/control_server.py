@@ -10,7 +10,7 @@ from time import monotonic
 from typing import Any
 
 from balancer.config.config_error_and_checks import ConfigError, read_value
-from balancer.config.value_types_and_ranges import WORKERS, WorkerCount
+from balancer.config.value_types import WORKERS, WorkerCount
 from balancer.control.balancer_protocol import Answer, Query, TraceQuery
 from balancer.control.channel import Channel, Message, listen
 from balancer.control.runtime_directory import CONTROL
@@ -18,11 +18,11 @@ from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands import status
 from balancer.launcher.commands.memory_readings import MemoryReadings
 from balancer.launcher.commands.worker_commands import CommandRefused, CommandResult, Operations
+from balancer.launcher.console import EVENTS_MAX, Record
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.reload.config_reload import Reload
 from balancer.launcher.services.balancer_process import BalancerProcess
 from balancer.launcher.shutdown import Shutdown
-from balancer.launcher.text_and_json_log import EVENTS_MAX, Record
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.process.event_loop import Loop, ResettableTimer
 from balancer.text.printable_text import printable_line

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from balancer.config.cluster import check_workers
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.pools import PoolConfig, read_endpoints
-from balancer.config.value_types_and_ranges import WORKERS_MAX, WorkerCount
+from balancer.config.value_types import WORKERS_MAX, WorkerCount
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.services.dask_process import DaskProcess
 from balancer.launcher.shutdown import Shutdown

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Mapping
 
 from balancer.config.cluster import Config
-from balancer.config.cpus_and_thread_limits import THREAD_VARIABLES, thread_limits
+from balancer.config.cpus import THREAD_VARIABLES, thread_limits
 from balancer.config.options import OPTIONS
 from balancer.config.pools import PoolConfig
 from balancer.process import systemd

@@ -3,7 +3,7 @@
 import time
 from typing import Any
 
-from balancer.launcher.text_and_json_log import Console
+from balancer.launcher.console import Console
 from balancer.launcher.workers.death_record import DeathRecord
 from balancer.launcher.workers.worker_process import WorkerProcess
 from balancer.process.restart_policy import RestartCause

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Protocol
 
-from balancer.launcher.text_and_json_log import Console
+from balancer.launcher.console import Console
 from balancer.process import systemd
 from balancer.process.child_process import NoProcess, Process
 from balancer.process.event_loop import Loop

@@ -16,7 +16,7 @@ from functools import partial
 from time import monotonic
 from types import SimpleNamespace
 
-from balancer.launcher.text_and_json_log import Console
+from balancer.launcher.console import Console
 from balancer.process import parent_death, systemd
 from balancer.process.child_process import LineReader, NoProcess, Process, python
 from balancer.process.event_loop import Loop

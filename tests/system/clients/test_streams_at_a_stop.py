@@ -22,7 +22,7 @@ LONG_LIMITS = ("--drain-timeout", f"{NEVER_S:g}s", "--stream-idle", f"{NEVER_S:g
 def key(request, tmp_path, monkeypatch):
     """Run a test with each kind of socket. Return the key file, if that kind has one."""
     if request.param == "libzmq":
-        path = "balancer.client.connection.dial_and_reconnect._local_address"
+        path = "balancer.client.connection.dialer._local_address"
         monkeypatch.setattr(path, lambda address: None)
     return write_keys(tmp_path / "cluster.key", new_secret()) if request.param == "key" else None
 

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from balancer import Cluster, Executor
-from balancer.config import cpus_and_thread_limits
+from balancer.config import cpus
 from balancer.config.cluster import from_options
 from balancer.launcher.workers.arguments_and_environment import worker_environment
 from tests.support.waiting import PATIENCE_S
@@ -13,7 +13,7 @@ from tests.support.waiting import PATIENCE_S
 
 @pytest.fixture(autouse=True)
 def sixteen_cores(monkeypatch):
-    monkeypatch.setattr(cpus_and_thread_limits, "usable_cpus", lambda: 16)
+    monkeypatch.setattr(cpus, "usable_cpus", lambda: 16)
     for name in [name for name in os.environ if name.endswith("_THREADS")]:
         monkeypatch.delenv(name)
 

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from balancer.client import Client
-from balancer.client.connection import dial_and_reconnect
+from balancer.client.connection import dialer
 from balancer.net.keys.curve import new_secret
 from tests.support.cluster import Cluster
 from tests.support.fixtures.keyed_cluster import LONG_LIMITS
@@ -17,8 +17,8 @@ OLD, NEW = new_secret(), new_secret()
 
 @pytest.fixture(autouse=True)
 def quick_checks(monkeypatch):
-    monkeypatch.setattr(dial_and_reconnect, "KEY_CHECK_INTERVAL_S", 0.0)
-    monkeypatch.setattr(dial_and_reconnect, "REFUSED_KEY_PAUSE_S", 0.3)
+    monkeypatch.setattr(dialer, "KEY_CHECK_INTERVAL_S", 0.0)
+    monkeypatch.setattr(dialer, "REFUSED_KEY_PAUSE_S", 0.3)
 
 
 def is_connected_with(client, secret):

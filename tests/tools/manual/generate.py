@@ -13,7 +13,7 @@ from typing import Any, Never, get_args, get_type_hints
 import balancer
 from balancer import errors
 from balancer.config.options import FILE_KINDS, OPTIONS
-from balancer.config.value_types_and_ranges import SWITCH, ValueType
+from balancer.config.value_types import SWITCH, ValueType
 from balancer.executor.call_future import CallFuture
 from balancer.wire.reply import Reply, Try
 from tests.support.manual.pages import page

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from balancer.config.cluster import Config, from_json, to_json, to_toml
-from balancer.config.cpus_and_thread_limits import usable_cpus
+from balancer.config.cpus import usable_cpus
 from balancer.config.pools import PoolConfig
 from balancer.core.default_limits import Limits
 from tests.unit.config.configuring import (

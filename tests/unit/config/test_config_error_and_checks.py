@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
-from balancer.config.value_types_and_ranges import NAME, SWITCH
+from balancer.config.value_types import NAME, SWITCH
 
 
 def test_a_value_may_be_a_text_or_a_value_of_toml():

@@ -31,7 +31,7 @@ def test_a_range_survives_the_file_and_the_way_to_the_balancer(tmp_path):
 
 
 def test_threads_are_counted_for_the_upper_bound(monkeypatch):
-    monkeypatch.setattr("balancer.config.cpus_and_thread_limits.usable_cpus", lambda: 16)
+    monkeypatch.setattr("balancer.config.cpus.usable_cpus", lambda: 16)
     monkeypatch.delenv("OMP_NUM_THREADS", raising=False)
     config = with_workers("1..8")
     assert worker_environment(config, config.pools[0], 1)["OMP_NUM_THREADS"] == "2"

@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import psutil
 import pytest
 
-from balancer.config.cpus_and_thread_limits import THREAD_VARIABLES, usable_cpus
+from balancer.config.cpus import THREAD_VARIABLES, usable_cpus
 from balancer.worker.arguments import parse_arguments
 from tests.support.fixtures.keyed_cluster import LONG_LIMITS
 from tests.support.machines.key_files import write_keys

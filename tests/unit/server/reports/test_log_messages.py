@@ -20,7 +20,7 @@ from balancer.core.events import (
     WorkerId,
     WorkerReply,
 )
-from balancer.launcher.text_and_json_log import shortened
+from balancer.launcher.console import shortened
 from balancer.server.reports.log_messages import LINES_BURST, LogMessage
 from tests.unit.server.reports.monitored_core import (
     NOW,

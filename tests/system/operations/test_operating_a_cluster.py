@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from balancer.launcher.text_and_json_log import LINES_MAX
+from balancer.launcher.console import LINES_MAX
 from tests.support.clients import PlainClient, asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.clusters.steps import (

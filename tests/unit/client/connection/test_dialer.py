@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from balancer.client import Client
-from balancer.client.connection.dial_and_reconnect import FORGET_DRAINING_S, ReconnectPolicy
+from balancer.client.connection.dialer import FORGET_DRAINING_S, ReconnectPolicy
 from tests.support.fakes.fake_balancer import balancing
 from tests.support.ports import free_address
 from tests.support.waiting import NEVER_S

@@ -11,7 +11,7 @@ from datetime import datetime
 
 import pytest
 
-from balancer.launcher.text_and_json_log import (
+from balancer.launcher.console import (
     LINE_CHARACTERS_MAX,
     LINES_MAX,
     Console,

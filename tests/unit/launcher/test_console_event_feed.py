@@ -1,6 +1,6 @@
 """What has happened lately is kept, requests apart from the rest, and told to whoever follows."""
 
-from balancer.launcher.text_and_json_log import EVENTS_MAX, Feed, Record
+from balancer.launcher.console import EVENTS_MAX, Feed, Record
 
 
 def event(text: str, kind: str = "ready") -> Record:
