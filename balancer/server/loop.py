@@ -100,10 +100,12 @@ class Server:
         are the hashed ids of the at-most-once requests that earlier balancer processes have sent to
         workers, and that must not run again.
         """
-        self._config = config
         slots = [(slot, pool) for pool in config.pools for slot in pool.slots]
         # The id of this balancer process. The name of each request begins with it.
         boot = os.urandom(3).hex()
+        settings = config.pool_settings()
+        self._dispatcher = Dispatcher(config.limits, list(settings), settings)
+        self._readiness = Readiness(self._dispatcher.pools)
         self._transport = Transport(
             config.limits,
             boot,
@@ -113,23 +115,18 @@ class Server:
             connections_max=descriptors_for_clients(raise_descriptor_limit(), len(slots)),
             on_full=self._log_full,
             log_refusal=self._log_refusal,
+            is_ready=self._readiness.is_ready,
+            ends_streams=self._dispatcher.ends_streams,
+            try_timeout_s=self._try_timeout_s,
         )
-        self._transport.links.endpoints.configure(config.key)
-        self._transport.links.keep_empty_in(config.pools_keeping_empty())
-        self._transport.links.try_timeout_s = self._try_timeout_s
-        settings = config.pool_settings()
-        self._dispatcher = Dispatcher(config.limits, list(settings), settings)
-        self._transport.links.ends_streams = self._dispatcher.ends_streams
-        self._readiness = Readiness(self._dispatcher.pools)
-        self._transport.frontend.control.is_ready = self._readiness.is_ready
+        self._endpoint_slots = EndpointSlots(self._transport)
         self._monitoring = Monitoring(
             self._transport.request_name,
-            has_access_log=config.access_log,
             method_and_path=self._transport.frontend.recent.method_and_path if config.app else None,
             find_worker=self._dispatcher.pools.find,
+            is_endpoint=lambda slot: slot in self._endpoint_slots.addresses,
         )
-        self._monitoring.ignored_routes.configure(settings)
-        self._monitoring.log.config = config
+        self._configure(config)
         self._lost_attempts: LostAttempts | None = None
         """With ``--otel``: keeps the attempts that ended without a reply, until a worker can record
         them in a trace. Otherwise None."""
@@ -144,8 +141,6 @@ class Server:
             launcher, self._transport.selector, self._on_command, self._on_launcher_gone
         )
         self._transport.emit(OnceIdsRestored(tuple(once_ids)))
-        self._endpoint_slots = EndpointSlots(self._transport)
-        self._monitoring.log.is_endpoint = lambda slot: slot in self._endpoint_slots.addresses
         self._changes = WorkerChanges(
             self._transport,
             self._dispatcher,
@@ -308,17 +303,17 @@ class Server:
         worker = self._dispatcher.pools.current(worker_id.slot)
         return (self._dispatcher.limits if worker is None else worker.pool.limits).try_timeout_s
 
+    def _configure(self, config: Config) -> None:
+        """Apply the settings outside the core, at the start and after each reload."""
+        self._config = config
+        self._transport.configure(config)
+        self._monitoring.configure(config)
+
     def _reconfigure(self, config: Config) -> None:
         """Apply the limits and pools of a reloaded configuration. This adds and removes only
         workers at endpoints. For its own workers, the launcher sends separate commands."""
-        self._config = config
-        self._monitoring.log.has_access_log = config.access_log
-        self._monitoring.log.config = config
-        self._transport.links.endpoints.configure(config.key)
-        self._transport.frontend.limits = config.limits
-        self._transport.links.keep_empty_in(config.pools_keeping_empty())
+        self._configure(config)
         settings = config.pool_settings()
-        self._monitoring.ignored_routes.configure(settings)
         self._transport.emit(Reconfigured(config.limits, tuple(settings), settings))
         self._endpoint_slots.configure(config)
         for worker in self._transport.links.open:

@@ -24,6 +24,7 @@ from typing import Any
 
 import zmq
 
+from balancer.config.cluster import Config
 from balancer.core.default_limits import Limits
 from balancer.core.events import (
     Action,
@@ -42,6 +43,7 @@ from balancer.core.events import (
     Refuse,
     Released,
     ReplyArrived,
+    WorkerId,
     WorkerReply,
 )
 from balancer.process.timers import TimerQueue
@@ -93,6 +95,9 @@ class Transport:
         connections_max: int = sys.maxsize,
         on_full: Callable[[int], None] = lambda connections: None,
         log_refusal: Callable[[str], None] = lambda text: None,
+        is_ready: Callable[[], bool] = lambda: True,
+        ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False,
+        try_timeout_s: Callable[[WorkerId], float] = lambda worker: math.inf,
     ) -> None:
         """Prepare the connections to clients and workers.
 
@@ -104,6 +109,8 @@ class Transport:
         - ``connections_max`` limits the number of clients. Further clients wait until another
           disconnects, and ``on_full`` is called with the number of connections.
         - ``log_refusal`` gets a line for the log about a client that the balancer has disconnected.
+        - ``is_ready`` returns True if clients are to be told that the cluster is ready.
+        - ``Links`` explains ``ends_streams`` and ``try_timeout_s``.
         """
         self._boot = boot
         self._persist_once_id = persist_once_id
@@ -120,6 +127,7 @@ class Transport:
             log_refusal=log_refusal,
             request_name=self.request_name,
             boot=boot,
+            is_ready=is_ready,
         )
         self._clients = self.frontend.connections
         self.links = Links(
@@ -129,6 +137,8 @@ class Transport:
             self.emit,
             self.after,
             self.frontend.open_requests.__contains__,
+            ends_streams=ends_streams,
+            try_timeout_s=try_timeout_s,
         )
         self._lost_attempts: LostAttempts | None = None
         """The source of the trace context that goes with each request. None without ``--otel``."""
@@ -306,6 +316,12 @@ class Transport:
             perform = performer(type(action))
             if perform is not None:
                 perform(action)
+
+    def configure(self, config: Config) -> None:
+        """Apply the settings that a reload can change."""
+        self.frontend.limits = config.limits
+        self.links.endpoints.configure(config.key)
+        self.links.keep_empty_in(config.pools_keeping_empty())
 
     def pass_traces(self, lost: LostAttempts) -> None:
         """Turn on OpenTelemetry tracing: from now on, send workers the caller's trace context with

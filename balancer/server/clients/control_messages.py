@@ -38,14 +38,18 @@ class ControlMessages:
     """Turns clients' cancel and stream messages into events, and answers their greetings."""
 
     def __init__(
-        self, cluster_run_id: str, open_requests: dict[RequestId, ClientRequest], boot: str
+        self,
+        cluster_run_id: str,
+        open_requests: dict[RequestId, ClientRequest],
+        boot: str,
+        is_ready: Callable[[], bool],
     ) -> None:
         """Create the handler of control messages. It answers a client's greeting with
         ``cluster_run_id``, and adds requests for streamed results to ``open_requests``."""
         self.events: list[Event] = []
         """The events for the core from messages that the balancer also answers at once, such as a
         cancellation. The caller of ``handle`` takes them and clears the list."""
-        self.is_ready: Callable[[], bool] = lambda: True
+        self._is_ready = is_ready
         self._cluster_run_id = cluster_run_id
         self._open_requests = open_requests
         self._boot = boot
@@ -84,7 +88,7 @@ class ControlMessages:
         elif (stops_work := fields.get("cancel") is True) or fields.get("withdraw") is True:
             found = _find_named(self._open_requests, hello)
             self.events += [RequestCancelled(one, stops_work) for one in found]
-        is_ready = self.is_ready()
+        is_ready = self._is_ready()
         # More than four frames mean that the message has come through a proxy. A recall takes back
         # all waiting requests of the connection, and behind a proxy these would include the
         # requests of other clients.

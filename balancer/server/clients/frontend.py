@@ -75,13 +75,15 @@ class Frontend:
         log_refusal: Callable[[str], None] = lambda _: None,
         request_name: Callable[[int], str] = lambda _: "",
         boot: str = "",
+        is_ready: Callable[[], bool] = lambda: True,
     ) -> None:
         """Prepare to accept clients; ``bind`` starts that.
 
-        ``cluster_run_id`` is sent in the answer to a client's greeting. ``log_refusal`` gets a line
-        for the log about a client that was disconnected. ``request_name`` returns the name of a
-        request in the log, which error replies include. Each such name begins with ``boot``, the id
-        of this balancer process. ``ClientConnections`` explains the other arguments.
+        ``cluster_run_id`` and the result of ``is_ready`` are sent in the answer to a client's
+        greeting. ``log_refusal`` gets a line for the log about a client that was disconnected.
+        ``request_name`` returns the name of a request in the log, which error replies include. Each
+        such name begins with ``boot``, the id of this balancer process. ``ClientConnections``
+        explains the other arguments.
         """
         self._boot = boot
         self._request_name = request_name
@@ -107,7 +109,7 @@ class Frontend:
         them."""
 
         self.recent = RecentRequests(self.open_requests)
-        self.control = ControlMessages(cluster_run_id, self.open_requests, boot)
+        self.control = ControlMessages(cluster_run_id, self.open_requests, boot, is_ready)
         self._refusal_log = RefusalLog(log_refusal)
         self._returning = ReturningClients(
             after,

@@ -4,7 +4,6 @@ A *link* is the connection to one worker process. A worker that runs several req
 *lane* for each of them, and all its lanes share one link.
 """
 
-import math
 import selectors
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -61,14 +60,20 @@ class Links:
         emit: Callable[[Event], None],
         after: Callable[[float, Callable[[], None]], None],
         is_open: Callable[[RequestId], bool],
+        *,
+        ends_streams: Callable[[WorkerId, float], bool],
+        try_timeout_s: Callable[[WorkerId], float],
     ) -> None:
-        """Start without any link. ``is_open`` returns True if the client of a request still waits
-        for its answer."""
+        """Start without any link.
+
+        - ``is_open`` returns True if the client of a request still waits for its answer.
+        - ``ends_streams`` returns True if a worker with lanes is to stop, and the time for its
+          streams is over.
+        - ``try_timeout_s`` returns the time limit of one attempt in a worker's pool.
+        """
         self._is_request_open = is_open
-        self.ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False
-        """Returns True if a worker with lanes is to stop, and the time for its streams is over."""
-        self.try_timeout_s: Callable[[WorkerId], float] = lambda worker: math.inf
-        """Returns the time limit of one attempt in a worker's pool."""
+        self._ends_streams = ends_streams
+        self._try_timeout_s = try_timeout_s
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         """Returns the tracing data to send with a new worker's first ping, if there is any."""
         self.open: dict[WorkerId, Link] = {}
@@ -255,7 +260,7 @@ class Links:
             self._after(NO_DESCRIPTORS_PAUSE_S, lambda: self.dial(target))
             return
         link.is_open = self._is_request_open
-        link.ends_streams = self.ends_streams
+        link.ends_streams = self._ends_streams
         link.trace_for_ping = self.trace_for_ping
         self.open[link.worker] = link
         monitor, *replies = link.filenos()
@@ -266,7 +271,7 @@ class Links:
         if link.counts_bytes:
             link.watch_silence(self._after, self._on_monitor_event)
         if isinstance(link, LaneLink):
-            try_timeout_s = partial(self.try_timeout_s, link.worker)
+            try_timeout_s = partial(self._try_timeout_s, link.worker)
             link.watch_loop(self._after, self._on_monitor_event, try_timeout_s)
         self.needs_check[link] = None
 

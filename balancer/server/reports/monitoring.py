@@ -15,6 +15,7 @@ work, costs twice as much.
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+from balancer.config.cluster import Config
 from balancer.control.balancer_protocol import Figures, TraceQuery, WorkerActivity
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
@@ -75,16 +76,16 @@ class Monitoring:
         self,
         request_name: Callable[[int], str],
         *,
-        has_access_log: bool = False,
         method_and_path: Callable[[int], str] | None = None,
         find_worker: Callable[[WorkerId], object] = lambda worker: worker,
+        is_endpoint: Callable[[str], bool] = lambda slot: False,
     ) -> None:
         """Start with empty counters and traces.
 
-        With ``has_access_log``, the end of every request is logged. ``method_and_path`` returns the
-        HTTP method and path of a request. It is given only if the cluster serves a web application,
-        whose answers are then counted by their HTTP status. ``find_worker`` returns the scheduler's
-        record of a worker, or None if the worker is lost.
+        ``method_and_path`` returns the HTTP method and path of a request. It is given only if the
+        cluster serves a web application, whose answers are then counted by their HTTP status.
+        ``find_worker`` returns the scheduler's record of a worker, or None if the worker is lost.
+        ``is_endpoint`` returns True for the name of a worker that the launcher has not started.
         """
         self._request_name = request_name
         self._method_and_path = method_and_path
@@ -118,8 +119,13 @@ class Monitoring:
             attempts=self._attempts,
             lanes=self._lanes,
             inner_calls=self.inner_calls,
-            has_access_log=has_access_log,
+            is_endpoint=is_endpoint,
         )
+
+    def configure(self, config: Config) -> None:
+        """Apply the settings that a reload can change."""
+        self.log.config = config
+        self.ignored_routes.configure(config.pool_settings())
 
     def record(
         self, now: float, event: Event | None, actions: Sequence[Action]
@@ -157,7 +163,7 @@ class Monitoring:
                 uncounted.append((request, worker, since, action.started_at, now, action.route))
                 if action.route is not None and self.ignored_routes.is_watching:
                     messages += self.ignored_routes.messages(action.route)
-                if self.log.has_access_log:
+                if self.log.config.access_log:
                     messages.append(self.log.reply_message(now, action, is_logged=True))
             elif type(action) is Forward and action.attempt == 1:
                 self._counters.first_attempts += 1

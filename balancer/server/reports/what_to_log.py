@@ -55,15 +55,14 @@ class ActionLog:
         attempts: OpenAttempts,
         lanes: LaneReports,
         inner_calls: InnerCalls,
-        has_access_log: bool,
+        is_endpoint: Callable[[str], bool],
     ) -> None:
         self.is_watched = False
         """True while anybody subscribes to the cluster's events. Only then are the messages created
         that the log leaves out."""
-        self.has_access_log = has_access_log
         self.config = Config()
-        """The latest configuration, for the messages that name an option."""
-        self.is_endpoint: Callable[[str], bool] = lambda slot: False
+        """The latest configuration, for ``access_log`` and for the messages that name an option."""
+        self._is_endpoint = is_endpoint
         """Returns True if the worker of this name was not started by the launcher, but runs at a
         configured address (an endpoint) or on Dask."""
         self._request_name = request_name
@@ -97,7 +96,9 @@ class ActionLog:
         return lines
 
     def _throttled(self, now: float, message: LogMessage) -> list[LogMessage]:
-        if message.is_logged and (self.has_access_log or message.fields.get("event") == "paused"):
+        if message.is_logged and (
+            self.config.access_log or message.fields.get("event") == "paused"
+        ):
             return [message]
         throttle = self._throttle if message.is_logged else self._watched_throttle
         suppressed = throttle.admit(now)
@@ -115,7 +116,7 @@ class ActionLog:
                 return self._about_failed_attempt(action, following)
             case Refuse():
                 return self._about_refusal(now, action)
-            case Forget() if self.has_access_log:
+            case Forget() if self.config.access_log:
                 name = self._request_name(action.request)
                 took_s = now - action.arrived_at
                 message = log_messages.dropped(name, took_s, is_cancelled=action.is_cancelled)
@@ -141,7 +142,7 @@ class ActionLog:
     def _about_answer(self, now: float, action: Answer) -> list[LogMessage]:
         is_follower = self._attempts.is_follower(action.request) and action.reply.status == 200
         is_counted = is_follower and self._attempts.is_lane_follower(action.request)
-        is_logged = (has_trouble(action) and not is_counted) or self.has_access_log
+        is_logged = (has_trouble(action) and not is_counted) or self.config.access_log
         is_logged = is_logged or self._is_remote_error(action)
         if not (is_logged or self.is_watched):
             return []
@@ -153,7 +154,7 @@ class ActionLog:
         error is logged here, because its traceback goes only to the log of the worker's own
         machine. The traceback of any other worker is already in the cluster's log."""
         is_error = log_messages.reason_of(action.reply) in (HANDLER_ERROR, APP_ERROR)
-        return is_error and self.config.on is None and self.is_endpoint(action.worker.slot)
+        return is_error and self.config.on is None and self._is_endpoint(action.worker.slot)
 
     def _about_failed_attempt(
         self, action: AttemptFailed, following: Sequence[Action]
@@ -169,7 +170,7 @@ class ActionLog:
 
     def _about_refusal(self, now: float, action: Refuse) -> list[LogMessage]:
         messages = []
-        is_logged = self.has_access_log or self._is_worth_logging(action, now)
+        is_logged = self.config.access_log or self._is_worth_logging(action, now)
         if is_logged or self.is_watched:
             name = self._request_name(action.request)
             took_s = now - action.arrived_at

@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
+from balancer.config.cluster import Config
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
@@ -35,7 +36,8 @@ class DatingObserver:
     """Is told of actions without a date, and gives them those that the core would have given."""
 
     def __init__(self, request_name: Callable[[int], str], *, has_access_log: bool = False) -> None:
-        self._monitoring = monitoring = Monitoring(request_name, has_access_log=has_access_log)
+        self._monitoring = monitoring = Monitoring(request_name)
+        monitoring.configure(Config(access_log=has_access_log))
         self.last_lines, self.names = monitoring.log.last_lines, monitoring.names
         self.snapshot, self.trace = monitoring.snapshot, monitoring.trace
         self._arrived_at: dict[int, float] = {}

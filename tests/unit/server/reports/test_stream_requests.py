@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from balancer.config.cluster import Config
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Action, ChunkAsked, Event
 from balancer.server.reports.monitoring import Monitoring
@@ -16,7 +17,8 @@ class Monitored(Dispatcher):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._monitoring = Monitoring(str, has_access_log=True, find_worker=self.pools.find)
+        self._monitoring = Monitoring(str, find_worker=self.pools.find)
+        self._monitoring.configure(Config(access_log=True))
         self._ended: list[str] = []
         self._seen: dict[int, Action] = {}
         self._chunk_ids: set[str] = set()
