@@ -58,8 +58,8 @@ class SubmittedCalls:
     def __init__(self, connection: SharedConnection) -> None:
         self._connection = connection
         self._waiter = Waiter()
-        """The mailbox of the thread that completes the futures. Each call has a ``Waiter`` of its
-        own, which identifies the call but shares the inbox of this one."""
+        """What the thread that completes the futures waits on. The replies to all calls arrive in
+        its inbox, because the ``Waiter`` of each call is created with that same inbox."""
         self._open: dict[Waiter, tuple[CallFuture, PackedRequest, object]] = {}
         """For each call whose future is not set yet: the future, the request and the client. The
         client is kept because its connection would be closed if it were garbage-collected."""

@@ -227,7 +227,9 @@ class LibzmqDealer(Dealer):
         frames = self._frames
         has_more = bool(self._socket.getsockopt(_MORE))
         if not frames:
-            self._has_lost_message = has_more  # otherwise no frame had been received yet
+            # No frame was stored. If the socket is in the middle of a message, the first frame,
+            # which is the call's id, is lost. Otherwise the read had not begun.
+            self._has_lost_message = has_more
         elif has_more:
             self._read_rest()
             if len(frames) == REPLY_FRAMES - 1:

@@ -33,8 +33,8 @@ class Variable:
     ) -> None:
         self.owner, self.name, self.base, self._by_item = owner, name, base, by_item
         self.is_imported = is_imported
-        """True while the variable counts as having the value from the worker's own import. It stays
-        True while the caller's value takes that place for one call (see ``take``)."""
+        """True if, between calls, the variable has the value from the worker's own import. During
+        a call it may have the caller's value: ``take`` sets that, and ``restore`` undoes it."""
         self.is_stored = self.is_in_doubt = False
         self._is_initial = False
         """True if the stored value comes from the initializer, and not from a call."""

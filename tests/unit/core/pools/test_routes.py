@@ -31,8 +31,8 @@ def pools_for(route, **routes):
         ("img/", "img all"),
         ("img", "all"),
         ("thumb", "thumb all"),
-        ("a.png", "png all"),
-        (".png", "png all"),
+        ("a.png", "all png"),
+        (".png", "all png"),
         (None, "plain"),
     ],
 )
@@ -44,8 +44,6 @@ def test_the_closest_match_is_first(route, expected):
         "png": ("*.png",),
         "thumb": ("img/thumb", "thumb"),
     }
-    if route is not None and route.endswith(".png"):
-        expected = " ".join(sorted(expected.split(), key=list(routes).index))
     assert pools_for(route, **routes) == expected
 
 
