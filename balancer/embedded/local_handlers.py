@@ -22,7 +22,7 @@ from balancer.embedded.handler_names import share_script
 from balancer.values.payloads import unpack_typed
 from balancer.wire import reply_encoding, worker_messages
 from balancer.wire.reply import Reply, decode_reply
-from balancer.wire.streamed_payload import StreamedPayload
+from balancer.wire.worker_messages import StreamedPayload
 from balancer.wire.worker_reply import decode_worker_reply
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import Handler, current_request, load

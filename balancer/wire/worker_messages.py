@@ -27,7 +27,6 @@ from balancer.wire.size_limits import (
     HEADER_BYTES_MAX,
     batch_header_bytes_max,
 )
-from balancer.wire.streamed_payload import StreamedPayload
 from balancer.wire.trace_context import Trace
 from balancer.wire.typed_payload import decode_task_header, join, split
 
@@ -77,6 +76,11 @@ _BIN_32 = b"\xc6"
 
 
 # --- tasks ----------------------------------------------------------------------------------------
+
+
+class StreamedPayload(bytes):
+    """The payload of a request that wants its result in chunks. Its type alone marks the request as
+    streamed, so that other requests need not carry a flag for that."""
 
 
 def encode_task(

@@ -31,7 +31,7 @@ from balancer.wire import reply_encoding
 from balancer.wire.client_request import ID_LENGTH_MAX
 from balancer.wire.encoding import Blob, WireError, decode_map
 from balancer.wire.request_names import number_in
-from balancer.wire.streamed_payload import StreamedPayload
+from balancer.wire.worker_messages import StreamedPayload
 
 
 class ControlMessages:

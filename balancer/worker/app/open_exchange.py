@@ -5,15 +5,11 @@ from time import monotonic
 from balancer.values.payloads import unpack_value
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import Task
+from balancer.wire.http_messages import HttpRequest
 from balancer.worker.app.exchange import Exchange, Sockets
 
 NO_HTTP_REQUEST = "this worker serves a web application: send an HTTP request"
-_KEYS = {
-    *("method", "raw_path", "query_string", "http_version"),
-    *("scheme", "client", "server", "headers"),
-}
-"""The keys that an HttpRequest must have. They are listed here because that TypedDict reports all
-its keys as required once it is compiled with mypyc."""
+_KEYS = HttpRequest.__required_keys__
 
 
 def open_exchange(sockets: Sockets, task: Task) -> Exchange | list[bytes]:

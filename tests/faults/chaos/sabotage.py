@@ -294,7 +294,7 @@ def play(name: str, seconds: float = SECONDS, seed: int = 1) -> tuple[bool, str]
     with TemporaryDirectory(prefix="sabotaged-") as directory:
         copy = Path(directory)
         for part in ("balancer", "workers", "tests"):
-            shutil.copytree(PROJECT / part, copy / part, ignore=shutil.ignore_patterns("*.so"))
+            shutil.copytree(PROJECT / part, copy / part)
         shutil.copy(PROJECT / "run_cluster.py", copy)
         for file, text in edited_files(sabotage).items():
             (copy / file).write_text(text)

@@ -11,7 +11,6 @@ from tests.faults.simulation import campaign, simulator, watchdog
 from tests.faults.simulation.campaign import Tally, play_batch
 from tests.faults.simulation.shrinking import Shrinker
 from tests.faults.simulation.simulator import play, replay
-from tests.support.compiled import needs_plain_python
 
 
 class Slow(Dispatcher):
@@ -33,14 +32,12 @@ def test_a_world_that_needs_too_many_steps_fails(monkeypatch):
     assert "has not come to rest" in str(replay({}).error)
 
 
-@needs_plain_python
 def test_a_seed_may_take_any_time_while_its_steps_end():
     result = replay({}, Slow)
     assert result.error is None
     assert result.digest() == replay({}).digest()
 
 
-@needs_plain_python
 def test_a_step_that_does_not_end_fails_the_run_and_names_its_seed(monkeypatch, capsys):
     monkeypatch.setattr(watchdog, "STEP_CPU_S_MAX", 0.01)
     monkeypatch.setattr(campaign, "play", partial(play, core=Endless))

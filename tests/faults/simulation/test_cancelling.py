@@ -9,7 +9,6 @@ from balancer.core.events import Forget, Kill, RequestCancelled
 from tests.faults.simulation.broken_cores import deaf_to, without
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.worlds.cancelling import play_cancelling
-from tests.support.compiled import needs_plain_python
 
 
 def test_no_promise_is_broken_by_cancelling() -> None:
@@ -29,7 +28,6 @@ def count(results: list[Result], is_meant: Callable[[list[type]], bool]) -> int:
     )
 
 
-@needs_plain_python
 @pytest.mark.parametrize("core", [deaf_to(RequestCancelled), without(Kill)])
 def test_a_core_that_does_not_stop_the_work_is_caught(core: type[Dispatcher]) -> None:
     errors = (play_cancelling(seed, core).error for seed in range(60))

@@ -6,7 +6,6 @@ from tests.faults.simulation.broken_cores import BROKEN
 from tests.faults.simulation.report import kind_of
 from tests.faults.simulation.simulator import play
 from tests.faults.simulation.situations.situations import names
-from tests.support.compiled import needs_plain_python
 
 FIRST_SEEDS = {
     "work that is done is done again": 20,
@@ -15,7 +14,6 @@ FIRST_SEEDS = {
 """The first seed to play, for the mistakes that few seeds show."""
 
 
-@needs_plain_python
 @pytest.mark.parametrize("bug", BROKEN)
 def test_a_broken_core_is_caught(bug):
     (promise, core), first = BROKEN[bug], FIRST_SEEDS.get(bug, 0)

@@ -17,7 +17,6 @@ from balancer.core.events import (
 )
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.worlds.streaming import play_streaming
-from tests.support.compiled import needs_plain_python
 
 
 def test_no_promise_is_broken_by_streams() -> None:
@@ -67,7 +66,6 @@ class RepeatsChunks(Dispatcher):
         return super().step(event, now)
 
 
-@needs_plain_python
 @pytest.mark.parametrize(
     ("core", "promise"),
     [

@@ -10,7 +10,6 @@ from tests.faults.simulation.report import kind_of, shortest, tell
 from tests.faults.simulation.shrinking import Shrinker
 from tests.faults.simulation.simulator import play, replay
 from tests.faults.simulation.tape import Recording, Tape, from_text, to_text
-from tests.support.compiled import needs_plain_python
 
 
 class ForgetsAnswersOfSecondAttempts(Dispatcher):
@@ -75,7 +74,6 @@ def test_the_shrinker_leaves_out_and_lowers_what_does_not_matter() -> None:
     assert shrinker.runs < 200
 
 
-@needs_plain_python
 def test_a_finding_shrinks_to_a_short_story() -> None:
     core = ForgetsAnswersOfSecondAttempts
     findings = (result for result in (play(seed, core) for seed in range(20)) if result.error)

@@ -9,7 +9,6 @@ from balancer.cli.help_texts import COMMANDS
 from tests.support.processes import PROJECT
 
 TEST_LINE_MARK = "pip install -q -e '.[test"
-COMPILE_LINE_MARK = "HATCH_BUILD_HOOKS_ENABLE=1"
 LOOP_MARK = "while not dispatcher.drained"
 
 
@@ -32,7 +31,7 @@ class Block:
     @property
     def runs_for_minutes(self) -> bool:
         """CI runs it instead."""
-        return TEST_LINE_MARK in self.text or COMPILE_LINE_MARK in self.text
+        return TEST_LINE_MARK in self.text
 
     @property
     def waits_for_a_key(self) -> bool:

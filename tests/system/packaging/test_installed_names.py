@@ -42,7 +42,8 @@ except handler.Decline:
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("wheel")
-    environment = {k: v for k, v in os.environ.items() if k != "HATCH_BUILD_HOOKS_ENABLE"}
+    # Install lines written for version 0.1.0 may set this variable.
+    environment = {**os.environ, "HATCH_BUILD_HOOKS_ENABLE": "1"}
     command = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(directory)]
     subprocess.run(command, cwd=PROJECT, env=environment, check=True, timeout=NEVER_S)
     return next(directory.glob("*.whl"))

@@ -23,7 +23,6 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.support.compiled import IS_COMPILED
 from tests.tools.benchmarks import picture, report, table
 from tests.tools.benchmarks.contestants import usable
 from tests.tools.benchmarks.rounds import Results, Scale, play
@@ -68,9 +67,8 @@ def _words(all_results: list[Results], missing: list[str]) -> dict[str, Any]:
 
 def _machine() -> str:
     load = os.getloadavg()[0]
-    kind = ", compiled" if IS_COMPILED else ""
     return (
-        f"Python {platform.python_version()}{kind}, {os.cpu_count()} processors, "
+        f"Python {platform.python_version()}, {os.cpu_count()} processors, "
         f"load {load:.1f} before we begin"
     )
 

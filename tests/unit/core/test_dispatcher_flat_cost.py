@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from balancer.core.events import Batching, Event, RequestsArrived
-from tests.support.compiled import needs_plain_python
 from tests.support.core.story import Story, answer, request
 from tests.support.processes import PROJECT
 
@@ -43,7 +42,6 @@ def workers(count: int, **limits: Any) -> Story:
 TOGETHER = RequestsArrived((request(1), request(2)))
 
 
-@needs_plain_python
 @pytest.mark.parametrize("batch_max", [1, 32])
 @pytest.mark.parametrize("arrival", [request(1), TOGETHER], ids=["alone", "together"])
 def test_the_cost_of_a_request_does_not_grow_with_idle_workers(
@@ -53,7 +51,6 @@ def test_the_cost_of_a_request_does_not_grow_with_idle_workers(
     assert 0 < many <= few
 
 
-@needs_plain_python
 @pytest.mark.parametrize("batch_max", [1, 32])
 def test_the_cost_of_a_request_does_not_grow_with_the_queue(batch_max: int) -> None:
     """As many go along as may; those behind them are not looked at."""
@@ -68,7 +65,6 @@ def test_the_cost_of_a_request_does_not_grow_with_the_queue(batch_max: int) -> N
     assert 0 < costs[1] <= costs[0]
 
 
-@needs_plain_python
 def test_queueing_a_group_of_requests_costs_fewer_calls_than_one_by_one() -> None:
     story = workers(1)
     story.at(story.now, request(1))

@@ -84,28 +84,25 @@ def moved_to_pools(limits, pools, settings):
     return replace(limits, **others), moved
 
 
-class WithTwin:
+class WithTwin(Dispatcher):
     """Gives each event to a second core, too, whose pools set the limits that this one has for the
-    cluster. Both must do the same. It is no subclass, because a compiled class can have none."""
+    cluster. Both must do the same."""
 
     def __init__(self, limits, pools, settings=NO_SETTINGS) -> None:
         self._names = list(pools)
-        self._own = Dispatcher(limits, self._names, settings)
+        super().__init__(limits, self._names, settings)
         other, moved = moved_to_pools(limits, self._names, settings)
         self._twin = Dispatcher(other, self._names, moved)
-
-    def __getattr__(self, name):
-        return getattr(self._own, name)
 
     def step(self, event, now):
         for_twin = event
         if isinstance(event, Reconfigured):
             other, moved = moved_to_pools(event.limits, event.pools, event.settings)
             for_twin = Reconfigured(other, event.pools, moved)
-        return self._agreed(self._own.step(event, now), self._twin.step(for_twin, now))
+        return self._agreed(super().step(event, now), self._twin.step(for_twin, now))
 
     def expire(self, now):
-        return self._agreed(self._own.expire(now), self._twin.expire(now))
+        return self._agreed(super().expire(now), self._twin.expire(now))
 
     def _agreed(self, actions, of_twin):
         assert (actions, self.next_deadline()) == (of_twin, self._twin.next_deadline())

@@ -8,7 +8,6 @@ import pytest
 from balancer.server import transport
 from balancer.server.clients import all_connections, client_connection
 from balancer.server.links import worker_heartbeat, worker_socket
-from tests.support.compiled import IS_COMPILED
 from tests.support.fakes.worker_peers import Peer, peer
 from tests.support.waiting import NEVER_S
 from tests.unit.server.transport_loop import Clock, Loop
@@ -24,8 +23,6 @@ def no_timeouts(monkeypatch):
 
 @pytest.fixture
 def clock(loop: Loop, monkeypatch: pytest.MonkeyPatch) -> Clock:
-    if IS_COMPILED:
-        pytest.skip("a compiled module ignores a replaced clock")
     monkeypatch.setattr(transport, "time", clock := Clock(loop))
     return clock
 

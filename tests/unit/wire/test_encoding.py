@@ -72,7 +72,6 @@ def test_the_error_names_the_place_after_parts_that_can_be_read():
 
 
 def test_a_key_that_is_nested_deeply_is_read_or_refused() -> None:
-    """Compiled code has no limit of recursion below that of msgpack."""
     try:
         outcome = str(len(encoding.decode_payload(b"\x81" + nested(1000) + b"\x01")))
     except WireError as error:

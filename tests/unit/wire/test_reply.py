@@ -57,7 +57,6 @@ def test_an_answer_to_a_hello_without_a_valid_run_id_gives_an_empty_one(answer: 
 
 
 def test_a_reply_can_be_copied_and_pickled() -> None:
-    """Compiled it could not: users do with it what they do with any other value."""
     reply = Reply(503, reason="exhausted", tried=(Try("a-1", "died", 2.5),))
     assert copy.deepcopy(reply) == reply
     assert pickle.loads(pickle.dumps(reply)) == reply  # noqa: S301  # our own bytes

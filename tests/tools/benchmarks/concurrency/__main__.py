@@ -24,7 +24,6 @@ import signal
 import sys
 from importlib.util import find_spec
 
-from tests.support.compiled import IS_COMPILED
 from tests.support.measured_processes import PeerFailed
 from tests.tools.benchmarks.concurrency import kills, rates, streams
 from tests.tools.benchmarks.concurrency.servers import Setting
@@ -57,10 +56,9 @@ def main() -> int:
 
 
 def _conditions(setting: Setting) -> str:
-    kind = ", compiled" if IS_COMPILED else ""
     loop = os.environ.get("UVICORN_LOOP") or ("uvloop" if find_spec("uvloop") else "asyncio")
     return (
-        f"Python {platform.python_version()}{kind}, {os.cpu_count()} processors, load "
+        f"Python {platform.python_version()}, {os.cpu_count()} processors, load "
         f"{os.getloadavg()[0]:.1f}; {setting.workers} workers, {setting.clients} clients; "
         f"uvicorn with {loop}"
     )

@@ -8,7 +8,6 @@ import signal
 import sys
 from pathlib import Path
 
-from tests.support.compiled import IS_COMPILED
 from tests.tools.benchmarks.scaling import burst, swing
 
 SECONDS_MIN = 10
@@ -18,7 +17,7 @@ def main() -> int:
     arguments = _arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))  # stop the clusters
     print(
-        f"Python {platform.python_version()}{', compiled' if IS_COMPILED else ''}, "
+        f"Python {platform.python_version()}, "
         f"{os.cpu_count()} processors, load {os.getloadavg()[0]:.1f}"
     )
     if arguments.command == "burst":

@@ -7,11 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.compiled import needs_plain_python
 from tests.support.processes import PROJECT
 from tests.unit.core.transcripts.transcript import TranscriptError, play
-
-pytestmark = needs_plain_python
 
 PACKAGE = PROJECT / "balancer"
 PAGE = (PACKAGE / "README.md").read_text(encoding="utf-8")

@@ -20,7 +20,6 @@ from balancer.server.clients.client_connection import (
 from balancer.wire.encoding import LARGE_BYTES
 from balancer.wire.zmtp.zmtp_frames import FRAMING, Message, encode_command
 from balancer.wire.zmtp.zmtp_handshake import Peer
-from tests.support.compiled import needs_plain_python
 from tests.support.fakes.zmtp_dealer import GREETING, READY
 from tests.support.waiting import wait_until
 
@@ -299,7 +298,6 @@ def test_unread_replies_are_limited_by_their_bytes(
     assert [ends.ours.queue_reply(ENVELOPE, bytes(600_000)) for _ in range(3)].count(True) in (1, 2)
 
 
-@needs_plain_python
 def test_a_slow_client_that_still_reads_may_exceed_the_limit_for_unread_bytes(
     ends: Ends, monkeypatch: pytest.MonkeyPatch
 ) -> None:

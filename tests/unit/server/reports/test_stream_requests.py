@@ -7,7 +7,6 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Action, ChunkAsked, Event
 from balancer.server.reports.monitoring import Monitoring
 from tests.faults.simulation.worlds.streaming import play_streaming
-from tests.support.compiled import needs_plain_python
 
 
 class Monitored(Dispatcher):
@@ -48,7 +47,6 @@ class Monitored(Dispatcher):
                 self._ended.append(message.fields["request"])
 
 
-@needs_plain_python
 def test_every_stream_is_counted_and_logged_once():
     for seed in range(25):
         assert play_streaming(seed, Monitored).error is None, seed

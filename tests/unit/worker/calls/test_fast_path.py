@@ -10,8 +10,8 @@ import workers
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import BEGINS_STREAM, pack_message, task_of
 from balancer.wire.encoding import LARGE_BYTES
-from balancer.wire.streamed_payload import StreamedPayload
 from balancer.wire.unix_stream_frames import Assembler, encode
+from balancer.wire.worker_messages import StreamedPayload
 from balancer.worker.calls.fast_path import answer_single
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import Handler, load

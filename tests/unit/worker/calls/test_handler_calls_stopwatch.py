@@ -8,7 +8,6 @@ import pytest
 
 from balancer.worker.calls import handler_calls
 from balancer.worker.calls.handler_calls import Stopwatch
-from tests.support.compiled import needs_plain_python
 
 
 def test_time_spent_sleeping_counts_as_needed() -> None:
@@ -19,7 +18,6 @@ def test_time_spent_sleeping_counts_as_needed() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="asks the Linux kernel for waits")
-@needs_plain_python
 def test_processor_time_counts_as_needed_and_time_lost_to_other_processes_does_not(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
