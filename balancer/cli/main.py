@@ -81,6 +81,7 @@ def _command(word: str, argv: list[str]) -> int:
         return check_handlers(config)
     if word in ("call", "key", "worker", "bench"):
         _refuse_without_packages()
+        _refuse_outdated_modules()
     if word == "call":
         from balancer.client.command_line import main as call
 

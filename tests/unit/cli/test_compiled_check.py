@@ -12,7 +12,7 @@ from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
 
-@pytest.mark.parametrize("words", [("--name", "outdated"), ("check",)])
+@pytest.mark.parametrize("words", [("--name", "outdated"), ("check",), ("worker",)])
 def test_a_compiled_module_refuses_the_start_and_the_named_fix_works(tmp_path, words):
     checkout = tmp_path / "my checkout"
     shutil.copytree(PROJECT / "balancer", checkout / "balancer")
