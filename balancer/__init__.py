@@ -35,6 +35,9 @@ if TYPE_CHECKING:
     from balancer.worker.handler import BadRequest, Current, Decline, Retry, current, replace_worker
     from balancer.worker.task import task
 
+# Raise it for each release: pip does not replace a package by one with the same version.
+__version__ = "0.2.0"
+
 __all__ = [
     "AsyncClient",
     "BadRequest",

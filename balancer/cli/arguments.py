@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
-from balancer.cli import compiled_check
+from balancer import __version__
 from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, USAGE, describe, with_operands
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.file_and_environment import read_settings
@@ -20,7 +20,6 @@ from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt, quoted, s
 from balancer.text.run_and_install_commands import PROGRAM, TO_TYPE, how_to_install, manual_page
 from balancer.text.similar_names import intended_name
 
-VERSION = "0.1.0"
 OK = 0
 FAILED = 1
 BAD_CONFIGURATION = 2
@@ -133,7 +132,7 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
             action="store_true",
             help="print the configuration as a TOML file for --config, and exit",
         )
-        version = f"failover-cluster {VERSION}{', compiled' if compiled_check.is_used() else ''}"
+        version = f"failover-cluster {__version__}"
         help = "show the version and exit"
         other.add_argument("--version", action="version", version=version, help=help)
     if command == "systemd":

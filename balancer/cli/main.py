@@ -134,7 +134,7 @@ def _refuse_without(packages: dict[str, str], subject: str, flag: str, *, extra:
     missing = _missing(packages)
     if missing:
         raise ConfigError(
-            f"{subject} needs the extra failover-cluster[{extra}]; start without {flag}, or "
+            f"{subject} needs the extra {extra}; start without {flag}, or "
             f"install the missing packages: {ways_to_install(' '.join(missing))}"
         )
 

@@ -70,10 +70,12 @@ def _cluster_lines(cluster: Mapping[str, Any]) -> list[str]:
     state = "draining" if cluster["draining"] else "running"
     restarts = cluster["balancer_restarts"]
     restarted = f" ({plural(restarts, 'restart')}: figures since then)" if restarts else ""
+    # A cluster of version 0.1.0 does not report its version.
+    version = f"  version {_cell(cluster['version'])}" if cluster.get("version") else ""
     return [
         f"cluster {name}  {state}  {bind}  up {uptime(cluster['uptime_s'])}",
         f"launcher {_cell(cluster['launcher_pid'])}  balancer {_cell(cluster['balancer_pid'])}"
-        f"{restarted}  started {_cell(cluster['started_at'])}",
+        f"{restarted}  started {_cell(cluster['started_at'])}{version}",
     ]
 
 

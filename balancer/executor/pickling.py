@@ -44,9 +44,11 @@ class NamePickler(ForkingPickler):
             return reduce_object(value, self.dispatch_table)
         name = value.__qualname__
         if "<" in name or (value.__module__ in MAIN_NAMES and not self.sender.is_known(value)):
+            from balancer.text.run_and_install_commands import how_to_install
+
             raise pickle.PicklingError(
                 f"workers cannot import {name!r}: define it at the top of a module or above  if "
-                "__name__ == '__main__':  or install cloudpickle (failover-cluster[notebook])"
+                f"__name__ == '__main__':  or install cloudpickle: {how_to_install('cloudpickle')}"
             )
         return NotImplemented
 

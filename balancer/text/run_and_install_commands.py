@@ -10,6 +10,23 @@ _MODULES = {"balancer.__main__": "balancer", "run_cluster": "run_cluster"}
 ``python -m``."""
 _ROOT = os.path.abspath(os.path.join(__file__, "..", "..", ".."))
 _CHECKOUT_SCRIPT = os.path.join(_ROOT, "run_cluster.py")
+_BOUNDS = {
+    "cloudpickle": ">=3,<3.2",
+    "distributed": ">=2025.1",
+    "httptools": ">=0.6.3",
+    "msgpack": ">=1.1",
+    "opentelemetry-api": ">=1.30",
+    "prometheus-client": ">=0.22",
+    "pydantic": ">=2.9",
+    "pyzmq": ">=26,<28",
+    "rich": ">=13",
+    "starlette": ">=1.0",
+    "threadpoolctl": ">=3.1",
+    "uvicorn": ">=0.40",
+    "watchfiles": ">=1",
+}
+"""The versions that pyproject.toml allows for each package that a message may ask for. They are
+repeated here, because a wheel lacks that file, and a bare checkout has no metadata."""
 PYTHON = shlex.quote(sys.orig_argv[0] if sys.orig_argv else sys.executable)
 """The command that started this Python interpreter, quoted for a shell."""
 
@@ -57,11 +74,18 @@ def manual_page(name: str) -> str:
     return os.path.join(_ROOT, "balancer", "docs", name)
 
 
+def _with_bounds(word: str) -> str:
+    """Return the requirement for one of our packages or its module, and any other word as it is."""
+    name = word.replace("_", "-")
+    return name + _BOUNDS[name] if name in _BOUNDS else word
+
+
 def how_to_install(packages: str) -> str:
     """Return a shell command that installs the packages for this Python, with pip or with uv."""
     from importlib.util import find_spec
 
     python = shlex.quote(sys.executable)
+    packages = shlex.join(map(_with_bounds, packages.split()))
     if find_spec("pip") is not None:
         return f"{python} -m pip install {packages}"
     if any(os.path.isfile(os.path.join(folder, "uv")) for folder in os.get_exec_path()):

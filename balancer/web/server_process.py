@@ -56,7 +56,7 @@ def run(flag: str, load: Callable[[], Serve]) -> int:
         serve, access = load(), Access(configuration, hosts, launcher)
     except ModuleNotFoundError as error:
         install = how_to_install(str(error.name))
-        text = f"{flag} needs the extra failover-cluster[web]: {install}"
+        text = f"{flag} needs the extra web: {install}"
     except ValueError as error:
         text = str(error)
     else:

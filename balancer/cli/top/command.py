@@ -26,7 +26,7 @@ def top(argv: Sequence[str], environ: Mapping[str, str]) -> int:
         if error.name != "rich":
             raise
         fix = ways_to_install("rich")
-        raise ConfigError(f"top needs the extra failover-cluster[ui]: {fix}") from None
+        raise ConfigError(f"top needs the extra ui: {fix}") from None
     return run(name, interval_s)
 
 

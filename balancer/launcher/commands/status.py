@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
+from balancer import __version__
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
 from balancer.control.balancer_protocol import Figures, WorkerFigures
@@ -52,6 +53,7 @@ def assemble(
         "cluster": {
             "name": config.name,
             "bind": config.bind,
+            "version": __version__,
             "launcher_pid": os.getpid(),
             "balancer_pid": balancer.pid,
             "balancer_restarts": balancer.restarts,

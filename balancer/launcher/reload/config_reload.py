@@ -44,7 +44,7 @@ def missing_package() -> str:
     if importlib.util.find_spec("watchfiles") is not None:
         return ""
     return (
-        "reload needs the extra failover-cluster[reload]; start without --reload, or install the "
+        "reload needs the extra reload; start without --reload, or install the "
         f"missing package: {how_to_install('watchfiles')}"
     )
 

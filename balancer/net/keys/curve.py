@@ -22,7 +22,7 @@ authentication protocol ZAP (https://rfc.zeromq.org/spec/27/)."""
 SELF_TEST_TIMEOUT_S = 10.0
 _ACCEPTED = zmq.EVENT_HANDSHAKE_SUCCEEDED
 _REFUSED = zmq.EVENT_HANDSHAKE_FAILED_AUTH
-_WHEEL = "--force-reinstall --only-binary pyzmq pyzmq"
+_WHEEL = "--force-reinstall --only-binary=pyzmq pyzmq"
 _FIX = f"install the wheel of pyzmq: {how_to_install(_WHEEL)}"
 
 

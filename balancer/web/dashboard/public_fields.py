@@ -16,7 +16,7 @@ TEXT_CHARACTERS_MAX = 16 * 1024
 _CLUSTER = (
     *("name", "bind", "launcher_pid", "balancer_pid", "balancer_restarts", "started_at"),
     *("uptime_s", "draining", "dashboard", "balancer_pulse_ms", "starting_pools"),
-    "deadline_max_ms",
+    *("deadline_max_ms", "version"),
 )
 _WORKER = (
     *("name", "pool", "pid", "incarnation", "state", "why", "endpoint", "restarts"),

@@ -21,9 +21,7 @@ try:
     import pydantic
 except ModuleNotFoundError:
     fix = how_to_install("pydantic")
-    raise UnknownHandler(
-        f"@task(validate=True) needs the extra failover-cluster[validate]: {fix}"
-    ) from None
+    raise UnknownHandler(f"@task(validate=True) needs the extra validate: {fix}") from None
 
 Arguments = tuple[Iterable[Any], dict[str, Any]]
 """The positional and the keyword arguments of a call."""

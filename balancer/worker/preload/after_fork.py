@@ -106,7 +106,7 @@ class NativeThreads:
             install = how_to_install("threadpoolctl")
             self.problem = (
                 "the threads of its libraries need threadpoolctl, from the extra "
-                f"failover-cluster[preload]; run {install}"
+                f"preload; run {install}"
             )
 
     def set_from_environment(self) -> None:

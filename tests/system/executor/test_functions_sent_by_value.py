@@ -157,7 +157,7 @@ def test_workers_import_only_a_script_with_a_guard(tmp_path, line, is_guard):
     ("body", "advice"),
     [
         ("executor.submit(int).result()", "put what the script does under  if __name__"),
-        ("if __name__ == '__main__':\n executor.submit(lambda: 1).result()", "[notebook]"),
+        ("if __name__ == '__main__':\n executor.submit(lambda: 1).result()", "cloudpickle>="),
         ("if __name__ == '__main__':\n def f(): ...\n executor.submit(f).result()", "above  if"),
     ],
 )

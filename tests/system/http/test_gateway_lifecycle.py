@@ -195,7 +195,8 @@ def test_missing_packages_are_named_in_one_line(tmp_path: Path) -> None:
     done = start("--http", f"127.0.0.1:{free_port()}", PYTHONPATH=str(tmp_path))
     assert done.returncode == 2
     (line,) = done.stderr.splitlines()
-    assert f"{sys.executable} -m pip install starlette uvicorn" in line
+    assert f"{sys.executable} -m pip install 'starlette>=" in line
+    assert " 'uvicorn>=" in line
 
 
 # --- from Python --------------------------------------------------------------------------------

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from balancer import __version__
 from balancer.launcher.console import LINES_MAX
 from tests.support.clients import PlainClient, asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
@@ -119,6 +120,11 @@ def test_status_as_json_has_stable_keys_and_true_pids(
     pids = {worker["pid"] for worker in status["workers"]}
     assert pid in pids
     assert pids | {status["cluster"]["balancer_pid"], cluster.launcher.pid} == family
+
+
+def test_status_shows_the_version(cluster: Cluster) -> None:
+    assert full_status(cluster)["cluster"]["version"] == __version__
+    assert f"  version {__version__}\n" in command_here("status", "--name", cluster.name).stdout
 
 
 def test_status_counts_what_happened(cluster: Cluster, client: PlainClient) -> None:

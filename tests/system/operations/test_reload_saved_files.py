@@ -260,8 +260,8 @@ def test_without_watchfiles_one_line_says_what_to_install(project: Path) -> None
     )
     assert done.returncode == 2
     (line,) = done.stderr.splitlines()
-    assert "reload needs the extra failover-cluster[reload]; start without --reload" in line
-    assert line.endswith(f"the missing package: {sys.executable} -m pip install watchfiles")
+    assert "reload needs the extra reload; start without --reload" in line
+    assert f"the missing package: {sys.executable} -m pip install 'watchfiles>=" in line
 
 
 def test_installed_packages_are_not_watched(

@@ -76,15 +76,15 @@ def test_a_python_without_the_command_and_without_pip_gets_hints_that_need_neith
         return shlex.split(output_of([python, "-c", code], PROJECT, tmp_path, PYTHONPATH=""))
 
     assert words_of("TO_TYPE") == [python, str(PROJECT / "run_cluster.py")]
-    assert words_of("how_to_install('rich')")[:3] == [python, "-m", "ensurepip"]
+    assert words_of("how_to_install('tqdm')")[:3] == [python, "-m", "ensurepip"]
     (tmp_path / "uv").touch()
-    assert words_of("how_to_install('rich')") == [
+    assert words_of("how_to_install('tqdm')") == [
         "uv",
         "pip",
         "install",
         "--python",
         python,
-        "rich",
+        "tqdm",
     ]
 
 

@@ -3,12 +3,11 @@
 import os
 import subprocess
 import sys
-import tomllib
 from pathlib import Path
 
 import pytest
 
-from balancer.cli.arguments import VERSION
+from balancer import __version__
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 from tests.unit.cli.running import refusal, run
@@ -17,10 +16,7 @@ from tests.unit.cli.running import refusal, run
 
 
 def test_version_is_that_of_the_package() -> None:
-    project = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
-    assert project["version"] == VERSION
-    code, shown, errors = run("--version")
-    assert (code, shown.split(",")[0].rstrip(), errors) == (0, f"{project['name']} {VERSION}", "")
+    assert run("--version") == (0, f"failover-cluster {__version__}\n", "")
 
 
 def test_printed_configuration_can_be_fed_back(tmp_path: Path) -> None:
@@ -84,8 +80,8 @@ def test_a_missing_extra_is_named(
 ) -> None:
     monkeypatch.setitem(sys.modules, module, None)
     reason = refusal(capsys, *arguments)
-    assert f"needs the extra failover-cluster[{extra}]; start without {arguments[0]}," in reason
-    assert f" {module} " in reason
+    assert f"needs the extra {extra}; start without {arguments[0]}," in reason
+    assert f" '{module}>=" in reason
 
 
 def test_a_python_without_our_packages_is_told_what_to_do(tmp_path: Path) -> None:

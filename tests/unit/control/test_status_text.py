@@ -182,3 +182,10 @@ def test_the_stack_of_a_worker_that_hung_stands_below() -> None:
         '      File "jobs.py", line 3 in \\u001b[2Jspin\n'
     ) in shown
     assert "where a-2" not in shown
+
+
+def test_the_version_is_that_of_the_cluster_and_not_of_the_command() -> None:
+    snapshot = status()
+    assert "version" not in render(snapshot)
+    snapshot["cluster"]["version"] = "31.4.1"
+    assert render(snapshot).splitlines()[1].endswith("  version 31.4.1")

@@ -32,8 +32,8 @@ def test_a_missing_package_is_reported_with_its_install_command(tmp_path: Path) 
     dashboard.start(str(tmp_path))
     told = dashboard.next_message()
     assert told["op"] == "cannot_serve"
-    install = f"{sys.executable} -m pip install httptools"
-    assert f"needs the extra failover-cluster[web]: {install}" in told["error"]
+    install = f"{sys.executable} -m pip install 'httptools>="
+    assert f"needs the extra web: {install}" in told["error"]
     assert dashboard.process.wait(PATIENCE_S) == 3
     dashboard.close()
 
