@@ -7,7 +7,6 @@ preference to its source, so the old code would run without a warning.
 import os
 import shlex
 from importlib.machinery import EXTENSION_SUFFIXES
-from importlib.util import find_spec
 
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 
@@ -23,9 +22,3 @@ def complaint() -> str | None:
                     f"delete them: find {shlex.quote(_PACKAGE)} -name '*.so' -delete"
                 )
     return None
-
-
-def is_used() -> bool:
-    """Return True if this Python loads the package's modules as C extensions built by mypyc."""
-    spec = find_spec("balancer.core.requests.queue")
-    return spec is not None and (spec.origin or "").endswith(tuple(EXTENSION_SUFFIXES))
