@@ -17,6 +17,9 @@ from balancer.executor.pickling import MAIN_NAMES
 
 ITEMS_MAX = 1000
 """The most items or attributes that are compared one by one."""
+SET_BY_IMPORT = ("__builtins__", "__loader__", "__spec__")
+"""The globals that ``take_all`` leaves out. Every module has them, and they may refer to much: the
+loader of pytest refers to all collected tests."""
 _KEYS = (*ATOMS, tuple, Enum)
 _OWN_STATE = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getattribute__")
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
@@ -71,7 +74,7 @@ def take(value: Any, *, is_quick: bool, by_item: bool, earlier: Snapshot = MISSI
 
 def take_all(variables: Any, *, by_item: bool) -> dict[str, Snapshot]:
     """Take a quick snapshot of each variable of a module or class."""
-    found = [pair for pair in list(variables.items()) if pair[0] != "__builtins__"]
+    found = [pair for pair in list(variables.items()) if pair[0] not in SET_BY_IMPORT]
     return {name: take(value, is_quick=True, by_item=by_item) for name, value in found}
 
 

@@ -43,7 +43,7 @@ from balancer.executor.globals import snapshots
 from balancer.executor.globals.digests import ATOMS
 from balancer.executor.globals.merge_rule import Variable
 from balancer.executor.globals.shared_objects import replace_parts
-from balancer.executor.globals.snapshots import MISSING, Missing
+from balancer.executor.globals.snapshots import MISSING, SET_BY_IMPORT, Missing
 from balancer.executor.globals.versions import Key, Offer
 from balancer.executor.pickling import has_cloudpickle
 
@@ -172,7 +172,7 @@ def after_initializer(*, is_for_joblib: bool) -> None:
     after_call(restores=False)
     for namespace in {*_state.namespaces.values(), *classes.values()}:
         for name, value in list(namespace.values.items()):
-            if name != "__builtins__" and namespace.variable(name).look_after_initializer():
+            if name not in SET_BY_IMPORT and namespace.variable(name).look_after_initializer():
                 namespace.initial |= {name: value} if is_for_joblib else {}
     _state.is_tracking &= not is_for_joblib
 

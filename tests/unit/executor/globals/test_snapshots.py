@@ -3,7 +3,7 @@
 from collections import deque
 from types import SimpleNamespace
 
-from balancer.executor.globals.snapshots import ITEMS_MAX, data_of, items_of, take
+from balancer.executor.globals.snapshots import ITEMS_MAX, data_of, items_of, take, take_all
 
 
 def test_a_snapshot_shows_a_change_in_place_and_the_item_that_has_it():
@@ -32,3 +32,9 @@ def test_the_data_of_a_class_leaves_out_its_methods_and_properties():
         def method(self): ...
 
     assert data_of(Settings) == {"size": 1}
+
+
+def test_the_loader_of_a_module_is_not_read():
+    """Under pytest, reading it for each module would delay an Executor's first call by seconds."""
+    left_out = globals().keys() - take_all(globals(), by_item=False).keys()
+    assert left_out == {"__builtins__", "__loader__", "__spec__"}
