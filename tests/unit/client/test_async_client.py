@@ -239,10 +239,11 @@ def test_map_raises_what_fails_alone_and_what_the_iterable_raises() -> None:
 
     async def main() -> None:
         async with AsyncClient(up.address) as client:
+            await client.send(0)  # without a connection, the map would end as "unreachable"
             with pytest.raises(Overloaded):
                 await anext(client.map(range(10), timeout=0.2))
             with pytest.raises(LookupError, match="no more"):
-                [one async for one in client.map(broken(), return_exceptions=True)]
+                [one async for one in client.map(broken(), timeout=0.2, return_exceptions=True)]
 
     with balancing(lambda asked: refused(Reason.QUEUE_FULL)) as up:
         run(main())

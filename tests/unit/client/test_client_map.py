@@ -77,6 +77,7 @@ def test_map_does_not_fail_because_it_sends_too_much(
 
 def test_map_raises_if_its_items_are_refused_for_a_whole_timeout() -> None:
     with balancing(lambda asked: refused(Reason.QUEUE_FULL)) as up, Client(up.address) as client:
+        client.send(0)  # without a connection, the map would end as "unreachable"
         with pytest.raises(Overloaded):
             list(client.map(range(100), timeout=0.2))
         assert len(up.asked) < 100

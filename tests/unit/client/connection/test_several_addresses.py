@@ -68,7 +68,8 @@ def test_the_caller_gets_the_refusal_when_each_address_has_given_one_or_is_gone(
         first = stack.enter_context(refusing(Reason.QUEUE_FULL, retry_after_s=2))
         second = stack.enter_context(refusing(other)) if other else free_address()
         client = stack.enter_context(client_of(first, second))
-        replies = [one.exception(PATIENCE_S).reply for one in map(client.submit, range(20))]
+        futures = [client.submit(number) for number in range(20)]
+        replies = [one.exception(PATIENCE_S).reply for one in futures]
         assert {(one.status, one.may_have_run) for one in replies} == {(503, False)}
         assert {one.reason for one in replies} <= {"queue_full", "no_workers"}
         assert sorted(one.payload for one in first.asked) == [*range(20)]
