@@ -16,7 +16,8 @@ from hypothesis import strategies
 
 from balancer.cli import compiled_check
 from balancer.embedded import cluster, launcher_process
-from tests.support.like_macos import is_like_macos, run_like_macos
+from tests.support.like_macos import depends_on_system, is_like_macos, run_like_macos
+from tests.support.markers import MARKERS, has_marker
 
 # The tests start a thousand processes. Without the files that this variable forbids, each of them
 # would compile every module that it imports.
@@ -49,7 +50,6 @@ RUNNERS = 4
 
 LONG_FILES = (
     "tests/system/manual/test_examples.py",
-    "tests/system/style/test_style.py",
     "tests/system/packaging/",
     "tests/faults/simulation/test_many_seeds.py",
     "tests/faults/chaos/",
@@ -71,9 +71,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Select the quick tier, unless the command line names a marker or a path."""
     options = config.option
+    for marker, meaning in MARKERS.items():
+        config.addinivalue_line("markers", f"{marker}: {meaning}")
     if not options.markexpr and config.args_source is not pytest.Config.ArgsSource.ARGS:
         options.markexpr = QUICK_TIER
-    if options.markexpr != QUICK_TIER and _names_all_tests(config) and not find_spec("selenium"):
+    has_system_tier = options.markexpr not in (QUICK_TIER, *MARKERS) and _names_all_tests(config)
+    if has_system_tier and not find_spec("selenium"):
         raise pytest.UsageError("install the system tier first: pip install -e '.[test-system]'")
     if options.req_rep_only:
         _use_req_rep_only()
@@ -136,14 +139,28 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Leave out the test files of the tier that is not selected.
+    """Leave out the test files that the selected tier, marker or system does not need.
 
     They are not even imported, so the quick tier needs none of the system tier's packages.
     """
     tier = config.option.markexpr
+    if config.option.like_macos and collection_path.parent == TESTS / "unit":
+        package = TESTS.parent / "balancer" / collection_path.name
+        if package.is_dir() and not depends_on_system(package):
+            return True
+    if tier in MARKERS and collection_path.match("test_*.py"):
+        return None if has_marker(collection_path, tier) else True
     if tier not in (QUICK_TIER, "system") or not collection_path.match("test_*.py"):
         return None
     return None if _is_quick(collection_path) == (tier == QUICK_TIER) else True
+
+
+def pytest_collect_file(file_path: Path, parent: pytest.Collector) -> pytest.Module | None:
+    """Collect a file that is in no tier, and so is not named like a test, for its marker."""
+    marker = parent.config.option.markexpr
+    if marker in MARKERS and not file_path.match("test_*.py") and has_marker(file_path, marker):
+        return pytest.Module.from_parent(parent, path=file_path)
+    return None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -43,6 +43,15 @@ def is_like_macos() -> bool:
     return hasattr(sys, MARK)
 
 
+def depends_on_system(package) -> bool:
+    """Return True if the code in this folder asks for the system, or names what only Linux has."""
+    import re
+
+    names = [*" ".join(LINUX_NAMES.values()).replace("*", r"\w*").split(), *LINUX_C_FUNCTIONS]
+    pattern = re.compile(rf"sys\.platform|/proc\b|/sys/|\b({'|'.join(names)})\b")
+    return any(pattern.search(file.read_text(encoding="utf-8")) for file in package.rglob("*.py"))
+
+
 def run_like_macos(arguments: list[str]) -> int:
     """Run Python with the arguments and with Linux hidden. Return its exit code.
 

@@ -3,11 +3,15 @@
 import re
 import time
 
+import pytest
+
 from tests.support.clients import asker
 from tests.support.cluster import Cluster
 from tests.support.clusters.stream import stream
 from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.req_rep
 
 JOBS = "tests.support.handlers.jobs:work"
 

@@ -21,6 +21,8 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web import browser
 from tests.support.web.servers import cluster, other_server
 
+pytestmark = pytest.mark.real_programs
+
 PROGRAMS = "tests.system.concurrency.programs"
 NO_TELEMETRY = {"GRADIO_ANALYTICS_ENABLED": "False", "HF_HUB_DISABLE_TELEMETRY": "1"}
 ONLY_LOOPBACK = ("--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")

@@ -13,6 +13,8 @@ import pytest
 
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.newest_python
+
 PROGRAM = """
 import multiprocessing
 from balancer import Executor

@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.newest_python
+
 PROGRAM = Path(__file__).with_name("interrupted_start.py")
 STARTS = [
     (point, method)

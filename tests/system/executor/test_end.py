@@ -17,6 +17,8 @@ from tests.support.processes import PROJECT, is_alive
 from tests.support.programs import program
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.newest_python
+
 ENDS = {
     "returns": (0, "runs\nan Executor cannot be used after a fork: .*\n0\n1\n2\n"),
     "returns before its thread": (0, "runs\nlate\n"),

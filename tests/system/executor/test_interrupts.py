@@ -12,6 +12,8 @@ from tests.support.client.alarms import Interrupted, handling, interrupt
 from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.newest_python
+
 INTERRUPTS = 150
 
 

@@ -12,6 +12,8 @@ from balancer import Executor, WorkerDied
 from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.newest_python
+
 
 class Tensor:
     """Passes the descriptor of its memory, as PyTorch does."""

@@ -8,6 +8,8 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
+pytestmark = pytest.mark.newest_python
+
 START = """
 def run(function, *args):
     print(executor.submit(function, *args).result(), flush=True)

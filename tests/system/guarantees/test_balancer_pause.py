@@ -2,10 +2,14 @@
 
 import time
 
+import pytest
+
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.clusters.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.req_rep
 
 TRY_TIMEOUT_S = 0.5
 

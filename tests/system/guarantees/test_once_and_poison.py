@@ -15,6 +15,8 @@ from tests.support.clusters.steps import WORK, paused, wait_for_queue, wait_unti
 from tests.support.proxy import Proxy
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.req_rep
+
 WORKERS = 3
 
 

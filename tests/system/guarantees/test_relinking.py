@@ -15,6 +15,8 @@ from tests.support.clusters.steps import (
 )
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.req_rep
+
 PAUSE_S = 1.8
 """Longer than a link lives without a heartbeat, shorter than a balancer may be silent."""
 

@@ -11,6 +11,8 @@ import pytest
 from balancer.worker.lanes.thread_jobs import ThreadJobs
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.newest_python
+
 IDLE = """
 from balancer.worker.lifetime.background_work import background_work
 assert not (work := background_work()), work"""

@@ -5,6 +5,8 @@ import signal
 import time
 from contextlib import contextmanager
 
+import pytest
+
 from balancer.control.queries import ask
 from balancer.control.runtime_directory import path_of
 from balancer.launcher.shutdown import SECOND_STOP_S
@@ -13,6 +15,8 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.clusters.steps import WORK, balancer_pid, wait_for_queue
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.req_rep
 
 
 @contextmanager

@@ -15,6 +15,8 @@ import zmq
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
+pytestmark = pytest.mark.newest_python
+
 HANDLER = """
 import workers
 

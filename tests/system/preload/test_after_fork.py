@@ -11,7 +11,10 @@ import pytest
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.preload.running import check, preloaded, write_handler
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="needs Linux"),
+    pytest.mark.newest_python,
+]
 
 TOP = """
     import mmap, multiprocessing, random

@@ -11,7 +11,10 @@ from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
 from tests.system.preload.running import check, preloaded, write_handler
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="needs Linux"),
+    pytest.mark.newest_python,
+]
 
 START = """
     import multiprocessing

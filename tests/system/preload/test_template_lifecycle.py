@@ -18,7 +18,10 @@ from tests.support.processes import is_alive
 from tests.support.waiting import Gate, wait_until
 from tests.system.preload.running import preloaded, write_handler
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
+pytestmark = [
+    pytest.mark.skipif(sys.platform != "linux", reason="needs Linux"),
+    pytest.mark.newest_python,
+]
 
 
 def origins(cluster):

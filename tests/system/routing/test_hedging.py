@@ -1,10 +1,14 @@
 """A request whose first worker is slow is answered by a second one."""
 
+import pytest
+
 from balancer.core.default_limits import Limits
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.clusters.steps import WORK, full_status, totals, wait_until_all
 from tests.support.waiting import Gate, wait_until
+
+pytestmark = pytest.mark.req_rep
 
 TRIES_PER_HEDGE = Limits().tries_per_hedge
 

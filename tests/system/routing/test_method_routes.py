@@ -11,6 +11,8 @@ from tests.support.cluster import Cluster
 from tests.support.clusters.steps import balancer_pid, totals
 from tests.support.waiting import PATIENCE_S
 
+pytestmark = pytest.mark.req_rep
+
 PICTURES = "tests.support.handlers.jobs:Pictures"
 
 

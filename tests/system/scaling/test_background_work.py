@@ -28,6 +28,8 @@ from tests.support.link_events import read_until
 from tests.support.machines.remote_worker import SECRET, Worker
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = pytest.mark.newest_python
+
 SEVERAL_QUESTIONS_S = 1.0
 """For what must not happen. On a slow machine a test then shows less, but does not fail."""
 LANES = ("--concurrency", "4")

@@ -9,6 +9,8 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.clusters.steps import WORK, hang, paused, totals, wait_until_all, worker_pids
 from tests.support.waiting import Gate, wait_until
 
+pytestmark = pytest.mark.req_rep
+
 
 @pytest.fixture(scope="module")
 def patient():

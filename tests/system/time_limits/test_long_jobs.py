@@ -4,12 +4,16 @@ import time
 from collections import Counter
 from contextlib import closing
 
+import pytest
+
 from balancer.core.default_limits import UNSEEN_GRACE_S
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.clusters.steps import WORK, totals, wait_for_queue, wait_until_all
 from tests.support.processes import is_alive
 from tests.support.waiting import NEVER_S, Gate, wait_until
+
+pytestmark = pytest.mark.req_rep
 
 TRY_TIMEOUT_S = 0.3
 SHORT_TRIES = (*LONG_TIMEOUTS, "--try-timeout", f"{TRY_TIMEOUT_S}s", "--overtime")

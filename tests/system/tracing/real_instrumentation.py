@@ -12,6 +12,8 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 
+pytestmark = pytest.mark.real_programs
+
 TRACE, SPAN = "5a" * 15, "6b" * 8
 CALLERS = [
     {},

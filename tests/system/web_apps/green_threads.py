@@ -18,6 +18,8 @@ from tests.support.clusters.background_work import (
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.servers import cluster
 
+pytestmark = pytest.mark.green_threads
+
 PATCHES = {
     "gevent": "from gevent import monkey; monkey.patch_all()",
     "eventlet": "import eventlet; eventlet.monkey_patch()",

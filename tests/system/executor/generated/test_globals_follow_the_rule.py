@@ -11,6 +11,8 @@ from tests.system.executor.generated import programs
 from tests.system.executor.generated.model import Global
 from tests.system.executor.generated.programs import KINDS, numbered, steps
 
+pytestmark = pytest.mark.newest_python
+
 BODY = """
 import multiprocessing
 from balancer import Executor

@@ -1,0 +1,17 @@
+"""The markers by which the steps of ``.ci/run`` choose tests. Each marks whole files."""
+
+from pathlib import Path
+
+MARKERS = {
+    "newest_python": "depends on the version of Python, so it also runs on the newest",
+    "req_rep": "a worker fails with a request, or its messages differ with --req-rep-only",
+    "oldest_dependencies": "uses private parts of a package, so it also runs on the oldest allowed",
+    "green_threads": "needs gevent and eventlet, and is in no tier",
+    "real_programs": "needs large programs of other projects, and is in no tier",
+}
+
+
+def has_marker(file: Path, marker: str) -> bool:
+    """Return True if the file has the marker. The file is not imported, because the environment of
+    a step has only the packages that its own files need."""
+    return file.suffix == ".py" and f"pytest.mark.{marker}" in file.read_text(encoding="utf-8")

@@ -1,0 +1,36 @@
+"""The steps of ``.ci/run``, and how they choose their tests."""
+
+import re
+import subprocess
+
+from tests.support.like_macos import depends_on_system
+from tests.support.markers import has_marker
+from tests.support.processes import PROJECT
+
+
+def ci(*words):
+    return subprocess.run(["bash", PROJECT / ".ci/run", *words], capture_output=True, text=True)
+
+
+def test_the_list_of_steps_begins_with_style():
+    names = [line.split()[0] for line in ci("--list").stdout.splitlines()]
+    assert names[:3] == ["step", "style", "quick_tier"]
+
+
+def test_an_unknown_step_is_refused_before_any_runs():
+    done = ci("style", "stile")
+    assert (done.returncode, done.stdout) == (2, "")
+    assert "stile" in done.stderr
+
+
+def test_the_tests_of_private_parts_of_python_run_on_the_newest():
+    page = (PROJECT / "balancer/README.md").read_text(encoding="utf-8")
+    table = page.split("## Private parts of Python")[1].split("\n## ")[0]
+    files = re.findall(r"tests/system/[\w/]+\.py", table)
+    assert files
+    assert [file for file in files if not has_marker(PROJECT / file, "newest_python")] == []
+
+
+def test_only_packages_that_depend_on_the_system_are_tested_like_macos():
+    assert depends_on_system(PROJECT / "balancer/containment")
+    assert not depends_on_system(PROJECT / "balancer/core")
