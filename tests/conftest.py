@@ -216,3 +216,12 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     report.sections = [
         (title, text.encode(errors="backslashreplace").decode()) for title, text in report.sections
     ]
+
+
+@pytest.fixture
+def unraisable_errors_ignored(monkeypatch):
+    """For tests whose signal handlers raise at any moment, also within a finalizer.
+
+    A filter for pytest's warning is not enough: its hook is Python code, and fails the test if it
+    is interrupted in turn. No signal handler runs within a built-in function such as ``id``."""
+    monkeypatch.setattr("sys.unraisablehook", id)

@@ -25,7 +25,7 @@ def executor():
 
 
 # A handler that raises in a callback of a weak reference is only reported.
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+@pytest.mark.usefixtures("unraisable_errors_ignored")
 def test_interrupts_at_any_moment_leave_the_executor_to_all_its_threads(executor) -> None:
     chance, interrupts, stop = random.Random(7), 0, threading.Event()
     with ThreadPoolExecutor(1) as threads:
@@ -48,7 +48,7 @@ def test_interrupts_at_any_moment_leave_the_executor_to_all_its_threads(executor
         assert other.result(PATIENCE_S)
 
 
-@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
+@pytest.mark.usefixtures("unraisable_errors_ignored")
 def test_an_interrupt_while_a_large_call_is_submitted_costs_no_other_call(executor) -> None:
     chance, interrupts = random.Random(7), 0
     with handling(interrupt):
