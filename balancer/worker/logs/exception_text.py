@@ -11,6 +11,10 @@ always fits into the header of a reply."""
 TRACEBACK_CHARS_MAX = 8_000
 """The most characters in a traceback. The limit is small enough that a worker never blocks while it
 sends the launcher the report of a failed start."""
+HOW_TO_DEBUG = (
+    "the debugger has quit. A cluster's workers have no terminal, so debug a handler in a script "
+    'of your own: balancer.Cluster("module:function", workers=0).call(request)'
+)
 
 
 def describe(error: BaseException) -> str:
@@ -43,11 +47,24 @@ def _script_name() -> str:
 def message_of(error: BaseException) -> str:
     """Return the exception's message without its type, limited in length. It may be empty."""
     try:
+        if _is_debugger_quit(error):
+            return HOW_TO_DEBUG
         has_no_status = isinstance(error, SystemExit) and error.code is None
         return _bounded("sys.exit() was called without a status" if has_no_status else str(error))
     except BaseException:
         # The exception's __str__ is user code, and may raise anything.
         return "(it has no readable message)"
+
+
+def _is_debugger_quit(error: BaseException) -> bool:
+    """Return True if pdb raised the error in order to quit, which it does at once if it has no
+    input. It raises BdbQuit, or SystemExit from Python 3.14 on."""
+    if type(error).__name__ not in ("BdbQuit", "SystemExit"):
+        return False
+    frames = error.__traceback__
+    while frames is not None and frames.tb_next is not None:
+        frames = frames.tb_next
+    return frames is not None and frames.tb_frame.f_globals.get("__name__") in ("bdb", "pdb")
 
 
 def _bounded(text: str) -> str:
@@ -65,6 +82,8 @@ def format_traceback(error: BaseException) -> str:
     frames = _from_user_code(error.__traceback__)
     try:
         text = _indent_messages(traceback.format_exception(type(error), error, frames)).rstrip()
+        if _is_debugger_quit(error):
+            text += f"\n    {HOW_TO_DEBUG}"
     except Exception:
         # Formatting reads attributes of the exception, which may run user code that raises. Fall
         # back to the bare stack and the message.
