@@ -17,6 +17,7 @@ from typing import Any
 from balancer.config.addresses import check_is_local, is_loopback, unix_path_of
 from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
 from balancer.config.file_and_environment import read_file, read_texts
+from balancer.config.long_jobs import ATTEMPTS_PER_DEADLINE, derived_limits
 from balancer.config.options import (
     APP_ADDRESS,
     APP_UPLOAD_BYTES_MAX,
@@ -38,7 +39,7 @@ from balancer.config.pools import (
 )
 from balancer.config.value_types import DURATION_MIN_S, HANDLER, WORKERS_MAX, WorkerCount
 from balancer.control.runtime_directory import path_of
-from balancer.core.default_limits import Limits
+from balancer.core.default_limits import ITEMS_SHARE_OF_DRAIN, Limits
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from balancer.net.keys.key_file import read_secrets
 from balancer.net.keys.token_file import read_tokens
@@ -73,6 +74,21 @@ class Config(Settings):
         """How long the cluster may take to stop: ``drain_timeout``, plus the amount by which
         ``stop_grace`` exceeds its default. Callers add a margin before they give up waiting."""
         return self.drain_timeout_s + max(0.0, self.stop_grace_s - Config().stop_grace_s)
+
+    @property
+    def longest_try_timeout_s(self) -> float:
+        limits_s = [self.for_pool(pool).limits.try_timeout_s for pool in self.pools]
+        return max(limits_s, default=self.limits.try_timeout_s)
+
+    @property
+    def items_share_of_drain(self) -> float:
+        """The first part of a stop, in which items may still begin. If the limits have the values
+        that follow from ``try_timeout``, the rest is the share of one attempt."""
+        limits = self.limits
+        most = {"deadline_max": limits.deadline_max_s}
+        derived = derived_limits(most, self.longest_try_timeout_s)
+        is_derived = derived.get("drain_timeout") == self.drain_timeout_s == limits.deadline_s
+        return 1 - 1 / ATTEMPTS_PER_DEADLINE if is_derived else ITEMS_SHARE_OF_DRAIN
 
     def missing_protection(self, flag: str) -> list[str]:
         """Return the flags for TLS and a token that must still be given before a web server may
@@ -237,9 +253,12 @@ def load(flags: Mapping[str, str], handlers: Sequence[str], environ: Mapping[str
     return _build(drafts, {**file.settings, **stronger}, stronger.get("workers"))
 
 
-def from_options(pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any]) -> Config:
+def from_options(
+    pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any], call_timeout_s: float = 0.0
+) -> Config:
     """Return the checked configuration for the arguments of ``Cluster``, which have the keys and
-    values of a TOML file. Raise ConfigError if they are invalid."""
+    values of a TOML file. Raise ConfigError if they are invalid. ``call_timeout_s`` is its
+    ``timeout``, if that is finite."""
     for name in options:
         if name in POOL_KEYS and name not in FILE_KINDS:
             raise ConfigError(f"{name} belongs to one pool: pass {{'handler': …, {name!r}: …}}")
@@ -249,29 +268,33 @@ def from_options(pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any])
         raise ConfigError("retries belongs to one function: write @task(retries=…) above it")
     check_keys("Cluster", options, tuple(FILE_KINDS))
     settings = {name: read_value(FILE_KINDS[name], value, name) for name, value in options.items()}
-    return _build([read_pool(pool, "Cluster") for pool in pools], settings)
+    return _build([read_pool(pool, "Cluster") for pool in pools], settings, None, call_timeout_s)
 
 
 def _build(
     drafts: Sequence[Mapping[str, Any]],
     settings: Mapping[str, Any],
-    workers: WorkerCount | None = None,
+    workers: WorkerCount | None,
+    call_timeout_s: float = 0.0,
 ) -> Config:
     if settings.get("app") is not None:
         drafts = drafts or [{"handler": without_arguments(settings["app"])}]
         settings = _with_app_defaults(settings)
     has_large_uploads = settings.get("app") is not None and "max_body" not in settings
+    pools = build_pools(drafts, workers, settings, partial(_overrides, settings))
+    try_timeout_s = Config(pools=pools, limits=_limits(settings)).longest_try_timeout_s
+    completed = {**derived_limits(settings, try_timeout_s, call_timeout_s), **settings}
     config = Config(
         max_upload_bytes=APP_UPLOAD_BYTES_MAX if has_large_uploads else None,
-        pools=build_pools(drafts, workers, settings, partial(_overrides, settings)),
-        limits=_limits(settings),
-        **_given_fields(settings, Config),
+        pools=pools,
+        limits=_limits(completed),
+        **_given_fields(completed, Config),
     )
     count = settings.get("workers")
     if count and count.least < count.most and not any(pool.handler for pool in config.pools):
         raise ConfigError("a range of workers needs a handler: endpoints are started elsewhere")
     for pool in config.pools:
-        _check_times(config.for_pool(pool).limits, pool)
+        _check_times(config.for_pool(pool).limits, pool, settings)
     check_workers(config)
     _check_app(config)
     _check_web_access(config)
@@ -335,18 +358,19 @@ def _overrides(settings: Mapping[str, Any], own: Mapping[str, Any]) -> Overrides
     return tuple(({POOL_OPTIONS[name].field: own[name] for name in own} | implied).items())
 
 
-def _check_times(limits: Limits, pool: PoolConfig) -> None:
+def _check_times(limits: Limits, pool: PoolConfig, settings: Mapping[str, Any]) -> None:
     """Raise ConfigError if the limits that hold for this pool contradict each other."""
     try_timeout = format_duration_s(limits.try_timeout_s)
     deadline, longest = map(format_duration_s, (limits.deadline_s, limits.deadline_max_s))
     if limits.try_timeout_s >= limits.deadline_s:
-        # If the deadline must grow beyond deadline_max, say so at once. The user would otherwise
-        # raise only --deadline, and be refused a second time.
-        needs_both = limits.try_timeout_s >= limits.deadline_max_s
-        to_raise = f"--deadline and --deadline-max ({longest})," if needs_both else "--deadline"
+        # Name every set limit that is too low. The user would otherwise be refused a second time.
+        too_low = ["--deadline"] if "deadline" in settings else []
+        if "deadline_max" in settings and limits.try_timeout_s >= limits.deadline_max_s:
+            too_low.append(f"--deadline-max ({longest}),")
+        to_raise = f"raise {' and '.join(too_low)} or " if too_low else ""
         raise ConfigError(
             f"try_timeout ({try_timeout}) must be shorter than deadline ({deadline}): "
-            f"raise {to_raise} or lower {pool.where_to_set('try_timeout')}"
+            f"{to_raise}lower {pool.where_to_set('try_timeout')}"
         )
     if limits.deadline_s > limits.deadline_max_s:
         raise ConfigError(

@@ -299,6 +299,7 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             "drain_timeout",
             DURATION_OR_ZERO,
             "how long open requests may still run when the cluster stops",
+            "25s, or a deadline that follows from try_timeout",
         ),
         Option(
             "stop_grace",
@@ -306,8 +307,18 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             "how long a worker that stops may take for close() and its threads before it is killed",
             "3s; with app 25s",
         ),
-        Option("deadline", DURATION, "total time of a request, from arrival to answer"),
-        Option("deadline_max", DURATION, "the longest deadline that a client may ask for"),
+        Option(
+            "deadline",
+            DURATION,
+            "total time of a request, from arrival to answer; if unset, it grows to three "
+            "times a try_timeout of 30s or more",
+        ),
+        Option(
+            "deadline_max",
+            DURATION,
+            "the longest deadline that a client may ask for",
+            "300s, or a longer deadline",
+        ),
         Option(
             "try_timeout",
             DURATION,

@@ -123,6 +123,8 @@ class Limits:
         return UNSEEN_GRACE_S if self.revive_grace_s is None else self.revive_grace_s
 
 
+ITEMS_SHARE_OF_DRAIN = 0.8
+"""A stop normally begins items only in this first part of its time, so that they can finish."""
 UNSEEN_GRACE_S = 1.0
 """How long a request waits by default for a dead worker that our launcher does not start. The
 balancer cannot see whether anybody restarts such a worker."""

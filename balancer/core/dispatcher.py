@@ -50,8 +50,6 @@ from balancer.core.scheduling.wait_timers import WaitTimers
 from balancer.core.timers import Timer
 
 Handler = Callable[[Any, float], None]
-ITEMS_SHARE_OF_DRAIN = 0.8
-"""A stop begins items only in this first part of its time, so that they can finish."""
 
 
 class Dispatcher:
@@ -339,7 +337,7 @@ class Dispatcher:
         self._core.timers.cancel(self._drain_timer)
         self._drain_timer = self._core.timers.set(now + event.timeout_s, ev.DrainTimedOut())
         if any(request.arrival.is_item for request in self._requests.all()):
-            self._core.timers.set(now + event.timeout_s * ITEMS_SHARE_OF_DRAIN, ev.DrainEndsSoon())
+            self._core.timers.set(now + event.timeout_s * event.items_share, ev.DrainEndsSoon())
 
     def _on_drain_ends_soon(self, event: ev.DrainEndsSoon, now: float) -> None:
         """Begin no further item, and refuse the waiting ones, which then go to the next cluster.

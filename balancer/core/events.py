@@ -17,7 +17,7 @@ from dataclasses import field
 from enum import StrEnum
 from typing import NamedTuple, NewType
 
-from balancer.core.default_limits import Limits
+from balancer.core.default_limits import ITEMS_SHARE_OF_DRAIN, Limits
 from balancer.core.fast_dataclass import record
 from balancer.core.pool_settings import PoolSettings
 
@@ -488,6 +488,8 @@ class DrainStarted:
     of its own workers, and refuses the requests that are still open after ``timeout_s``."""
 
     timeout_s: float
+    items_share: float = ITEMS_SHARE_OF_DRAIN
+    """The first part of ``timeout_s``, in which items may still begin."""
 
 
 # --- timers: events that the core sets for itself ---------------------------------------------

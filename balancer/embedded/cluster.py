@@ -3,6 +3,7 @@
 import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import count
+from math import inf
 from os import fspath, getpid
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Never
@@ -111,7 +112,8 @@ class Cluster(Client):
             del options["workers"]
         for name in options.keys() & _FILE_OPTIONS:
             options[name] = "off" if options[name] is None else fspath(options[name])
-        config = from_options(pools, {**options, "log_format": "json"})
+        finite_s = 0.0 if timeout == inf else checked_seconds("timeout", timeout)
+        config = from_options(pools, {**options, "log_format": "json"}, finite_s)
         self._handler_names = {pool.handler_name for pool in config.pools}
         self._own_pools = [pool.name for pool in config.pools if pool.handler]
         if is_local:

@@ -242,7 +242,8 @@ class Server:
             case "watch":
                 self._monitoring.log.is_watched = command["is_watched"]
             case "drain":
-                self._transport.emit(DrainStarted(command["timeout_s"]))
+                items_share = self._config.items_share_of_drain
+                self._transport.emit(DrainStarted(command["timeout_s"], items_share))
             case "add":
                 self._transport.emit(SlotAdded(command["slot"], command["pool"]))
             case "retire":

@@ -183,7 +183,7 @@ def test_a_retired_worker_finishes_what_it_holds(configured):
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ('try_timeout = "2h"', "must be shorter than deadline"),
+        ('try_timeout = "168h"', "must be shorter than deadline"),
         ("deadlines = 1", "unknown option 'deadlines'; the nearest is 'deadline'"),
         ("[[pool", "is not TOML"),
         ('max_body = "1MiB"', "max_body cannot change while the cluster runs (from 16777216 to"),

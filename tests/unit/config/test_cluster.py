@@ -91,7 +91,6 @@ def test_a_try_as_long_as_the_deadline_is_refused() -> None:
         "try_timeout (60s) must be shorter than deadline (30s): "
         "raise --deadline or lower --try-timeout"
     )
-    assert "must be shorter" in refusal(try_timeout="30s")
     assert "must be shorter" in refusal(try_timeout="5s", deadline="5s")
 
 
@@ -122,7 +121,7 @@ def test_a_wait_for_the_worker_of_a_key_beyond_the_deadline_is_refused() -> None
 
 
 def test_a_deadline_above_its_maximum_is_refused() -> None:
-    assert refusal(deadline="400s") == (
+    assert refusal(deadline="400s", deadline_max="300s") == (
         "deadline (400s) must not be longer than deadline_max (300s): "
         "raise --deadline-max or lower --deadline"
     )

@@ -50,7 +50,11 @@ def test_a_pool_is_like_a_cluster_with_its_values(cluster, own, tmp_path) -> Non
 @pytest.mark.parametrize(
     ("cluster", "own", "text"),
     [
-        ({}, {"try_timeout": "30s"}, "raise --deadline or lower try_timeout in the pool 'app'"),
+        (
+            {"deadline": "30s"},
+            {"try_timeout": "30s"},
+            "raise --deadline or lower try_timeout in the pool 'app'",
+        ),
         ({"hedge_after": "2s"}, {"try_timeout": "1s"}, "or raise try_timeout in the pool 'app'"),
         ({}, {"batch_wait": "1ms"}, "give the pool 'app' a higher batch_max"),
         ({"batch_max": 2}, {"batch_wait": "1m"}, "lower batch_wait in the pool 'app'"),

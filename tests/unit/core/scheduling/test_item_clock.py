@@ -184,6 +184,13 @@ def test_the_last_fifth_of_a_stop_begins_only_calls_and_inner_items():
     assert story.at(START + 4.1, answer("a"))[-1] == "4 -> a (attempt 1)"
 
 
+def test_a_stop_for_long_jobs_begins_no_item_in_its_last_third():
+    story = Story("a")
+    story.at(START, item(1, 9), item(2), DrainStarted(6, items_share=2 / 3))
+    assert story.at(START + 3.9) == []
+    assert story.at(START + 4) == ["2 <- 503 draining"]
+
+
 def test_the_last_fifth_of_a_stop_waits_for_a_late_answer_and_begins_no_second_run():
     story = Story("a", "b", overtime=True)
     story.at(START, item(1, 30), DrainStarted(12))

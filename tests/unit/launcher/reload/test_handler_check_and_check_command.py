@@ -178,7 +178,10 @@ def test_static_endpoints_are_not_dialed(here: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (["--try-timeout", "60s"], "try_timeout (60s) must be shorter than deadline (30s): raise"),
+        (
+            ["--try-timeout=60s", "--deadline=30s"],
+            "try_timeout (60s) must be shorter than deadline (30s): raise",
+        ),
         (["jobs"], "'jobs' is neither a command nor a handler (module:attribute)"),
         (["--config", "no.toml"], "cannot read no.toml: No such file or directory"),
         (["--print-config"], "unknown option '--print-config'"),
