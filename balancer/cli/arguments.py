@@ -191,7 +191,7 @@ _ADVICE_FOR_WEB_SERVER_FLAGS = {
         "let the proxy send the header SCRIPT_NAME, and write --trusted-proxies",
     ),
     "-c": "write --config FILE",
-    "--timeout": "write --try-timeout for each worker, and a longer --deadline for the request",
+    "--timeout": "write --try-timeout, above your longest job",
     "--factory": "--app calls a factory without it",
     **dict.fromkeys(("--forwarded-allow-ips", "--proxy-headers"), "write --trusted-proxies"),
     **dict.fromkeys(

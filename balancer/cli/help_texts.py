@@ -39,7 +39,7 @@ COMMON_OPTIONS = {
     },
     "limits": {
         "--deadline DURATION": "the total time of a request",
-        "--try-timeout DURATION": "the time of one attempt; setting it turns overtime off",
+        "--try-timeout DURATION": "set it above your longest job; it turns overtime off",
         "--memory-limit SIZE": "kill a worker that uses more memory",
     },
     "cluster": {

@@ -44,6 +44,7 @@ from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
 from balancer.net.keys.key_file import read_secrets
 from balancer.net.keys.token_file import read_tokens
 from balancer.text.app_names import without_arguments
+from balancer.text.slow_requests import fix_for_long_jobs
 from balancer.text.units import format_duration_s
 
 _SLOW_WORKER_OPTIONS = ("try_timeout", "hang_kill_after", "overtime")
@@ -60,6 +61,8 @@ class Config(Settings):
     ``from_options`` to get a checked configuration."""
 
     pools: tuple[PoolConfig, ...] = ()
+    is_embedded: bool = False
+    """True for a ``Cluster``, whose user writes keywords in place of flags."""
 
     @property
     def web_scheme(self) -> str:
@@ -77,8 +80,11 @@ class Config(Settings):
 
     @property
     def longest_try_timeout_s(self) -> float:
-        limits_s = [self.for_pool(pool).limits.try_timeout_s for pool in self.pools]
-        return max(limits_s, default=self.limits.try_timeout_s)
+        usual_s = self.limits.try_timeout_s
+        limits_s: list[float] = [
+            dict(pool.overrides).get("try_timeout_s", usual_s) for pool in self.pools
+        ]
+        return max(limits_s, default=usual_s)
 
     @property
     def items_share_of_drain(self) -> float:
@@ -89,6 +95,18 @@ class Config(Settings):
         derived = derived_limits(most, self.longest_try_timeout_s)
         is_derived = derived.get("drain_timeout") == self.drain_timeout_s == limits.deadline_s
         return 1 - 1 / ATTEMPTS_PER_DEADLINE if is_derived else ITEMS_SHARE_OF_DRAIN
+
+    def fix_for_long_jobs(self, pool: PoolConfig) -> str:
+        """Return the advice for a job that is too slow for this pool, spelt for the user."""
+        option = pool.where_to_set("try_timeout")
+        if self.is_embedded and not pool.sets("try_timeout"):
+            option = "Cluster(try_timeout=...)"
+        unset_s = derived_limits({}, self.longest_try_timeout_s).get(
+            "deadline", Limits().deadline_s
+        )
+        if self.limits.deadline_s == unset_s:
+            return fix_for_long_jobs(option)
+        return fix_for_long_jobs(option, "deadline" if self.is_embedded else "--deadline")
 
     def missing_protection(self, flag: str) -> list[str]:
         """Return the flags for TLS and a token that must still be given before a web server may
@@ -143,7 +161,12 @@ class Config(Settings):
     def _settings_of(self, pool: PoolConfig) -> PoolSettings:
         least = pool.workers_min
         bounds = None if least is None else WorkerRange(least, self.concurrency_of(pool))
-        return replace(pool.settings, range=bounds, stops_first=self.stops_first(pool))
+        return replace(
+            pool.settings,
+            range=bounds,
+            stops_first=self.stops_first(pool),
+            fix_for_long_jobs=self.fix_for_long_jobs(pool),
+        )
 
     def pools_keeping_empty(self) -> set[str]:
         """Return the names of the pools in which a handler's None or "" is the answer for the

@@ -69,6 +69,8 @@ class PoolSettings:
     own_limits: tuple[tuple[str, Any], ...] = ()
     """The limits in which this pool differs from the cluster, as pairs of a field name of
     ``Limits`` and its value."""
+    fix_for_long_jobs: str = "set try_timeout above your longest job"
+    """The advice in the error for a request that was too slow for this pool."""
 
     def is_left_after_empty(self, limits: Limits) -> bool:
         """Return True if a request that one worker declines skips the rest of this pool."""

@@ -2,6 +2,7 @@
 
 import weakref
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import count
 from math import inf
 from os import fspath, getpid
@@ -125,7 +126,7 @@ class Cluster(Client):
             self._has_routes = self._local.has_routes
             self._timeout_s = checked_seconds("timeout", timeout)
             return
-        self._launcher = LauncherProcess(config)
+        self._launcher = LauncherProcess(replace(config, is_embedded=True))
         self._stop = weakref.finalize(self, self._launcher.stop)
         try:
             self._launcher.start_cluster()

@@ -8,15 +8,22 @@ OWN_POOL = "call the inner function directly, or give it a pool of its own"
 DEADLOCKED = f"it has waited for a call to its own pool: {OWN_POOL}"
 
 
-def fix_for_hang(task_timeout_s: float | None, is_deadlocked: bool, option: str) -> str:
+def fix_for_long_jobs(option: str = "--try-timeout", deadline_option: str = "") -> str:
+    """Return the advice that all messages about a slow job give. ``option`` is ``try_timeout`` as
+    the reader writes it. ``deadline_option`` is given if the deadline would not grow by itself."""
+    fix = f"set {option} above your longest job"
+    return f"{fix} (raise {deadline_option} with it)" if deadline_option else fix
+
+
+def fix_for_hang(task_timeout_s: float | None, is_deadlocked: bool, usual_fix: str) -> str:
     """Return the advice for the log after a request was stopped because it took too long.
 
     ``task_timeout_s`` is the ``try_timeout`` of the function's ``@task``, if that was the limit.
-    ``is_deadlocked`` means that the handler was stuck in a call to its own pool. ``option`` tells
-    the user where to set the pool's ``try_timeout``, for example ``--try-timeout``.
+    ``is_deadlocked`` means that the handler was stuck in a call to its own pool. ``usual_fix`` is
+    the pool's ``fix_for_long_jobs``.
     """
     if is_deadlocked:
         return DEADLOCKED
     if task_timeout_s is None:
-        return f"if requests need this long, set a longer --deadline and {option}"
+        return f"if requests need this long, {usual_fix}"
     return f"if requests need this long, raise @task(try_timeout={task_timeout_s:g})"

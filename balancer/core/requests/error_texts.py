@@ -1,7 +1,10 @@
 """The error texts that clients get from the balancer, and the hints that it adds to them."""
 
+from math import isclose
+
 from balancer.core.core_state import CoreState
 from balancer.core.events import AttemptFailure, Reason
+from balancer.core.pool_settings import PoolSettings
 from balancer.core.requests.request_lifecycle import Request
 
 _SERVICE_UNAVAILABLE = "Error 503: Service Unavailable."
@@ -36,6 +39,8 @@ OVERLOADED = (
     "send fewer requests, or add workers"
 )
 """The hint for a request that an overloaded pool refuses because it has waited too long."""
+STOP_TIMED_OUT = "the stop had no time left for it: raise drain_timeout"
+"""The hint for a request that was accepted before a stop, and is refused by it."""
 
 
 def explain_empty_result(worker: str) -> str:
@@ -51,14 +56,33 @@ def explain_last_attempt(request: Request) -> str:
     history = request.history
     if request.placement.is_final and not request.arrival.once:
         return f"{history.tried[-1].worker} was cut off and may still run it: not sent to another"
+    too_slow = explain_timeout(request)
     if request.placement.is_final:
-        return "marked once: not sent to another worker"
+        return "; ".join(filter(None, ["marked once: not sent to another worker", too_slow]))
     if history.returned_nothing:
         return explain_empty_result(history.returned_nothing[-1])
-    if history.tried and history.tried[-1].why is AttemptFailure.TIMEOUT and not history.overrun:
-        return f"it took {history.tried[-1].worker} longer than try_timeout"
+    if too_slow:
+        return too_slow
     died = [one.worker for one in history.tried if one.why is AttemptFailure.DIED]
     return f"{died[-1]} died while it had the request" if died else ""
+
+
+def explain_timeout(request: Request) -> str:
+    """Return the hint for a request whose last attempt has passed ``try_timeout``, or an empty
+    string."""
+    tried = request.history.tried
+    if not tried or tried[-1].why is not AttemptFailure.TIMEOUT or request.history.overrun:
+        return ""
+    return f"it took {tried[-1].worker} longer than try_timeout: {_fix_for_timeout(request)}"
+
+
+def _fix_for_timeout(request: Request) -> str:
+    """Return the advice for the ``try_timeout`` that held for the request's last attempt."""
+    if request.arrival.try_timeout_s is not None:
+        return "set the call's try_timeout above your longest job"
+    slot = request.history.tried[-1].worker
+    found = (pool.settings for pool in request.placement.pools if slot in pool.workers)
+    return next(found, PoolSettings()).fix_for_long_jobs
 
 
 def explain_memory(slot: str) -> str:
@@ -70,12 +94,14 @@ def explain_missed_deadline(request: Request, core: CoreState) -> str:
     help. Return an empty string if there is no such hint."""
     if request.history.tried and request.history.tried[-1].why is AttemptFailure.TIMEOUT:
         limits = core.limits
-        if any(pool.limits.keeps_slow_workers for pool in core.pools):
-            return "a worker was busy with it: if requests need this long, raise --deadline"
-        longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
+        hint = f"a worker was busy with it: {_fix_for_timeout(request)}"
         if request.timeout_s >= limits.deadline_max_s - 0.001:
-            return f"a worker was busy with it: no call gets more time than {longest}"
-        return f"a worker was busy with it: give the call a longer timeout, up to {longest}"
+            longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
+            return f"{hint}; no call gets more time than {longest}"
+        # A client without a timeout asks for the deadline, less the time that it has waited.
+        if isclose(request.timeout_s, limits.deadline_s, rel_tol=0.05):
+            return hint
+        return f"{hint}, and give the call a longer timeout, or none"
     if not request.runs.attempts and not any(pool.serving for pool in request.placement.pools):
         return "no worker was available: all are starting or busy for long"
     return ""

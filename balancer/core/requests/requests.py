@@ -24,9 +24,11 @@ from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.routes import Routes
 from balancer.core.pools.session_affinity import Affinity, rate_answer
 from balancer.core.requests.error_texts import (
+    STOP_TIMED_OUT,
     explain_last_attempt,
     explain_memory,
     explain_missed_deadline,
+    explain_timeout,
 )
 from balancer.core.requests.failed_attempts import record_failure
 from balancer.core.requests.once_ids import OnceIds
@@ -212,6 +214,10 @@ class Requests:
         # An attempt that is still running appears in the client's list of attempts as a timeout.
         while request.phase is Phase.RUNNING and request.runs.worker is not None:
             self.record_failed_attempt(request, request.runs.worker, AttemptFailure.TIMEOUT, now)
+        if reason is Reason.DRAINING:
+            detail = STOP_TIMED_OUT
+        elif reason in (Reason.POISONED, Reason.RETRY_BUDGET):
+            detail = detail or explain_timeout(request)
         if reason is Reason.DEADLINE:
             detail = explain_missed_deadline(request, self._core)
         elif request.history.overrun is not None:

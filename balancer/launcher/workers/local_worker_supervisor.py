@@ -316,8 +316,9 @@ class WorkerSupervisor:
             case "hung":
                 is_blocked: bool = message.get("is_blocked", False)
                 is_deadlocked: bool = message.get("is_deadlocked", False)
-                option = self._context.config.pool_named(slot.pool).where_to_set("try_timeout")
-                fix = fix_for_hang(message["task_timeout_s"], is_deadlocked, option)
+                config = self._context.config
+                usual_fix = config.fix_for_long_jobs(config.pool_named(slot.pool))
+                fix = fix_for_hang(message["task_timeout_s"], is_deadlocked, usual_fix)
                 may_unwind: bool = message.get("may_unwind", False)
                 process.on_hung(
                     message["request"], fix, is_blocked=is_blocked, may_unwind=may_unwind

@@ -17,9 +17,9 @@ from balancer.text.number_format import log_duration, plural
 from balancer.text.slow_requests import UNBLOCK_LOOP, fix_for_hang
 
 
-def cancelled(action: Cancel, request: str, is_deadlocked: bool, option: str) -> LogMessage:
+def cancelled(action: Cancel, request: str, is_deadlocked: bool, usual_fix: str) -> LogMessage:
     slot = action.worker.slot
-    fix = fix_for_hang(action.task_timeout_s, is_deadlocked, option)
+    fix = fix_for_hang(action.task_timeout_s, is_deadlocked, usual_fix)
     text = f"request {request} hangs in {slot} and is cancelled; {fix}"
     return LogMessage("warning", text, {"event": "cancelled", "worker": slot, "request": request})
 

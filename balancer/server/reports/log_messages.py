@@ -24,7 +24,7 @@ from balancer.server.links.loss_causes import LossCause
 from balancer.server.reports.app_statuses import AppReply, shown_status
 from balancer.text.number_format import log_duration
 from balancer.text.printable_text import printable_line
-from balancer.text.slow_requests import DEADLOCKED, OWN_POOL
+from balancer.text.slow_requests import OWN_POOL, fix_for_hang
 
 ERROR_CHARACTERS_MAX = 500
 HANDLER_ERROR, APP_ERROR = "handler_error", "app_error"
@@ -175,12 +175,11 @@ def dropped(name: str, took_s: float, *, is_cancelled: bool) -> LogMessage:
     return LogMessage("info", text, {"request": name, "ms": ms(took_s)})
 
 
-def overtime(slot: str, request: str, is_deadlocked: bool, option: str) -> LogMessage:
+def overtime(slot: str, request: str, is_deadlocked: bool, usual_fix: str) -> LogMessage:
     """Describe a worker that is busy for longer than ``try_timeout`` and is allowed to finish."""
-    longer = f"if requests need this long, set a longer {option} and --overtime"
     text = (
         f"worker {slot} is still busy with request {request}: a new process replaces it, but it "
-        f"may finish while the client waits; {DEADLOCKED if is_deadlocked else longer}"
+        f"may finish while the client waits; {fix_for_hang(None, is_deadlocked, usual_fix)}"
     )
     return LogMessage("warning", text, {"event": "overtime", "worker": slot, "request": request})
 

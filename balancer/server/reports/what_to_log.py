@@ -124,8 +124,8 @@ class ActionLog:
             case Cancel(_, requests, is_unneeded=False, is_blocked=False):
                 name = self._names(requests) or ""
                 is_deadlocked = self._was_deadlocked(requests)
-                option = self.where_to_set("try_timeout", action.worker.slot)
-                return [concurrency_messages.cancelled(action, name, is_deadlocked, option)]
+                fix = self._fix_for_long_jobs(action.worker.slot)
+                return [concurrency_messages.cancelled(action, name, is_deadlocked, fix)]
             case Replace():
                 return [self._replacement_message(action)]
             case WorkerFailing():
@@ -187,8 +187,11 @@ class ActionLog:
         names = self._names(action.requests) or ""
         if self._lanes.ignores_cancel(action.worker):
             return concurrency_messages.not_cancelled(slot, names)
-        option = self.where_to_set("try_timeout", slot)
-        return log_messages.overtime(slot, names, self._was_deadlocked(action.requests), option)
+        fix = self._fix_for_long_jobs(slot)
+        return log_messages.overtime(slot, names, self._was_deadlocked(action.requests), fix)
+
+    def _fix_for_long_jobs(self, slot: str) -> str:
+        return self.config.fix_for_long_jobs(self.config.pool_named(slot.rpartition("-")[0]))
 
     def where_to_set(self, option: str, slot: str) -> str:
         """Return the words by which a message tells the user where to set this option for the pool

@@ -48,7 +48,7 @@ def test_a_long_job_frees_its_slot_and_goes_on_while_its_client_waits(record, ga
             number = client.send({"until": gate.path, "record": record.path}, once=True)
             (first,) = wait_until(record.runs)
             assert other.ask({}).body["pid"] != first["pid"]
-            cluster.wait_for_log("longer --try-timeout and --overtime")
+            cluster.wait_for_log("set --try-timeout above your longest job")
             gate.open()
             assert client.reply(number).body["pid"] == first["pid"]
             assert len(record.runs()) == 1

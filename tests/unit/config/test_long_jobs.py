@@ -1,6 +1,7 @@
 """The limits that are left unset grow with ``try_timeout``."""
 
 import tomllib
+from dataclasses import replace
 
 import pytest
 
@@ -38,6 +39,20 @@ def test_only_unset_limits_grow(options, expected_s, items_share):
     printed = tomllib.loads(to_toml(config))
     del printed["on"]
     assert from_options(printed.pop("pool"), printed) == config
+
+
+@pytest.mark.parametrize(
+    ("options", "pool", "is_embedded", "fix"),
+    [
+        ({}, {}, False, "set --try-timeout {}"),
+        ({"try_timeout": "1m"}, {}, True, "set Cluster(try_timeout=...) {}"),
+        ({}, {"try_timeout": "1m"}, True, "set try_timeout in the pool 'b' {}"),
+        ({"deadline": "1m"}, {}, False, "set --try-timeout {} (raise --deadline with it)"),
+    ],
+)
+def test_the_fix_is_spelt_for_its_reader(options, pool, is_embedded, fix):
+    config = replace(config_of(options, pool), is_embedded=is_embedded)
+    assert config.pool_settings()["b"].fix_for_long_jobs == fix.format("above your longest job")
 
 
 def test_the_slowest_pool_counts():

@@ -121,12 +121,16 @@ def test_a_request_that_is_over_makes_room_for_its_clients_next(end: Event) -> N
 @pytest.mark.parametrize(
     ("timeout_s", "advice"),
     [
-        (4.0, "give the call a longer timeout, up to deadline_max, which is 5 s"),
-        (20.0, "no call gets more time than deadline_max, which is 5 s"),
+        (4.0, ", and give the call a longer timeout, or none"),
+        (2.0, ""),
+        (20.0, "; no call gets more time than deadline_max, which is 5 s"),
     ],
 )
 def test_a_call_that_ends_too_early_is_told_the_longest_time(timeout_s: float, advice: str) -> None:
     story = Story("a", deadline_s=2.0, deadline_max_s=5.0, try_timeout_s=3.0, overtime=True)
     story.at(1000.0, request(1, timeout_s=timeout_s))
     story.at(1000.0 + min(timeout_s, 5.0))
-    assert story.refusal().detail == f"a worker was busy with it: {advice}"
+    assert (
+        story.refusal().detail
+        == f"a worker was busy with it: set try_timeout above your longest job{advice}"
+    )

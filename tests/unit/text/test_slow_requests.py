@@ -2,16 +2,16 @@
 
 import pytest
 
-from balancer.text.slow_requests import fix_for_hang
+from balancer.text.slow_requests import fix_for_hang, fix_for_long_jobs
 
 
 @pytest.mark.parametrize(
     ("task_timeout_s", "is_deadlocked", "advice"),
     [
-        (None, False, "set a longer --deadline and --try-timeout"),
+        (None, False, "set --try-timeout above your longest job"),
         (2.0, False, "raise @task(try_timeout=2)"),
         (2.0, True, "give it a pool of its own"),
     ],
 )
 def test_the_advice_fits_the_cause(task_timeout_s, is_deadlocked, advice):
-    assert fix_for_hang(task_timeout_s, is_deadlocked, "--try-timeout").endswith(advice)
+    assert fix_for_hang(task_timeout_s, is_deadlocked, fix_for_long_jobs()).endswith(advice)

@@ -74,7 +74,7 @@ def test_a_worker_that_hangs_is_killed_after_the_deadline(deadline_s: float, onc
     assert story.at(1001.9 + deadline_s) == [
         "1 <- 504 deadline after 1 attempt; a timeout; may have run"
     ]
-    assert "raise --deadline" in story.refusal().detail
+    assert "try_timeout above your longest job" in story.refusal().detail
     assert story.at(1002.0 + deadline_s) == ["kill a for 1"]
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.core.events import STATUS, Reason
+from balancer.core.events import STATUS, DrainStarted, Reason
 from balancer.core.requests.error_texts import ERRORS
 from tests.support.core.story import START, Story, dies, nothing, request
 
@@ -25,12 +25,17 @@ def test_the_hint_explains_the_last_attempt(once, failure, hint):
     assert story.refusal().detail.startswith(hint)
 
 
-@pytest.mark.parametrize(
-    ("timeout_s", "hint"),
-    [(1.0, "give the call a longer timeout, up to"), (5.0, "no call gets more time than")],
-)
-def test_the_hint_after_a_deadline_says_whether_a_longer_timeout_is_possible(timeout_s, hint):
-    story = Story("a", deadline_s=5.0, deadline_max_s=5.0)
-    story.at(START, request(1, timeout_s=timeout_s))
-    story.at(START + timeout_s)
-    assert story.refusal().detail.endswith(f"{hint} deadline_max, which is 5 s")
+@pytest.mark.parametrize("once", [False, True])
+@pytest.mark.parametrize("workers", ["a", "abcd"])
+def test_every_end_of_a_slow_job_gives_the_same_fix(workers, once):
+    story = Story(*workers, try_timeout_s=2.0)
+    story.at(START, request(1, once=once))
+    assert any("1 <- 50" in line for second in range(31) for line in story.at(START + second))
+    assert story.refusal().detail.endswith("set try_timeout above your longest job")
+
+
+def test_a_stop_that_ends_a_request_names_its_limit():
+    story = Story("a")
+    story.at(START, request(1), DrainStarted(1.0))
+    story.at(START + 1)
+    assert "drain_timeout" in story.refusal().detail

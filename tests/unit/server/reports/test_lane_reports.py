@@ -85,7 +85,7 @@ def test_a_cancellation_and_one_that_is_ignored_are_logged() -> None:
     pool.wait_until(15)
     assert (
         "request 2 hangs in a-1 and is cancelled; "
-        "if requests need this long, set a longer --deadline and --try-timeout"
+        "if requests need this long, set --try-timeout above your longest job"
     ) in pool.lines
     assert pool.lines[-1].startswith("worker a-1 cannot cancel request 2,")
 
