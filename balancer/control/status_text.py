@@ -148,6 +148,12 @@ def running_text(worker: Mapping[str, Any]) -> str | None:
     return None if concurrency is None else f"{worker['running']} of {concurrency}"
 
 
+def why_text(worker: Mapping[str, Any]) -> str:
+    """Return why a worker gets no requests, and which of its old processes still work."""
+    old = (f"old process {pid} is still busy" for pid in worker.get("old_pids", ()))
+    return "; ".join(filter(None, (worker.get("why"), *old)))
+
+
 def _stack_lines(worker: Mapping[str, Any]) -> list[str]:
     lines = printable_block(worker["stack"]).splitlines()
     return [f"where {_cell(worker['name'])} hung:", *(f"    {line}" for line in lines)]
@@ -164,7 +170,7 @@ def _field(worker: Mapping[str, Any], key: str) -> str:
     if key in _DURATIONS_MS and value is not None:
         return f"{value / 1000:.1f}s"
     if key == "why":
-        return _shortened(_cell(value or ""))
+        return _shortened(_cell(why_text(worker)))
     return _cell(value)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from balancer.config.cluster import Config
-from balancer.control.balancer_protocol import Command
+from balancer.control.balancer_protocol import Answer, Command, Query
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.console import Console
 from balancer.launcher.endpoint_lists import EndpointLists
@@ -49,6 +49,10 @@ class LauncherContext:
     deploy_symlink: DeploySymlink = field(default_factory=DeploySymlink)
     working_directory: WorkingDirectory = field(default_factory=WorkingDirectory)
     endpoints: EndpointLists = field(default_factory=EndpointLists)
+    ask_balancer: Callable[[Query, Callable[[Answer | None], None]], None] = field(init=False)
+    """A function that sends a query, and calls back with the answer, or with None if none comes.
+    It is set as soon as the control server exists.
+    """
 
     @property
     def worker_key(self) -> str | None:

@@ -155,6 +155,7 @@ class Launcher:
             self._announcements,
             self._reload,
         )
+        self._context.ask_balancer = self._control_server.queries.ask
         self._auxiliary: tuple[SupervisedProcess[Any, Any], ...] = (
             CurveProcess(self._context, lambda: self._announcements.on_ready("gateway")),
             DashboardProcess(self._context),

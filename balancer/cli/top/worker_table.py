@@ -17,7 +17,7 @@ from balancer.cli.top.styled_text import (
     flow,
     pair,
 )
-from balancer.control.status_text import running_text
+from balancer.control.status_text import running_text, why_text
 from balancer.text.number_format import NOTHING, age, count, latency, memory
 
 Worker = Mapping[str, Any]
@@ -53,11 +53,11 @@ def number(value: float, style: str = "") -> Text:
 
 
 def reason(worker: Worker) -> str:
-    """Return why the worker gets no requests, followed by how its last process died.
+    """Return the text of WHY in ``status``, followed by how the worker's last process died.
 
     The death is left out if the reason mentions it already.
     """
-    why, death, ago_s = worker["why"], worker["last_death"], worker["last_death_age_s"]
+    why, death, ago_s = why_text(worker), worker["last_death"], worker["last_death_age_s"]
     if not death or death in why:
         return escaped(why)
     if ago_s is not None:
@@ -114,7 +114,7 @@ def _has_memory(worker: Worker) -> bool:
 
 def _why(worker: Worker) -> Text:
     return Text(
-        reason(worker), TROUBLE if worker["state"] == "failed" else QUIET * (not worker["why"])
+        reason(worker), TROUBLE if worker["state"] == "failed" else QUIET * (not why_text(worker))
     )
 
 

@@ -144,6 +144,9 @@ def _slot_status(
         "name": slot.name,
         "pool": slot.pool,
         "pid": pid,
+        "old_pids": [
+            old.pid for old in slot.processes.leaving if old.link.is_open and old is not process
+        ],
         "incarnation": process.link.incarnation if process else slot.processes.incarnation,
         "state": state,
         "why": _WHY_SCALING[state] if is_scaling else why_not(slot, state, figures, now),
@@ -196,6 +199,7 @@ def _endpoint_statuses(
             "name": slot,
             "pool": pool.name,
             "pid": None,
+            "old_pids": [],
             "incarnation": 0,
             "state": _reported_state(figures := workers.get(slot, {})),
             "why": why_not_endpoint(figures) if endpoint else f"waits for its start on {config.on}",

@@ -10,14 +10,19 @@ workers are forked.
 from collections.abc import Callable, Container, Iterable, Iterator
 from time import monotonic
 
+from balancer.control.balancer_protocol import Answer
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.endpoint_restart import EndpointRestart, describe_failed_restart
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.launcher.workers.templates import Templates
 from balancer.launcher.workers.worker_slot import WorkerSlot
+from balancer.process.event_loop import ResettableTimer
 from balancer.text.number_format import plural
 
 RECYCLE_AGAIN_S = 1.0
+LONG_JOB_S = 12.0
+"""How long a reload or restart waits for an old process before it goes on with idle workers."""
+IDLE_CHECK_INTERVAL_S = 0.25
 _LEFT_EMPTY = (SlotState.VACANT, SlotState.FAILED)
 
 
@@ -28,6 +33,9 @@ class RollingRestart:
     long, and ``scale`` starts its new workers together. During a reload of a cluster that runs with
     ``--reload``, all workers of a fixed pool are replaced at once, unless the pool has
     ``stop_first``.
+
+    A reload or restart that has waited ``LONG_JOB_S`` for an old process goes on with the workers
+    that are idle. Busy workers keep waiting, because each would leave one more process in memory.
 
     A reload or restart normally starts no process in a spare slot. It does so only if no other slot
     of the pool has got a new process, because one worker must show that the new code starts, and
@@ -60,6 +68,7 @@ class RollingRestart:
         self._add = add
         self._templates = templates
         self._queue = ReplacementQueue()
+        self._idle_check = ResettableTimer(context.loop)
         self._pending_handlers: dict[str, str] = {}
         """The slots that still need a new process for a reload or for ``scale``: the handler that
         each must run, by the slot's name.
@@ -135,7 +144,8 @@ class RollingRestart:
     def restart(self, names: Iterable[str]) -> int:
         """Replace the processes of these workers, with the same handlers. Return how many of them
         were not about to be replaced already."""
-        added = [name for name in names if name not in self._requested | self._by_request]
+        starting = {one for one in self._by_request if self._slots[one].processes.awaits_successor}
+        added = [name for name in names if name not in self._requested | starting]
         self._templates.renew(self._slots[name].pool for name in added)
         for name in sorted(added, key=self._replacement_order):
             self._requested.add(name)
@@ -221,8 +231,7 @@ class RollingRestart:
         self._queue.end(slot.name)
         self._by_reload.discard(slot.name)
         self._by_request.discard(slot.name)
-        is_due = slot.name in self._pending_handlers or slot.name in self._requested
-        if is_due and slot.state is not SlotState.RETIRED:
+        if self._needs_new_code(slot.name) and slot.state is not SlotState.RETIRED:
             # The slot still needs a new process. Its turn was skipped, because another successor
             # was starting then.
             self._queue.add(slot.pool, slot.name)
@@ -261,6 +270,40 @@ class RollingRestart:
             for name in names:
                 if not self._begin(name):
                     self._queue.end(name)
+        self._schedule_idle_check()
+
+    def _needs_new_code(self, name: str) -> bool:
+        return name in self._pending_handlers or name in self._requested
+
+    def _schedule_idle_check(self) -> None:
+        if (self._pending_handlers or self._requested) and self._idle_check.due_at is None:
+            self._idle_check.set(IDLE_CHECK_INTERVAL_S, self._check_for_idle_workers)
+
+    def _check_for_idle_workers(self) -> None:
+        """Ask the balancer which workers are idle, if long jobs hold up a reload or restart."""
+        if any(map(self._waits_for_long_jobs, self._slots.values())):
+            self._context.ask_balancer({"op": "status", "id": 0}, self._begin_idle_workers)
+        self._schedule_idle_check()
+
+    def _waits_for_long_jobs(self, slot: WorkerSlot) -> bool:
+        """Return True if only long jobs in old processes keep this slot from getting new code."""
+        if self._is_stopped or not self._needs_new_code(slot.name):
+            return False
+        long_ago = monotonic() - LONG_JOB_S
+        ahead = [self._slots[name].processes for name in self._queue.in_progress(slot.pool)]
+        return bool(ahead) and all(one.only_finishes_since(long_ago) for one in ahead)
+
+    def _begin_idle_workers(self, answer: Answer | None) -> None:
+        """Begin to replace the first idle worker of each pool that long jobs hold up."""
+        if answer is None or answer["op"] != "status":
+            return
+        for slot in filter(None, map(self._slots.get, self._queue.waiting())):
+            is_idle = "request_age_ms" not in answer["workers"].get(slot.name, {})
+            if is_idle and self._waits_for_long_jobs(slot) and not slot.stops_first:
+                self._queue.begin_now(slot.pool, slot.name)
+                if not self._begin(slot.name):
+                    self._queue.end(slot.name)
+        self._begin_next()
 
     def _begin(self, name: str) -> bool:
         """Begin to replace a worker's process. Return False if that is not needed or must wait."""
@@ -372,7 +415,7 @@ class ReplacementQueue:
         set.
         """
         self._in_progress: dict[str, str] = {}
-        """By pool: the name of the slot whose process is being replaced."""
+        """The slots whose processes are being replaced: the pool of each, by the slot's name."""
 
     def add(self, pool: str, slot: str) -> None:
         """Queue a slot for replacement, unless it is waiting already. A slot whose replacement is
@@ -385,17 +428,27 @@ class ReplacementQueue:
         In the pools named in ``all_at_once``, all waiting slots begin together.
         """
         for pool, waiting in self._waiting.items():
-            while waiting and (pool in all_at_once or pool not in self._in_progress):
+            while waiting and (pool in all_at_once or not self.in_progress(pool)):
                 slot = next(iter(waiting))
-                del waiting[slot]
-                self._in_progress[pool] = slot
+                self.begin_now(pool, slot)
                 yield slot
+
+    def begin_now(self, pool: str, slot: str) -> None:
+        """Mark a waiting slot's replacement as under way, whether or not it is next."""
+        del self._waiting[pool][slot]
+        self._in_progress[slot] = pool
+
+    def waiting(self) -> list[str]:
+        """Return the waiting slots of all pools, oldest first within each pool."""
+        return [slot for waiting in self._waiting.values() for slot in waiting]
+
+    def in_progress(self, pool: str) -> list[str]:
+        """Return the slots of this pool whose replacement is under way."""
+        return [slot for slot, its_pool in self._in_progress.items() if its_pool == pool]
 
     def end(self, slot: str) -> None:
         """Mark a worker's replacement as finished, so that the next one in its pool can begin."""
-        self._in_progress = {
-            pool: other for pool, other in self._in_progress.items() if other != slot
-        }
+        self._in_progress.pop(slot, None)
 
     def clear(self) -> None:
         """Remove all workers that wait for replacement. Replacements under way continue."""

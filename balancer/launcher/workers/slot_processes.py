@@ -111,6 +111,12 @@ class SlotProcesses:
             return False
         return current.link.was_ever_in_rotation and current.code_from > instant
 
+    def only_finishes_since(self, instant: float) -> bool:
+        """Return True if the slot waits only for old processes that began to leave by this time."""
+        if self.awaits_successor or not self.leaving:
+            return False
+        return all(process.end.released_at <= instant for process in self.leaving)
+
     def find(self, incarnation: int) -> WorkerProcess | None:
         """Return the worker's process whose latest connection to the balancer has this number."""
         return next((process for process in self if process.link.incarnation == incarnation), None)
@@ -172,12 +178,8 @@ class SlotProcesses:
         self.release_current()
 
     def _release(self, process: WorkerProcess) -> None:
-        """Let a process leave. If the balancer has no link to it, stop it now. Otherwise it is
-        stopped when the balancer has closed the link.
-        """
         self.leaving.append(process)
-        if not process.link.is_open:
-            process.stop()
+        process.release()
 
     # --- links to the balancer --------------------------------------------------------------------
 

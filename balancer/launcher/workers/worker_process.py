@@ -93,6 +93,8 @@ class BalancerLink:
 class Ending:
     """Why a process is going to end, and how it has ended."""
 
+    released_at: float = 0.0
+    """When the process began to leave its slot. It has got no new request since then."""
     is_stopping: bool = False
     """True if the process was told to finish its request and exit."""
     recycle_reason: str = ""
@@ -279,6 +281,14 @@ class WorkerProcess:
             self.boot.descriptions = report.get("descriptions", "")
             self.boot.has_lanes = "lanes" in report
             self._observer.on_booted(self)
+
+    def release(self) -> None:
+        """Let the process leave. If the balancer has no link to it, stop it now. Otherwise it is
+        stopped when the balancer has closed the link.
+        """
+        self.end.released_at = time.monotonic()
+        if not self.link.is_open:
+            self.stop()
 
     def mark_for_recycling(self, why: str) -> None:
         self.end.recycle_reason = why

@@ -36,6 +36,7 @@ def worker(name: str, state: str = "idle", **fields: Any) -> Message:
         "state": state,
         "why": "",
         "is_scaling": False,
+        "old_pids": [],
         "endpoint": f"ipc:///tmp/cluster/{name}",
         "restarts": 0,
         "served": 0,

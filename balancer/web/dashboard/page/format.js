@@ -55,3 +55,7 @@ export function timeOfDay(iso) {
 // for other workers.
 export const running = ({ running, concurrency }) =>
   concurrency ? `${running} of ${concurrency}` : "";
+
+// Return why a worker gets no requests, and which of its old processes still work.
+export const whyText = ({ why, old_pids = [] }) =>
+  [why, ...old_pids.map((pid) => `old process ${pid} is still busy`)].filter(Boolean).join("; ");

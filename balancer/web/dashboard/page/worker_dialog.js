@@ -2,7 +2,7 @@
 
 import { act, forget, keep, token } from "./admin.js";
 import { byId, setData, setPairs, setText } from "./dom.js";
-import { NOTHING, count, duration, longDuration, running, size } from "./format.js";
+import { NOTHING, count, duration, longDuration, running, size, whyText } from "./format.js";
 import { lineOf } from "./feed.js";
 import { lookOf } from "./states.js";
 
@@ -62,7 +62,7 @@ export class WorkerDialog {
     setText(byId("worker-state"), worker ? `${look.sign} ${worker.state}` : "gone");
     setData(byId("worker-state"), "tone", look.tone);
     setText(byId("worker-pool"), worker ? `pool ${worker.pool}` : "");
-    setText(byId("worker-why"), worker?.why ?? "");
+    setText(byId("worker-why"), worker ? whyText(worker) : "");
     this.worker = worker ?? null;
     this.drawFigures();
   }

@@ -2,7 +2,7 @@
 // exists, so that the button keeps the keyboard focus.
 
 import { byId, make, setData, setText } from "./dom.js";
-import { count, duration, running, size } from "./format.js";
+import { count, duration, running, size, whyText } from "./format.js";
 import { isInRotation, lookOf } from "./states.js";
 
 const CROWD = 48; // with more workers than this, tiles are small
@@ -82,6 +82,8 @@ function drawPool(part, workers, facts, onOpen) {
   const remote = workers.filter((worker) => /-r\d+$/.test(worker.name)).length;
   const total = facts?.workers === undefined ? workers.length : facts.workers + remote;
   const words = [`${serving} of ${total} in rotation`, `${busy} busy`];
+  const old = workers.flatMap((worker) => worker.old_pids ?? []).length;
+  if (old) words.push(`${old} old ${old === 1 ? "process" : "processes"} still busy`);
   if (hasRange(facts)) {
     if (workers.length === 0) words.splice(0, words.length, "starts a worker on demand");
     words.unshift(`${facts.workers} of ${facts.workers_min}..${facts.workers_max} workers`);
@@ -157,7 +159,7 @@ function drawTile(tile, worker) {
   setText(tile.sign, look.sign);
   setText(tile.state, worker.state);
   setText(tile.what, activityOf(worker));
-  setData(tile.what, "kind", worker.request ? "request" : worker.why ? "why" : "rest");
+  setData(tile.what, "kind", worker.request ? "request" : whyText(worker) ? "why" : "rest");
   drawAge(tile);
   const [served, second, restarts] = tile.figures.children;
   setText(served, `${count(worker.served)} served`);
@@ -175,7 +177,7 @@ function drawTile(tile, worker) {
 function activityOf(worker) {
   const share = running(worker) && `${running(worker)} requests`;
   if (worker.request) return share || worker.request;
-  return worker.why || recentDeath(worker) || share || "no request";
+  return whyText(worker) || recentDeath(worker) || share || "no request";
 }
 
 function recentDeath(worker) {

@@ -341,3 +341,13 @@ def test_errors_show_at_their_worker_and_do_not_lengthen_the_page(page, cluster)
         with page.at_width(width):
             assert page.run("return document.documentElement.scrollHeight") < 3000
     cluster.set_worker("slow-2", errors=0)
+
+
+def test_an_old_process_that_still_works_is_shown(
+    page: Browser, set_state: Callable[..., None]
+) -> None:
+    set_state("slow-3", "idle", old_pids=[4242])
+    page.wait_for_text("#pools", "1 old process still busy")
+    page.wait_for_text(tile("slow-3"), "old process 4242 is still busy")
+    page.click(tile("slow-3"))
+    page.wait_for_text("#worker-why", "old process 4242 is still busy")

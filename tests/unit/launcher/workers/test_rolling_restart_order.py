@@ -5,7 +5,7 @@ from balancer.launcher.workers.rolling_restart import ReplacementQueue
 
 def shown(queue: ReplacementQueue) -> str:
     """Pool a: the slot that is being replaced, and those that wait."""
-    return f"a: {queue._in_progress.get('a', '-')} < {', '.join(queue._waiting['a'])}"
+    return f"a: {', '.join(queue.in_progress('a')) or '-'} < {', '.join(queue._waiting['a'])}"
 
 
 def asked(*slots: str) -> ReplacementQueue:

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from balancer.launcher.workers.slot_processes import SlotIdentity, SlotProcesses
-from balancer.launcher.workers.worker_process import BalancerLink
+from balancer.launcher.workers.worker_process import BalancerLink, Ending, WorkerProcess
 
 
 class Recorded:
@@ -13,7 +13,10 @@ class Recorded:
     def __init__(self, *, is_booted: bool = True, is_linked: bool = False) -> None:
         self.is_booted = is_booted
         self.link = BalancerLink(is_open=is_linked)
+        self.end = Ending()
         self.told: list[Any] = []
+
+    release = WorkerProcess.release
 
     def dial(self, incarnation: int, *, keeps_old_link: bool) -> None:
         self.link.is_open = True
