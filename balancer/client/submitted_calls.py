@@ -16,7 +16,7 @@ from balancer.client.connection.thread_connection import SharedConnection, Waite
 from balancer.client.error_replies import UNSENT
 from balancer.client.guarded_callbacks import GuardedFuture
 from balancer.client.interruptible_lock import InterruptibleLock
-from balancer.client.window import SubmitWindow
+from balancer.client.window import SubmitWindow, explain_wait
 from balancer.errors import error_for
 from balancer.wire.reply import Reply
 
@@ -159,7 +159,9 @@ class SubmittedCalls:
             # Replacing its owner makes the second delivery harmless.
             waiter, call.owner = call.owner, self._waiter
             is_wanted = waiter in self._open and not self._open[waiter][0].cancelled()
-            if not is_wanted or self._window.is_final(waiter, call, reply, monotonic()):
+            now = monotonic()
+            if not is_wanted or self._window.is_final(waiter, call, reply, now):
+                reply = explain_wait(call, reply, now)
                 self._window.remove(waiter)
                 ended = [waiter, *self._window.drop_unreachable(call, reply)]
                 final = [(one, reply) for one in ended]

@@ -2,11 +2,13 @@
 
 import os
 
+from balancer.config.options import APP_ADDRESS
 from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
 from balancer.process import systemd
 from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.process.event_loop import ResettableTimer
+from balancer.text import ignored_settings
 from balancer.text.number_format import plural
 from balancer.web.address import address_of, describe_address
 
@@ -60,7 +62,17 @@ class Announcements:
         self._context.log(f"'{config.name}' {doing} (pid {os.getpid()}); Ctrl-C stops it")
         if warning := shortage_warning(raise_descriptor_limit(), workers + endpoints):
             self._context.log(warning, "warning")
+        self._warn_of_other_http_address()
         self._release_timer.set(QUIET_START_S, self._context.console.release)
+
+    def _warn_of_other_http_address(self) -> None:
+        """Warn if a socket unit listens elsewhere than the user has said with ``--http``."""
+        config, passed = self._context.config, self._context.http_socket
+        if passed is None or config.http is None or (config.app and config.http == APP_ADDRESS):
+            return
+        actual = address_of(passed)
+        if config.http.replace("localhost:", "127.0.0.1:") != actual:
+            self._context.log(ignored_settings.other_http_address(config.http, actual), "warning")
 
     def on_ready(self, part: str) -> None:
         """Record that ``part`` ("balancer", "gateway" or "worker") is ready. When no required part

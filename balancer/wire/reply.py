@@ -135,6 +135,8 @@ class Welcome:
     deadline_s: float = 0.0
     """The total time for a request that sets no timeout. 0 if the balancer has sent none."""
     is_ready: bool = True
+    deadline_max_s: float = 0.0
+    """The longest time for any request. 0 if the balancer has sent none."""
 
 
 def read_welcome(frame: bytes) -> Welcome:
@@ -146,10 +148,11 @@ def read_welcome(frame: bytes) -> Welcome:
     if not isinstance(body, dict):
         return Welcome()
     cluster_run_id, max_body = body.get("life"), body.get("max_body")
-    deadline_ms = body.get("deadline_ms")
+    deadline_ms, deadline_max_ms = body.get("deadline_ms"), body.get("deadline_max_ms")
     return Welcome(
         cluster_run_id if isinstance(cluster_run_id, str) else "",
         max_body if type(max_body) is int and max_body > 0 else None,
         deadline_ms / 1000 if type(deadline_ms) is int else 0.0,
         body.get("ready") is not False,
+        deadline_max_ms / 1000 if type(deadline_max_ms) is int else 0.0,
     )

@@ -139,10 +139,12 @@ def encode_welcome(
     max_body_bytes: int | None = None,
     deadline_s: float | None = None,
     is_ready: bool = True,
+    deadline_max_s: float | None = None,
 ) -> bytes:
     """Encode what the balancer tells a client that connects: the id of this run of the cluster, the
-    size limit for requests, the total time for calls without a timeout, and whether the cluster is
-    ready. ``items`` says that this balancer knows the header field ``item_of``."""
+    size limit for requests, the total time for calls without a timeout, whether the cluster is
+    ready, and the longest time for any call. ``items`` says that this balancer knows the header
+    field ``item_of``."""
     body: dict[str, Any] = {"life": cluster_run_id, "items": True}
     if not is_ready:
         body["ready"] = False
@@ -150,6 +152,8 @@ def encode_welcome(
         body["max_body"] = max_body_bytes
     if deadline_s is not None:
         body["deadline_ms"] = int(min(deadline_s, _DEADLINE_MAX_S) * 1000)
+    if deadline_max_s is not None:
+        body["deadline_max_ms"] = int(min(deadline_max_s, _DEADLINE_MAX_S) * 1000)
     fields: dict[str, Any] = {"status": 200, "body": body}
     if id is not None:
         fields["id"] = id

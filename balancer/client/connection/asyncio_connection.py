@@ -13,7 +13,7 @@ from balancer.client.connection.connection import Connection
 from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.several_addresses import SeveralAddresses, connect
 from balancer.client.error_replies import UNSENT, USED_AFTER_CLOSE
-from balancer.client.window import SubmitWindow
+from balancer.client.window import SubmitWindow, explain_wait
 from balancer.wire.reply import Reply
 
 AsyncCall = Call[Any]
@@ -165,7 +165,7 @@ class LoopConnection:
                     for other in self._window.drop_unreachable(call, reply):
                         other.reply = reply
                         other.set()
-                    return reply
+                    return explain_wait(call, reply, monotonic())
         finally:
             self._window.remove(turn)
             self._give_turns()

@@ -3,6 +3,7 @@
 import math
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Any, Generic
 
@@ -16,6 +17,7 @@ from balancer.client.call import (
 )
 from balancer.client.connection.dealer import Dealer
 from balancer.client.error_replies import LOST, lost_reply, too_large_reply
+from balancer.text import ignored_settings
 from balancer.wire.reply import Reply, Welcome
 
 HELLO_INTERVAL_S = 1.0
@@ -132,8 +134,13 @@ class CallQueue(Generic[Owner]):
             call = next(iter(self.unsent.values()))
             if type(call.request.timeout_s) is DefaultTimeout and self.welcome is not None:
                 needs_deadline = True
-                if self.welcome.deadline_s > DEFAULT_TIMEOUT_S:
-                    call.extend(self.welcome.deadline_s)
+                welcome = self.welcome
+                if welcome.deadline_s != DEFAULT_TIMEOUT_S:
+                    if welcome.deadline_s > DEFAULT_TIMEOUT_S:
+                        call.extend(welcome.deadline_s)
+                    else:
+                        limits_s = welcome.deadline_s, welcome.deadline_max_s
+                        _warn_of_short_deadline(welcome.cluster_run_id, *limits_s)
             if now < call.deadline and call.dealer is None:
                 frames, had_run = call.frames(now), call.may_have_run
                 # Mark the call as sent before sending it. If a signal handler raises an exception
@@ -162,6 +169,18 @@ class CallQueue(Generic[Owner]):
     def half_sent(self, dealer: Dealer) -> list[Call[Owner]]:
         """Return the calls that a signal handler interrupted while they were sent."""
         return [call for call in self.unsent.values() if call.dealer is dealer]
+
+
+@lru_cache(maxsize=256)
+def _warn_of_short_deadline(cluster_run_id: str, deadline_s: float, deadline_max_s: float) -> None:
+    """Warn if a call with the default timeout gets more time than the cluster's ``deadline``. The
+    cache makes that one warning for each cluster, even if the program creates many clients."""
+    actual_s = min(DEFAULT_TIMEOUT_S, deadline_max_s or math.inf)
+    if 0 < deadline_s < actual_s:
+        import logging  # Imported here, because logging takes long to load.
+
+        text = ignored_settings.short_deadline(deadline_s, actual_s)
+        logging.getLogger("balancer.client").warning(text)
 
 
 def _needs_only_deadline(request: PackedRequest) -> bool:

@@ -95,7 +95,7 @@ class ControlMessages:
         is_direct = len(frames) <= 4
         if fields.get("recall") is True and is_direct and not is_ready:
             self.events.append(RequestsRecalled(hello.connection.id))
-        facts = limits.max_body_bytes, limits.deadline_s, is_ready
+        facts = limits.max_body_bytes, limits.deadline_s, is_ready, limits.deadline_max_s
         welcome = reply_encoding.encode_welcome(self._cluster_run_id, hello.header.id, *facts)
         return None, welcome
 

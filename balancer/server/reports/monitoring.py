@@ -50,6 +50,7 @@ from balancer.server.reports import log_messages
 from balancer.server.reports.app_statuses import AppReply, shown_status, with_app_status
 from balancer.server.reports.background_work import BackgroundWork
 from balancer.server.reports.idle_endpoints import IdleEndpoints
+from balancer.server.reports.ignored_limits import IgnoredLimits
 from balancer.server.reports.ignored_routes import IgnoredRoutes
 from balancer.server.reports.inner_calls import InnerCalls
 from balancer.server.reports.lane_reports import LaneReports
@@ -110,6 +111,7 @@ class Monitoring:
             counters=self._counters,
         )
         self.ignored_routes = IgnoredRoutes()
+        self._ignored_limits = IgnoredLimits()
         self._idle_endpoints = IdleEndpoints()
         self.inner_calls = InnerCalls(self._streams.id_of)
         self.log = ActionLog(
@@ -125,6 +127,7 @@ class Monitoring:
     def configure(self, config: Config) -> None:
         """Apply the settings that a reload can change."""
         self.log.config = config
+        self._ignored_limits.configure(config)
         self.ignored_routes.configure(config.pool_settings())
 
     def record(
@@ -132,16 +135,27 @@ class Monitoring:
     ) -> list[LogMessage]:
         """Update counters and traces with an event and the balancer's reactions to it, and return
         the log messages. ``event`` is None if a timer caused the reactions."""
+        messages: list[LogMessage] = []
+        ignored = self._ignored_limits
         # This runs for every event, and comparing types is quicker than a ``match`` statement.
         if type(event) is RequestArrived:
             self._counters.requests += 1
+            if event.timeout_s is not None and event.timeout_s > ignored.timeout_max_s:
+                messages += ignored.about_timeout(event.timeout_s)
         elif type(event) is RequestsArrived:
             self._counters.requests += len(event.arrivals)
+            for arrival in event.arrivals:
+                if arrival.timeout_s is not None and arrival.timeout_s > ignored.timeout_max_s:
+                    messages += ignored.about_timeout(arrival.timeout_s)
         elif type(event) is not ReplyArrived and type(event) is not BatchReplied:
             self._count_event(event)
+            if type(event) is WorkerReady:
+                ignored.set_tasks(event.worker.slot, event.task_timeouts_s)
+                messages += ignored.about_tasks()
         if self._method_and_path is not None:
             actions = [with_app_status(one) if type(one) is Answer else one for one in actions]
-        messages = self._lanes.record(now, event, actions) if self._has_lanes else []
+        if self._has_lanes:
+            messages += self._lanes.record(now, event, actions)
         if type(event) is IdleAnswered:
             messages += self._background_work.messages(event)
         if self._open_streams or type(event) is ChunkArrived or type(event) is ChunkAsked:
@@ -308,6 +322,8 @@ class Monitoring:
         it is idle while requests wait for an earlier pool.
         """
         messages = self._lanes.advice(dispatcher, now) + self.inner_calls.advice(dispatcher, now)
+        # A reload may lower a pool's limit below that of a task, without starting a worker.
+        messages += self._ignored_limits.about_tasks()
         return messages + self._idle_endpoints.advice(dispatcher)
 
     def names(self, requests: Sequence[RequestId]) -> str | None:

@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from balancer.client.call import PackedRequest
+from balancer.text import ignored_settings
 from balancer.values.payloads import pack_value
 from balancer.values.unsendable import Unsendable
 from balancer.web.access import WarningLog
@@ -13,7 +14,12 @@ from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.form_payload import payload_of
-from balancer.web.gateway.http_request import read_caller, read_options, read_payload
+from balancer.web.gateway.http_request import (
+    asked_timeout_s,
+    read_caller,
+    read_options,
+    read_payload,
+)
 from balancer.web.gateway.http_response import Refusal, repeat_request_id, to_response
 from balancer.web.gateway.openapi import form_schema
 from balancer.web.gateway.request_body import BodyMemory, log_if_too_large
@@ -38,6 +44,7 @@ class FunctionRequests:
         self._documentation = documentation
         self._log = log
         self._memory = BodyMemory(paths)
+        self._reported_max_s: float | None = None
 
     async def answer(self, exchange: HttpExchange) -> Response | None:
         """Answer a request. Return the response for the caller to send, or None if a streamed
@@ -65,6 +72,8 @@ class FunctionRequests:
         paths, path, headers = self._paths, exchange.path, exchange.headers
         paths.refuse_if_draining()
         options = read_options(headers, max_s=paths.deadline_max_s)
+        if options and options["timeout_s"] == paths.deadline_max_s:
+            self._warn_if_lowered(asked_timeout_s(headers))
         timeout_s = options.pop("timeout_s", None) or paths.deadline_s
         if not paths.has(path):
             timeout_s = await paths.wait_for(path, timeout_s)
@@ -83,6 +92,14 @@ class FunctionRequests:
             del packed  # it may be large, so do not keep it in memory during the stream
             release = partial(self._memory.release, exchange)
             return await send_stream(stream, format, exchange, on_begun=release)
+
+    def _warn_if_lowered(self, timeout_s: float) -> None:
+        """Log the first X-Timeout above ``deadline_max``. The balancer sees only the lower time."""
+        max_s = self._paths.deadline_max_s
+        if timeout_s > max_s and max_s != self._reported_max_s:
+            self._reported_max_s = max_s
+            text = ignored_settings.long_timeout(timeout_s, max_s, "that option")
+            self._log.warn("X-Timeout is too long", text)
 
 
 def _pack(payload: Any, route: str, timeout_s: float, options: dict[str, Any]) -> PackedRequest:

@@ -4,6 +4,7 @@ import asyncio
 import gzip
 import io
 import json
+import math
 import re
 import zlib
 from collections.abc import Callable
@@ -77,6 +78,11 @@ def read_options(headers: RawHeaders, *, max_s: float) -> dict[str, Any]:
         "once": bool(is_once) or idempotency_key is not None,
         "id": idempotency_key or (_text(headers, "X-Request-Id") if is_once else None),
     }
+
+
+def asked_timeout_s(headers: RawHeaders) -> float:
+    """Return the X-Timeout of a request before it is lowered, or 0 if it has none."""
+    return _seconds(headers, "X-Timeout", math.inf) or 0.0
 
 
 def read_caller(headers: RawHeaders, *, with_trace: bool) -> dict[str, str] | None:

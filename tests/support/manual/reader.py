@@ -5,7 +5,8 @@ until the next such block; the other commands run beside it. A block with only a
 also has a terminal until then. A ``text`` block is what the command before it prints, or else what
 the cluster's log says. ``…`` stands for any text within a line, and in a command's output, a line
 with only ``…`` stands for one or more whole lines. A command may fail, as it may at a terminal.
-Code with a file name in its first line is saved under that name.
+Code with a file name in its first line is saved under that name. No terminal may show a warning
+about a setting that cannot take effect.
 """
 
 import contextlib
@@ -19,6 +20,7 @@ from pathlib import Path
 
 import pytest
 
+from balancer.text.ignored_settings import NO_EFFECT
 from tests.support.manual.pages import Block, Page
 from tests.support.processes import is_alive, process_tree
 from tests.support.top.terminals import Terminal as Screen
@@ -74,6 +76,7 @@ class Reader:
         self._environment["PATH"] = f"{venv / 'bin'}{os.pathsep}{self._environment['PATH']}"
         self._cluster: Terminal | None = None
         self._workers: list[Terminal] = []
+        self._terminals: list[Terminal] = []
         self._printed: str | None = None
         """Output of the last command, until a ``text`` block is compared with it."""
         self._screen = ""
@@ -86,6 +89,8 @@ class Reader:
                 self._run(block)
             elif block.language == "text" and not (block.is_a_diagram or block.is_a_transcript):
                 self._compare(block)
+        for terminal in self._terminals:
+            assert NO_EFFECT not in terminal.output(), terminal.output()
 
     def _run(self, block: Block) -> None:
         if re.fullmatch(r"failover-cluster worker .* --bind [^&\n]*\n", block.text):
@@ -102,7 +107,8 @@ class Reader:
             self._printed = self._start(block.text).wait() or None
 
     def _start(self, command: str) -> Terminal:
-        return Terminal(command, self._directory, self._environment)
+        self._terminals.append(Terminal(command, self._directory, self._environment))
+        return self._terminals[-1]
 
     def _compare(self, block: Block) -> None:
         if block.is_a_screen:
