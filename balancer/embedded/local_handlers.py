@@ -12,6 +12,7 @@ from typing import Any
 from balancer.client.call import PackedRequest
 from balancer.client.streams import ClientStreamSteps
 from balancer.config.cluster import Config
+from balancer.config.options import POOL_OPTIONS
 from balancer.config.pools import with_reported_routes
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, RetryLater, WorkerReply
 from balancer.core.outcomes.later_attempts import FIRST_DELAY_S
@@ -19,6 +20,8 @@ from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import Routes
 from balancer.core.requests.error_texts import explain_empty_result
 from balancer.embedded.handler_names import share_script
+from balancer.embedded.launcher_process import LOG
+from balancer.text import ignored_settings
 from balancer.values.payloads import unpack_typed
 from balancer.wire import reply_encoding, worker_messages
 from balancer.wire.reply import Reply, decode_reply
@@ -43,6 +46,20 @@ class LocalReply(Reply):
 _NIL = WorkerReply(Outcome.ANSWER, 200, worker_messages.encode_value(None)[0])
 
 
+def _options_for_processes(config: Config) -> list[str]:
+    """Return the options that only worker processes obey, as far as a pool uses them."""
+    names, default = set(), Config()
+    for pool in config.pools:
+        for option in POOL_OPTIONS.values():
+            if option.value_in(config.for_pool(pool)) != option.value_in(default):
+                names.add(option.name)
+        if config.concurrency_of(pool) > 1:
+            names.add("concurrency")
+        if pool.env or pool.worker:
+            names.add("env")
+    return sorted(names)
+
+
 class LocalHandlers:
     """Runs the handlers of ``Cluster(workers=0)`` in this process, one request at a time.
 
@@ -51,6 +68,8 @@ class LocalHandlers:
     """
 
     def __init__(self, config: Config) -> None:
+        if ignored := _options_for_processes(config):
+            LOG.warning(ignored_settings.without_workers(ignored))
         pools = [pool for pool in config.pools if pool.handler is not None]
         for pool in pools:
             share_script(str(pool.handler))

@@ -114,6 +114,16 @@ def with_socket(project, listener, *options):
         yield service
 
 
+def test_a_passed_socket_at_another_address_is_logged(project):
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        with_socket(project, listener, "--http", "unix:unused") as service,
+    ):
+        lines = map(str, service.stderr)
+        first = next(line for line in lines if "ListenStream" in line or "ready on" in line)
+        assert f"the socket unit listens on 127.0.0.1:{listener.getsockname()[1]}" in first
+
+
 def test_a_passed_socket_serves_http_and_keeps_requests_for_the_next_start(project):
     def ask(body):
         with urlopen(f"http://{address}/", body, PATIENCE_S) as answer:

@@ -38,7 +38,8 @@ def test_only_the_first_finite_timeout_above_the_maximum_is_logged(caplog):
         for timeout_s in (None, math.inf, 300, 3600, 7200):
             assert cluster.call(1, timeout=timeout_s) == 1
     [text] = warnings_in(caplog)
-    assert "a timeout of 3" in text and "a timeout of 300 s" not in text
+    assert "a timeout of 3" in text
+    assert "a timeout of 300 s" not in text
     assert "deadline_max (300 s)" in text
 
 
@@ -71,6 +72,13 @@ def test_a_short_deadline_is_logged_if_a_call_gets_more(caplog, deadline_max_s, 
             with Client(cluster.address) as client:
                 client.call(1)
     assert caplog.text.count("give the client timeout=20") == count
+
+
+def test_options_for_processes_are_logged_if_there_are_none(caplog):
+    Cluster(ECHO, workers=0).close()
+    Cluster({"handler": ECHO, "try_timeout": 20}, workers=0, concurrency=2).close()
+    [text] = warnings_in(caplog)
+    assert text.startswith("concurrency, try_timeout cannot")
 
 
 def test_a_submitted_call_says_that_its_timeout_includes_the_queue():
