@@ -13,11 +13,11 @@ def long_timeout(timeout_s: float, deadline_max_s: float, option: str) -> str:
     )
 
 
-def long_task_limit(task: str, task_s: float, pool_s: float, option: str) -> str:
-    """Describe a task's ``try_timeout`` above its pool's, which the user sets as ``option``."""
+def long_task_limit(task: str, task_s: float, pool_s: float, fix: str) -> str:
+    """Describe a task's ``try_timeout`` above its pool's."""
     return (
         f"@task(try_timeout={task_s:g}) of {task} {NO_EFFECT}, because a task can only shorten "
-        f"its pool's {pool_s:g} s: set {option} above your longest job"
+        f"its pool's {pool_s:g} s; {fix}"
     )
 
 

@@ -39,7 +39,7 @@ class IgnoredLimits:
             return []
         self.timeout_max_s = math.inf
         self._reported_max_s = max_s = self._config.limits.deadline_max_s
-        option = "--deadline-max"
+        option = "Cluster(deadline_max=...)" if self._config.is_embedded else "--deadline-max"
         return [_warning(ignored_settings.long_timeout(round(timeout_s, 1), max_s, option))]
 
     def set_tasks(self, slot: str, timeouts_s: Mapping[str, float] | None) -> None:
@@ -55,8 +55,8 @@ class IgnoredLimits:
                 if task_s <= pool_s:
                     continue
                 task = f"{pool.name}.{method}" if method else pool.name
-                option = pool.where_to_set("try_timeout")
-                text = ignored_settings.long_task_limit(task, task_s, pool_s, option)
+                fix = self._config.fix_for_long_jobs(pool)
+                text = ignored_settings.long_task_limit(task, task_s, pool_s, fix)
                 if text not in self._task_warnings:
                     self._task_warnings.add(text)
                     messages.append(_warning(text))
