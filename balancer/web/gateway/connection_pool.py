@@ -8,6 +8,7 @@ an ``InlineTask``.
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any, Protocol
 
 from balancer.client.call import BEGIN_STREAM, PackedRequest
@@ -88,7 +89,10 @@ class ConnectionPool:
         not run because the cluster is stopping."""
         is_lost = self.is_closed and reply.reason == "connection_lost"
         is_stopped = is_lost or reply.reason == "draining"
-        return DRAINING if is_stopped and not reply.may_have_run else reply
+        if not is_stopped or reply.may_have_run:
+            return reply
+        names_limit = "drain_timeout" in reply.error
+        return replace(DRAINING, error=reply.error) if names_limit else DRAINING
 
     def give_back(self, connection: LoopConnection) -> None:
         """Note that a request on this connection has ended."""
