@@ -15,10 +15,10 @@ ACCEPTED_PER_TURN = 16
 NO_DESCRIPTORS_PAUSE_S = 0.1
 PATH_CHECK_INTERVAL_S = 0.5
 _BACKLOG = 4096
-_KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
-"""The TCP keepalive settings, with which the kernel detects a vanished host within half a minute
-(tcp(7)). TCP_USER_TIMEOUT is not set, because it would also disconnect a client that is slow to
-read its replies."""
+_KEEPALIVE = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 10}
+"""The TCP keepalive settings, with which the kernel detects a vanished host after 65 s (tcp(7)).
+That outlasts the longest silence that a client waits for. TCP_USER_TIMEOUT is not set, because it
+would also disconnect a client that is slow to read its replies."""
 _NOTHING_LEFT = {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 _ENDED_ALREADY = {
     *(errno.ECONNABORTED, errno.ECONNRESET, errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN),

@@ -40,7 +40,12 @@ from balancer.client.call import (
     StreamBinding,
 )
 from balancer.client.connection.call_queue import CallDeadlines, CallQueue
-from balancer.client.connection.dealer import HEARTBEAT_INTERVAL_S, Dealer, PlainDealer
+from balancer.client.connection.dealer import (
+    HEARTBEAT_TIMEOUT_S,
+    Dealer,
+    PlainDealer,
+    heartbeat_timeout_s,
+)
 from balancer.client.connection.dialer import Dialer
 from balancer.client.error_replies import (
     CLOSED,
@@ -118,10 +123,14 @@ class Connection(OfOneProcess, Generic[Owner]):
         ``stranded_calls`` and the refused ones among ``ended``, and call ``reconnect``.
         """
         self._is_one_of_several = is_one_of_several
-        self.dialer = Dialer(address, keys, now, may_be_plain=may_be_plain)
+        self.dialer = Dialer(
+            address, keys, now, may_be_plain=may_be_plain, is_one_of_several=is_one_of_several
+        )
         self._reconnect = self.dialer.policy
         self._pid = getpid()
-        self._check_silence_at = now if keys is not None or may_be_plain else math.inf
+        self._check_silence_at = now if self.dialer.is_watched or may_be_plain else math.inf
+        self._heartbeat_timeout_s: float = HEARTBEAT_TIMEOUT_S
+        """It keeps its value while no call is open, as between the chunks of a stream."""
         self._caught_up_at = -math.inf
         """After a timeout was noticed late: the time until which no call times out, so that replies
         which arrived in time can be read first."""
@@ -444,15 +453,21 @@ class Connection(OfOneProcess, Generic[Owner]):
             self.generation += 1
 
     def _check_silence(self, now: float) -> None:
-        interval_s: float = HEARTBEAT_INTERVAL_S
-        if self.dialer.has_key:
-            # Imported here, so that clients without a key start faster.
-            from balancer.net.tcp_liveness import CHECK_INTERVAL_S
-
-            interval_s = CHECK_INTERVAL_S
-        self._check_silence_at = now + interval_s
+        self._check_silence_at = now + self.dialer.check_interval_s
+        # With several addresses, the calls should rather move on to the next one soon.
+        if self._calls and not self._is_one_of_several:
+            self._heartbeat_timeout_s = heartbeat_timeout_s(self._longest_timeout_s())
         for dealer in self._dealers():
-            dealer.check_silence()
+            dealer.check_silence(self._heartbeat_timeout_s)
+
+    def _longest_timeout_s(self) -> float:
+        """Return the longest timeout of the open calls. A default timeout is extended only when its
+        call is sent, so that of an unsent call is worked out here."""
+        deadline_s = self._queue.welcome.deadline_s if self._queue.welcome else 0.0
+        return max(
+            call.timeout_s if call.is_sent else call.request.timeout_with(deadline_s)
+            for call in self._calls.values()
+        )
 
     def _retire(self, dealer: Dealer) -> None:
         """Give this socket no new calls, but keep it open for accepted calls and for streams."""

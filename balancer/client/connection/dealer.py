@@ -4,8 +4,7 @@ A *plain* socket speaks ZMTP, ZeroMQ's protocol, itself. It is faster than libzm
 message through a thread of its own. But it reads and writes only while its methods are called.
 
 ``Client`` uses a plain socket if it has a single address, and that is ipc, or loopback without a
-key. The socket sends heartbeats only while calls are open, and notices a frozen balancer after 4 to
-5 s.
+key. The socket sends heartbeats only while calls are open.
 """
 
 import errno
@@ -25,6 +24,7 @@ REPLY_FRAMES = 3
 """The frames of a reply: the call's id, an empty frame and the answer."""
 HEARTBEAT_INTERVAL_S = 1
 HEARTBEAT_TIMEOUT_S = 3
+HEARTBEAT_TIMEOUT_MAX_S = 60
 
 _BALANCER_OPENING = GREETING + encode_ready(b"ROUTER")
 _PING = encode_command(b"PING", bytes(2))
@@ -49,6 +49,11 @@ def handshake_limit_s(has_key: bool) -> float:
     """Return how long a handshake may take. With a key it takes four round trips, perhaps to a
     distant machine; without a key it takes two."""
     return 5.0 if has_key else 2.0
+
+
+def heartbeat_timeout_s(call_timeout_s: float) -> float:
+    """Return how long a heartbeat may stay unanswered while a call with this timeout is open."""
+    return min(max(HEARTBEAT_TIMEOUT_S, call_timeout_s / 10), HEARTBEAT_TIMEOUT_MAX_S)
 
 
 class Dealer(ABC):
@@ -104,8 +109,8 @@ class Dealer(ABC):
         """Write as much of the queued messages as the kernel accepts."""
 
     @abstractmethod
-    def check_silence(self) -> None:
-        """Check the heartbeat: set ``is_broken`` if the balancer has sent nothing for too long."""
+    def check_silence(self, timeout_s: float) -> None:
+        """Set ``is_broken`` if the balancer has sent nothing for ``timeout_s`` since a PING."""
 
     @abstractmethod
     def close(self) -> None:
@@ -248,8 +253,8 @@ class PlainDealer(Dealer):
         if error.errno not in (errno.EAGAIN, errno.ENOTCONN):
             self.is_broken = True
 
-    def check_silence(self) -> None:
-        if self._silent_checks > HEARTBEAT_TIMEOUT_S / HEARTBEAT_INTERVAL_S:
+    def check_silence(self, timeout_s: float) -> None:
+        if self._silent_checks > timeout_s / HEARTBEAT_INTERVAL_S:
             self.is_broken = True
         elif self._silent_checks and self.is_ready:
             self._output += _PING

@@ -11,7 +11,14 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from balancer.client.connection.dealer import Dealer, PlainDealer, SocketAddress, handshake_limit_s
+from balancer.client.connection.dealer import (
+    HEARTBEAT_INTERVAL_S,
+    Dealer,
+    PlainDealer,
+    SocketAddress,
+    handshake_limit_s,
+)
+from balancer.net.tcp_liveness import CHECK_INTERVAL_S
 from balancer.text.printable_text import PATH_CHARACTERS_MAX, excerpt
 
 if TYPE_CHECKING:
@@ -99,11 +106,19 @@ class Dialer:
     """Opens and closes the sockets to one address, and keeps track of failed handshakes."""
 
     def __init__(
-        self, address: str, keys: "KeyFile | None", now: float, *, may_be_plain: bool
+        self,
+        address: str,
+        keys: "KeyFile | None",
+        now: float,
+        *,
+        may_be_plain: bool,
+        is_one_of_several: bool = False,
     ) -> None:
         self.address = address
         self._keys = keys
         self.has_key = keys is not None and not address.startswith("ipc:")
+        self.is_watched = self.has_key or (address.startswith("tcp:") and not is_one_of_several)
+        """True if the client, and not libzmq, should decide when a socket of libzmq is silent."""
         self.policy = ReconnectPolicy(handshake_limit_s(self.has_key) + CONNECT_MARGIN_S, now)
         self._plain_address = _local_address(address) if may_be_plain and not self.has_key else None
         self._libzmq: LibzmqSockets | None = None
@@ -122,6 +137,11 @@ class Dialer:
     def refusals(self) -> dict[str, str]:
         """A dict from the address to the reason why it has refused the key; empty if it has not."""
         return {self.address: self.refusal} if self.refusal else {}
+
+    @property
+    def check_interval_s(self) -> float:
+        """Return how often the sockets need a call of ``check_silence``."""
+        return CHECK_INTERVAL_S if self._plain_address is None else HEARTBEAT_INTERVAL_S
 
     def open_first(self) -> Dealer | None:
         """Open the client's first connection. Return None if that must be tried later. Raise
@@ -210,7 +230,7 @@ class Dialer:
         untried = [secret for secret in secrets if secret not in self._refused_secrets]
         # While keys are being changed, the file's last line is the new key. Prefer it, because the
         # cluster will later drop the connections that use the old key.
-        return self._libzmq.open(self.address, (untried or secrets)[-1])
+        return self._libzmq.open(self.address, (untried or secrets)[-1], is_watched=self.is_watched)
 
     def _secrets(self) -> Sequence[bytes | None]:
         return self._keys.secrets() if self._keys is not None and self.has_key else [None]

@@ -6,6 +6,9 @@ libzmq discards the replies that have arrived but are still unread when the conn
 
 Nothing may be sent before the handshake is done: libzmq keeps such messages and may deliver them to
 the next balancer, long after the caller gave up. Heartbeats detect a frozen balancer.
+
+libzmq's heartbeat timeout cannot change on an open connection. So a *watched* socket leaves the
+decision to ``check_silence``, which needs the kernel's byte counters of a TCP connection.
 """
 
 import os
@@ -24,6 +27,7 @@ from balancer.client.connection.dealer import (
     handshake_limit_s,
 )
 from balancer.net.source_port import with_source
+from balancer.net.tcp_liveness import FRAME_TIMEOUT_MS, LivenessCheck, has_counters
 from balancer.net.zmq_socket import Monitor, has_message
 
 _NEVER_RECONNECT_MS = 3_600_000
@@ -58,11 +62,19 @@ class _Monitor(Monitor):
 class LibzmqDealer(Dealer):
     """A client's DEALER socket of libzmq, which also tracks its handshake and its disconnect."""
 
-    def __init__(self, context: zmq.SyncContext, address: str, secret: bytes | None) -> None:
+    def __init__(
+        self,
+        context: zmq.SyncContext,
+        address: str,
+        secret: bytes | None,
+        *,
+        is_watched: bool = False,
+    ) -> None:
         """Start to connect, encrypted if there is a secret key. Raise ZMQError if the address is
         invalid, and OSError if no port is left."""
         super().__init__(address, secret)
-        self._is_silent: Callable[[], bool] | None = None
+        self._is_watched = is_watched and has_counters()
+        self._liveness: LivenessCheck | None = None
         # The following attributes are for signal handlers that raise an exception, as for Ctrl-C.
         # Each is set before a step and cleared after it, so that an interrupted step is noticed
         # later.
@@ -80,7 +92,7 @@ class LibzmqDealer(Dealer):
         self._set_options(self._socket)
         self._socket.ipv6 = "[" in address  # by default, libzmq finds only IPv4 addresses
         try:
-            events = _EVENTS if secret is None else _EVENTS | zmq.EVENT_CONNECTED
+            events = _EVENTS | zmq.EVENT_CONNECTED if self._is_watched else _EVENTS
             self._monitor = _Monitor(context, self._socket, events)
         except BaseException:  # such as too many open files
             self._socket.close(0)
@@ -105,29 +117,23 @@ class LibzmqDealer(Dealer):
         dealer.heartbeat_ivl = HEARTBEAT_INTERVAL_S * 1000
         dealer.heartbeat_timeout = HEARTBEAT_TIMEOUT_S * 1000
         dealer.maxmsgsize = REPLY_BYTES_MAX
+        if self._is_watched:
+            dealer.heartbeat_timeout = FRAME_TIMEOUT_MS
+            # The client checks for silence only while it has calls. While it is idle, this limit on
+            # TCP retransmissions lets the kernel detect a host that is cut off.
+            dealer.tcp_maxrt = HEARTBEAT_TIMEOUT_S * 1000
 
     def _protect(self, secret: bytes) -> None:
         from balancer.net.keys.curve import protect_client  # a client without a key starts faster
-        from balancer.net.tcp_liveness import FRAME_TIMEOUT_MS, has_counters
 
         protect_client(self._socket, secret)
-        if has_counters():
-            self._socket.heartbeat_timeout = FRAME_TIMEOUT_MS
-            # The client checks for silence only while it has calls. While it is idle, this limit on
-            # TCP retransmissions lets the kernel detect a host that is cut off.
-            self._socket.tcp_maxrt = HEARTBEAT_TIMEOUT_S * 1000
 
-    def _watch_silence(self, descriptor: int) -> None:
-        from balancer.net.tcp_liveness import LivenessCheck, has_counters
-
-        if has_counters():
-            limit_s = HEARTBEAT_INTERVAL_S + HEARTBEAT_TIMEOUT_S
-            self._is_silent = LivenessCheck(descriptor, limit_s).check
-
-    def check_silence(self) -> None:
+    def check_silence(self, timeout_s: float) -> None:
         self._read_events()
-        if self._is_silent is not None and not (self.is_broken or self._has_lost_message):
-            self.is_broken = self._is_silent()
+        if self._liveness is not None and not (self.is_broken or self._has_lost_message):
+            self._liveness.set_limit(HEARTBEAT_INTERVAL_S + timeout_s)
+            self._liveness.limit_retransmission(timeout_s)
+            self.is_broken = self._liveness.check()
 
     def filenos(self) -> tuple[int, int]:
         return self._socket.fileno(), self._monitor.fileno()
@@ -152,7 +158,7 @@ class LibzmqDealer(Dealer):
             if event == zmq.EVENT_HANDSHAKE_SUCCEEDED:
                 self.is_ready = True
             elif event == zmq.EVENT_CONNECTED:
-                self._watch_silence(detail)
+                self._liveness = LivenessCheck(detail, HEARTBEAT_INTERVAL_S + HEARTBEAT_TIMEOUT_S)
             else:
                 self.refusal = self.refusal or self._read_refusal(event, detail)
                 self.is_broken = True
@@ -262,14 +268,14 @@ class LibzmqSockets:
         """True while a socket is being opened or closed. It stays True if a signal handler raised
         during that step, and the context is then abandoned."""
 
-    def open(self, address: str, secret: bytes | None) -> Dealer:
+    def open(self, address: str, secret: bytes | None, *, is_watched: bool) -> Dealer:
         """Open a socket and start to connect. Raise OSError if the address is invalid or no file
         descriptor or port is left."""
         if self._is_interrupted:
             self._abandon()
         self._is_interrupted = True
         try:
-            dealer = LibzmqDealer(self._context, address, secret)
+            dealer = LibzmqDealer(self._context, address, secret, is_watched=is_watched)
         except (zmq.ZMQError, OSError) as error:
             # An error without a number is not the system's: a signal handler raised it.
             if error.errno is None:

@@ -21,8 +21,8 @@ def test_a_silent_balancer_costs_the_timeout_and_no_more():
     with balancing(silence) as up, closing(Connection(up.address, monotonic())) as connection:
         call = connection.submit(PackedRequest(b"\1", NEVER_S), None, now := monotonic())
         advance_until(connection, lambda: call.is_sent)
+        connection.advance(now + NEVER_S + GRACE_S - 0.01)
         assert connection.next_deadline() == now + NEVER_S + GRACE_S
-        connection.advance(now + NEVER_S)
         assert not connection.ended
         assert reply_at_the_deadline(connection, call).reason == "deadline"
 

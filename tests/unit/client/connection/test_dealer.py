@@ -84,7 +84,7 @@ def test_a_slow_balancer_keeps_the_connection_and_a_frozen_one_loses_it():
         running([sys.executable, "-c", BALANCER], stdout=subprocess.PIPE, text=True) as process,
         closing(Connection(process.stdout.readline().strip(), now, may_be_plain=True)) as link,
     ):
-        call = link.submit(PackedRequest(b"\1", NEVER_S), None, now)
+        call = link.submit(PackedRequest(b"\1", 30), None, now)
         wait_until(lambda: link.advance(now) or call.is_sent)
         dealer = call.dealer
         for second in range(2, 22, 2):
