@@ -64,6 +64,7 @@ class Settings:
     restart: bool = True
     max_requests: int | None = None
     max_rss_bytes: int | None = None
+    strict_recycling: bool = False
     memory_limit_bytes: int | None = None
     log_format: str = "text"
     access_log: bool = False
@@ -186,13 +187,20 @@ GROUPS: dict[str, tuple[Option, ...]] = {
         Option(
             "max_requests",
             or_off(COUNT),
-            "replace a worker after this many requests (up to 20 % fewer, at random)",
+            "begin to replace a worker after this many requests (up to 20 % fewer, at random); it "
+            "serves more until its replacement is ready",
         ),
         Option(
             "max_rss",
             or_off(SIZE),
-            "the gentle limit: between requests, replace a worker whose resident memory exceeds "
-            "this size",
+            "the gentle limit: begin to replace a worker whose resident memory exceeds this size "
+            "after a request; it may grow until its replacement is ready",
+        ),
+        Option(
+            "strict_recycling",
+            SWITCH,
+            "a worker at max_requests or max_rss takes no further request; requests wait for its "
+            "replacement",
         ),
         Option(
             "memory_limit",

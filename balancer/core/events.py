@@ -151,6 +151,12 @@ class WorkerReply:
 
 
 @record
+class TurnedAway(WorkerReply):
+    """The EXPIRED reply to a request in the last batch of a process. The slot's next process may
+    get the request."""
+
+
+@record
 class RetryLater(WorkerReply):
     """The reply of a worker whose handler asks for a later attempt."""
 

@@ -153,6 +153,7 @@ class PoolPlacement:
         """By slot number: the time at which the next worker may start, after a death and its
         backoff.
         """
+        self._has_warned_of_overrun = False
         self._logged_errors: set[str] = set()
         self._on_demand: set[int] = set()
         """The numbers of the slots that have just stopped being spare. A number stays here until
@@ -357,6 +358,10 @@ class PoolPlacement:
                 self._launcher.log_output(worker.name, text)
             case {"event": "ready"} if self._starting.get(worker.number) is worker:
                 self._on_ready(worker, report)
+            case {"event": "worn", "warning": text}:
+                if not self._has_warned_of_overrun:
+                    self._has_warned_of_overrun = True
+                    self._launcher.log(text, "warning", worker.name)
             case {"event": "worn", "why": why}:
                 self._launcher.log(f"is replaced: {why}", "info", worker.name)
                 worker.needs_successor = True

@@ -63,6 +63,7 @@ class Announcements:
         if warning := shortage_warning(raise_descriptor_limit(), workers + endpoints):
             self._context.log(warning, "warning")
         self._warn_of_other_http_address()
+        self._warn_of_strict_without_limit()
         self._release_timer.set(QUIET_START_S, self._context.console.release)
 
     def _warn_of_other_http_address(self) -> None:
@@ -73,6 +74,16 @@ class Announcements:
         actual = address_of(passed)
         if config.http.replace("localhost:", "127.0.0.1:") != actual:
             self._context.log(ignored_settings.other_http_address(config.http, actual), "warning")
+
+    def _warn_of_strict_without_limit(self) -> None:
+        config = self._context.config
+        pools = [config.for_pool(pool) for pool in config.pools]
+        has_limit = any(one.max_requests or one.max_rss_bytes for one in pools)
+        # A worker at an endpoint may have a limit on its own command line.
+        has_endpoints = any(pool.endpoints for pool in config.pools)
+        if config.strict_recycling and not (has_limit or has_endpoints):
+            text = "strict_recycling has no effect without a limit: set max_requests or max_rss"
+            self._context.log(text, "warning")
 
     def on_ready(self, part: str) -> None:
         """Record that ``part`` ("balancer", "gateway" or "worker") is ready. When no required part

@@ -52,6 +52,8 @@ class Turn:
     """The reason for the restart, as a text for the log."""
     began_at: float
     """When the turn began. Converted to a text, this is also the id of the turn's import test."""
+    first_link: Link
+    """The link to the process that ran when the turn began."""
     vacated: Link | None = None
     """The link to the old worker process, once that process gets no new requests (step 2). None
     while the import is being tested."""
@@ -112,16 +114,23 @@ class RemoteRestarts:
             turn = self._turns.get(self._slots.pools[worker.slot].name)
             is_tested = turn is not None and turn.slot == worker.slot and turn.vacated is None
             test = str(turn.began_at) if turn and is_tested else ""
-            link.send_order(Order(*limits, test, float(config.startup_timeout_s)))
+            timeout_s, is_strict = float(config.startup_timeout_s), config.strict_recycling
+            link.send_order(Order(*limits, test, timeout_s, is_strict=is_strict))
+            if is_strict and link.answer is not None and not link.answer.can_be_strict:
+                self._warn_once(link, "strict_recycling", "its version is too old, so upgrade it")
             self._transport.links.needs_check[link] = None
             self._check_soon()
             return
         names = " and ".join(
             name for name, limit in zip(PROCESS_LIMITS, limits, strict=True) if limit
         )
-        if names and (link.target.configured_address, names) not in self._warned_of_limits:
+        if names:
+            self._warn_once(link, names, link.why_no_orders)
+
+    def _warn_once(self, link: Link, names: str, why: str) -> None:
+        if (link.target.configured_address, names) not in self._warned_of_limits:
             self._warned_of_limits.add((link.target.configured_address, names))
-            self._log("warning", worker.slot, f"runs without {names}: {link.why_no_orders}")
+            self._log("warning", link.worker.slot, f"runs without {names}: {why}")
 
     def _check_soon(self) -> None:
         if not self._is_checking:
@@ -192,7 +201,7 @@ class RemoteRestarts:
                 self.send_order(link.worker)
 
     def _begin_turn(self, link: Link, why: str) -> None:
-        turn = Turn(link.worker.slot, why, monotonic())
+        turn = Turn(link.worker.slot, why, monotonic(), link)
         self._turns.setdefault(self._slots.pools[turn.slot].name, turn)
 
     def _advance(self, pool: str, turn: Turn, link: Link | None, cannot_start: bool) -> None:
@@ -200,7 +209,12 @@ class RemoteRestarts:
         slot's ready worker, old or new. It is None while the slot has no ready worker."""
         config = self._slots.configs.get(turn.slot)
         answer = None if link is None else link.answer
-        if config is None or (link is None and turn.vacated is None):
+        if config and config.strict_recycling and not turn.vacated and link is not turn.first_link:
+            # Under load, each process may reach its limit before its import test has ended. The
+            # next process loads the new code anyway, so it serves as the restart.
+            turn.vacated = turn.first_link
+            turn.ends_at = monotonic() + config.stop_grace_s + config.startup_timeout_s
+        elif config is None or (link is None and turn.vacated is None):
             # The slot was removed, or its worker was lost during the import test, so drop the turn.
             # If a command wanted this restart, it waits for the worker or skips it.
             del self._turns[pool]

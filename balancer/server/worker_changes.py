@@ -143,7 +143,10 @@ class WorkerChanges:
         launcher has started, the launcher logs the loss itself."""
         slot = event.worker.slot
         is_new = self._reconnects.record_problem(event)
-        if was_in_use and slot in self._endpoint_slots.addresses:
+        config = self._endpoint_slots.configs.get(slot)
+        if config and config.strict_recycling and event.cause is LossCause.ASKED_FOR_REPLACEMENT:
+            self._launcher.log([log_messages.lost(slot, LossCause.STOPPED)])
+        elif was_in_use and slot in self._endpoint_slots.addresses:
             self._launcher.log([log_messages.lost(slot, event.cause)])
         elif is_new and slot not in self._endpoint_slots.vacated:
             address = self._endpoint_slots.addresses[slot]

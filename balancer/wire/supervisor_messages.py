@@ -37,6 +37,8 @@ class Order(NamedTuple):
     must_restart: bool = False
     """True if the worker is to end and be replaced by a new process. The balancer sends it no
     further request."""
+    is_strict: bool = False
+    """True if the worker is to end by itself at ``max_requests`` or ``max_rss``."""
 
 
 class Answer(NamedTuple):
@@ -51,6 +53,8 @@ class Answer(NamedTuple):
     """The id (``Order.test``) of the latest import test that has finished."""
     error: str = ""
     """Why that import test has failed. Empty if it has succeeded."""
+    can_be_strict: bool = False
+    """False from an older worker, which ignores ``Order.is_strict``."""
 
 
 _Message = TypeVar("_Message", Order, Answer)

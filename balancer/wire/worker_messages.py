@@ -47,8 +47,9 @@ EMPTY_REPLY = [b""]
 """The reply by which a worker declines a request, so that it goes to another worker."""
 EXPIRED_REPLY = [msgpack.packb({"status": 504, "error": "expired before it began"}), b"\xc0"]
 """The reply to a request whose time was over before the worker could begin it. A worker with lanes
-also sends it while it is stopping, and for the waiting requests of an earlier balancer. The handler
-has not been called for the request."""
+also sends it while it is stopping, and for the waiting requests of an earlier balancer. Any worker
+sends it for the part of a batch that is beyond a strict ``max_requests``. The handler has not been
+called for the request."""
 
 DONE_REPLY = [msgpack.packb({"status": 204}), b"\xc0"]
 """The reply if a handler that never returns a value has completed its work."""

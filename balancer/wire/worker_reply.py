@@ -12,6 +12,7 @@ from balancer.core.events import (
     IdleAnswered,
     Outcome,
     RetryLater,
+    TurnedAway,
     WorkerId,
     WorkerReady,
     WorkerReply,
@@ -125,6 +126,8 @@ def decode_batch_reply(
         _fits(reply, value, max_body_bytes) for reply, value in zip(replies, values, strict=True)
     ):
         return (_GARBLED,) * count, None
+    if fields.get("last") is True:
+        replies = [TurnedAway(Outcome.EXPIRED) if one is _EXPIRED else one for one in replies]
     return tuple(replies), _took_s(fields)
 
 

@@ -328,14 +328,12 @@ def _run_app(
 
 
 def _report_end(launcher: LauncherPipe) -> int:
-    """Return the worker's exit code. If the handler has asked for the worker to be replaced, report
+    """Return the worker's exit code. If the worker ends in order to be replaced, report
     that to the launcher first."""
     reason = current_request.replacement_reason
     if reason is None:
         return 0
-    launcher.report_asking_for_replacement(
-        f"its handler asked to be replaced{reason and ': '}{reason}"
-    )
+    launcher.report_asking_for_replacement(reason, is_routine=current_request.is_at_strict_limit)
     return EXIT_ASKED_FOR_REPLACEMENT
 
 

@@ -71,6 +71,7 @@ def parse_arguments(
     help = "with --key: have the cluster recycle the worker at this limit (default: its pool's)"
     parser.add_argument("--max-requests", type=int, metavar="N", help=help)
     parser.add_argument("--max-rss", type=_size_bytes, metavar="SIZE", help=help)
+    parser.add_argument("--strict-recycling", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument(
         "--stop-signal", type=int, default=signal.SIGTERM, metavar="N", help=argparse.SUPPRESS
     )

@@ -127,6 +127,7 @@ class CurrentRequest:
 
     __slots__ = (
         "concurrency",
+        "is_at_strict_limit",
         "is_unwinding",
         "make_current",
         "replacement_reason",
@@ -153,8 +154,10 @@ class CurrentRequest:
         """The time at which the running function reaches its ``@task(try_timeout=…)``, or None. The
         deadline that ``current()`` reports is no later than this."""
         self.replacement_reason: str | None = None
-        """Why this process must take no further request, or None while it may. Usually this is the
-        reason that the handler gave to ``replace_worker``, which may be an empty text."""
+        """Why this process must take no further request, or None while it may. This is a text for
+        the log, usually from ``replace_worker`` or from strict recycling."""
+        self.is_at_strict_limit = False
+        """True if ``replacement_reason`` comes from strict recycling."""
         self.spans: AttemptSpans | None = None
         """Records an OpenTelemetry span for each attempt; None without ``--otel``."""
         self.is_unwinding = False
@@ -233,7 +236,10 @@ def replace_worker(reason: object = "") -> None:
         raise RuntimeError("replace_worker() can only be called while a handler works on a request")
     if current_request.replacement_reason is None:
         text = describe(reason) if isinstance(reason, BaseException) else str(reason)
-        current_request.replacement_reason = printable_line(text[:ERROR_CHARS_MAX])
+        text = printable_line(text[:ERROR_CHARS_MAX])
+        current_request.replacement_reason = (
+            f"its handler asked to be replaced{text and ': '}{text}"
+        )
 
 
 class Handler:

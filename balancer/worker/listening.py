@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import zmq
 
 from balancer.text.app_names import without_arguments
-from balancer.worker.handler import Handler
+from balancer.worker.handler import Handler, current_request
 from balancer.worker.lifetime.background_work import note_ready
 from balancer.worker.lifetime.launcher_pipe import LauncherPipe
 from balancer.worker.lifetime.recycling import RecycleLimits
@@ -149,7 +149,16 @@ def _recycle_limits(options: argparse.Namespace, launcher: LauncherPipe) -> Recy
         options.max_rss,
         launcher.request_recycling,
         counts_shared=not options.template,
+        is_strict=options.strict_recycling,
+        end_worker=_end_at_strict_limit,
+        report_overrun=launcher.report_overrun,
     )
+
+
+def _end_at_strict_limit(why: str) -> None:
+    if current_request.replacement_reason is None:
+        current_request.replacement_reason = why
+        current_request.is_at_strict_limit = True
 
 
 def _report_ready(

@@ -16,7 +16,8 @@ Each turn of ``serve`` has four steps:
    ``answer_single``, a faster way to the same reply, which a first reading can skip.
 3. **Send.** The inbox sends the reply on the socket that the message came from.
 4. **Count.** When the worker has reached ``max_requests`` or ``max_rss``, it asks the launcher for
-   a replacement. It goes on serving until the launcher stops it.
+   a replacement. It goes on serving until the launcher stops it. With ``--strict-recycling`` it
+   counts before it sends, and the reply at the limit is its last.
 
 The loop ends at the stop signal, or after the handler has called ``replace_worker``. In both cases
 a request that has begun is still answered. A web application has its own loop in ``app/``, and a
@@ -76,15 +77,20 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
                 continue  # the rest of the message has not arrived yet
             request_count = requests_in(frames, has_stream=handler.stream is not None)
             is_ping = holds_ping(frames)
-            reply = answer(frames, handler, max_body_bytes)
+            requests_left = recycle_limits.requests_left if recycle_limits else None
+            reply = answer(frames, handler, max_body_bytes, requests_left)
 
         # Step 3: send the reply. A handler that forks may return in the child process, too, and
         # only the parent may reply.
         exit_if_forked()
         current_request.remove_temp_dir()
+        if recycle_limits is not None and recycle_limits.is_strict and not is_ping:
+            recycle_limits.record_requests(
+                min(request_count, recycle_limits.requests_left or request_count)
+            )
         if current_request.replacement_reason is not None:
-            # This process must take no further request. Either the handler has asked for its
-            # replacement, or the supervisor has ended the attempt, which then gets no reply.
+            # This process must take no further request. Either it ends in order to be
+            # replaced, or the supervisor has ended the attempt, which then gets no reply.
             exit_if_unwinding()
             if (last := _as_last_reply(reply, message)) is not None:
                 inbox.send(last)
@@ -92,7 +98,7 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
         inbox.send(reply)
 
         # Step 4: count the requests, and ask for a replacement if the worker is at a limit.
-        if recycle_limits is not None and not is_ping:
+        if recycle_limits is not None and not (is_ping or recycle_limits.is_strict):
             recycle_limits.record_requests(request_count)
 
 

@@ -25,6 +25,7 @@ from balancer.core.events import (
     ReplyArrived,
     ReplyDropped,
     RetryLater,
+    TurnedAway,
     WorkerReply,
 )
 from balancer.core.health.failing_workers import FailingWorkers
@@ -253,10 +254,11 @@ def _avoid_worker(
     request: Request, worker: Worker, assignment: Assignment, reply: WorkerReply
 ) -> None:
     """Keep the request away from a worker that gave no answer, because it would reply the same
-    again, unless a process with lanes has turned the request away without running it. If the
+    again, unless the process has turned the request away without running it. If the
     handler has run and returned None, the request may avoid whole pools."""
     lanes = worker.process.lanes
     is_turned_away = lanes is not None and (lanes.is_closing or assignment.has_timed_out)
+    is_turned_away |= isinstance(reply, TurnedAway)
     if reply.outcome is Outcome.EXPIRED and is_turned_away:
         record_not_begun(request, worker.id)
     else:

@@ -107,7 +107,7 @@ def record_slow(request: Request, worker_id: WorkerId, slow_s: float) -> None:
 
 
 def record_not_begun(request: Request, worker_id: WorkerId) -> None:
-    """Record that a process with lanes has turned the request away without running it, because the
+    """Record that a process has turned the request away without running it, because the
     process is closing or has read the request too late. The request therefore cannot have blocked
     the process's event loop, and may go to the same slot again."""
     request.placement.excluded -= {worker_id.slot}

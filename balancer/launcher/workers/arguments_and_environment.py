@@ -62,6 +62,8 @@ def common_arguments(config: Config, pool: PoolConfig) -> list[str]:
         arguments += ["--max-requests", str(config.max_requests)]
     if config.max_rss_bytes is not None:
         arguments += ["--max-rss", str(config.max_rss_bytes)]
+    if config.strict_recycling:
+        arguments.append("--strict-recycling")
     return [*arguments, *concurrency_arguments(concurrency)]
 
 

@@ -62,7 +62,8 @@ class WorkerLog:
 
     def write_death_while_leaving(self, process: WorkerProcess) -> None:
         """Log that a replaced or drained process was killed or crashed instead of stopping."""
-        self.write(f"{_describe_end(process)}; it was leaving", "warning")
+        level = "info" if process.end.exits_for_replacement else "warning"
+        self.write(f"{_describe_end(process)}; it was leaving", level)
 
     def publish_stack(self, stack: str, request: str | None) -> None:
         """Publish as an event the stack of a process that has hung or passed its memory limit. It

@@ -267,6 +267,8 @@ class WorkerProcess:
             self.end.exits_for_replacement = True
             self.end.recycle_reason = report["why"]
             self._timer.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
+        elif report["event"] == "worn" and "warning" in report:
+            self._warn_of_overrun(report["warning"])
         elif report["event"] == "worn":
             delay_s = SIGTERM_TO_ALL_S if "signal" in report else 0.0
             self._context.loop.after(delay_s, lambda: self.request_recycling(report["why"]))
@@ -289,6 +291,11 @@ class WorkerProcess:
         self.end.released_at = time.monotonic()
         if not self.link.is_open:
             self.stop()
+
+    def _warn_of_overrun(self, text: str) -> None:
+        if self._pool.name not in self._context.overrun_pools:
+            self._context.overrun_pools.add(self._pool.name)
+            self._context.console.write(self._name, text, "warning", worker=self._name)
 
     def mark_for_recycling(self, why: str) -> None:
         self.end.recycle_reason = why

@@ -195,10 +195,11 @@ class WorkerSlot:
         """Return True if the slot has had a ready process that loaded its code after ``instant``.
 
         That process either still serves, or is already being replaced itself. The second case
-        matters with ``stop_first``, where a slot that is being recycled has no ready process for a
-        while.
+        matters with ``stop_first`` and strict recycling, where a slot that is being recycled has no
+        ready process for a while.
         """
-        is_replaced = self.processes.awaits_successor and self.code_from > instant
+        was_recycled = self.death_record.restart_cause is RestartCause.RECYCLED
+        is_replaced = (self.processes.awaits_successor or was_recycled) and self.code_from > instant
         return is_replaced or self.processes.serves_since(instant)
 
     def _change_state(self, signal: SlotSignal) -> None:
@@ -323,7 +324,9 @@ class WorkerSlot:
 
     def on_ready(self, process: WorkerProcess) -> None:
         """Handle the balancer's report that a process is ready for requests."""
-        if not process.is_alive or process.end.is_stopping or process.end.kill_reason:
+        # With strict recycling, a process may have served and exited before this report is read.
+        has_failed = not process.is_alive or process.end.kill_reason
+        if process.end.is_stopping or (has_failed and not process.end.exits_for_replacement):
             return  # The report is out of date, as when the balancer was frozen for a while.
         was_in_rotation = process.link.was_ever_in_rotation
         process.on_in_rotation()

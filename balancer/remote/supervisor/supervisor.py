@@ -51,7 +51,7 @@ from balancer.text.app_names import without_arguments
 from balancer.wire.supervisor_messages import Order
 from balancer.wire.zmtp.curve_handshake import GREETING
 from balancer.wire.zmtp.kill_order import MEMORY_NOTICE, STOP_NOTICE, supervisor_greeting
-from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
+from balancer.worker.lifetime.exit_codes import EXIT_ASKED_FOR_REPLACEMENT, EXIT_BOOT_ERROR
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets, socket_path
 
 CHECK_INTERVAL_S = 0.1
@@ -199,7 +199,7 @@ class Supervisor:
         self._import_test: KeyedWorker | None = None
         """The latest extra process that was started to test whether the code on disk imports."""
         self._project = WorkingDirectory()
-        self._was_ready = self._is_stopping = False
+        self._was_ready = self._is_stopping = self._has_warned_of_overrun = False
         self._kill_orders = deque[KillOrder](maxlen=KILL_ORDERS_MAX)
         self._policy = RestartPolicy()
         self._startup_timeout_s = 0.0
@@ -324,6 +324,9 @@ class Supervisor:
                 self._carry_out_order(self._worker, Order(**json.loads(text)))
             case {"event": "worn", "stops": _}:
                 self._worker.last_bytes = STOP_NOTICE
+            case {"event": "worn", "warning": text} if not self._has_warned_of_overrun:
+                self._has_warned_of_overrun = True
+                self._log(f"worker {self._name} {text}", "warning")
             case {"traceback": text}:
                 self._worker.on_failed_start(text)
             case {"error": text}:
@@ -432,14 +435,15 @@ class Supervisor:
             self.exit_code = code if code > 0 else EXIT_BOOT_ERROR
         else:
             now = monotonic()
+            is_asked_for = code == EXIT_ASKED_FOR_REPLACEMENT and bool(worker and worker.ready_at)
             delay_s = self._policy.delay_s(
                 now,
                 now - worker.ready_at if worker and worker.ready_at else None,
-                held_request=worker is not None and worker.held_request,
+                held_request=is_asked_for or (worker is not None and worker.held_request),
             )
             if self._policy.must_log:
                 next_step = f"restarting {describe_delay(delay_s)}{self._policy.log_note}"
-                self._log(f"{text}; {next_step}", "warning")
+                self._log(f"{text}; {next_step}", "info" if is_asked_for else "warning")
             self.loop.after(delay_s, self.start)
 
 

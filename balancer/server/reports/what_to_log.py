@@ -149,6 +149,11 @@ class ActionLog:
         message = self.reply_message(now, action, is_logged=is_logged)
         return [_as_repeat(message) if is_follower else message]
 
+    def _is_routine(self, failure: AttemptFailure) -> bool:
+        """Return True for a failure that is normal with strict recycling: the request was meant for
+        a worker that had just reached its limit."""
+        return self.config.strict_recycling and failure is AttemptFailure.UNDELIVERED
+
     def _is_remote_error(self, action: Answer) -> bool:
         """Return True if the answer is the error of a handler that runs at an endpoint. Such an
         error is logged here, because its traceback goes only to the log of the worker's own
@@ -159,7 +164,7 @@ class ActionLog:
     def _about_failed_attempt(
         self, action: AttemptFailed, following: Sequence[Action]
     ) -> list[LogMessage]:
-        is_logged = action.why is not AttemptFailure.EMPTY
+        is_logged = action.why is not AttemptFailure.EMPTY and not self._is_routine(action.why)
         if not (is_logged or self.is_watched) or self._attempts.is_lane_follower(action.request):
             return []
         name = self._request_name(action.request)

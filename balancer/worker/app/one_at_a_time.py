@@ -115,13 +115,13 @@ class Lane:
         """End the open exchange, and send its last reply. ``reply`` is None if nobody waits for
         one."""
         self.exchange = None
+        if self._limits is not None:
+            self._limits.record_requests(1)
         self._has_asked_for_replacement = current_request.replacement_reason is not None
         if reply is not None and self._has_asked_for_replacement:
             reply = last_reply(reply, is_for_balancer=self._is_for_balancer)
         if reply is not None:
             self.send(reply)
-        if self._limits is not None:
-            self._limits.record_requests(1)
 
     def _tick(self) -> bool:
         if self.exchange is None:

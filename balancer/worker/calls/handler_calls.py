@@ -62,15 +62,18 @@ def task_timeouts_s(handler: Handler) -> dict[str, float]:
     return {name: one.try_timeout_s for name, one in tasks.items() if one.try_timeout_s}
 
 
-def answer(frames: Sequence[Blob], handler: Handler, max_body_bytes: int) -> list[bytes]:
+def answer(
+    frames: Sequence[Blob], handler: Handler, max_body_bytes: int, requests_left: int | None = None
+) -> list[bytes]:
     """Run the handler on a message from the balancer, and return the encoded reply. Raise only
-    exceptions that must end the process."""
+    exceptions that must end the process. Of a batch, at most ``requests_left`` requests begin."""
     try:
         if len(frames) > worker_messages.LONE_FRAMES_MAX:
             batch = worker_messages.decode_batch(frames)
             respond = _respond_together if handler.is_batch_handler else _respond_each
             stopwatch = Stopwatch()
-            replies = respond(batch, handler, max_body_bytes)
+            replies = respond(batch[:requests_left], handler, max_body_bytes)
+            replies += [worker_messages.EXPIRED_REPLY] * (len(batch) - len(replies))
             return worker_messages.encode_batch_reply(replies, stopwatch.needed_s())
         task = worker_messages.decode_task(frames)
     except encoding.WireError as error:

@@ -97,6 +97,10 @@ class Router:
         self._streams_end_at: float | None = None
         """The time at which open streams are ended, once the worker has begun to close; None before
         that. A worker that is closing refuses new requests."""
+        self._pulses_until_exit = 0
+        """How many pulses a worker at a strict limit still waits for. Until the balancer has read
+        that the worker closes, requests may be on their way, and an exit would lose them. The
+        second pulse proves that, because it follows the answer to the first."""
         self._will_read = False
         self._has_reported_hang = False
         self._watchdog = Watchdog(self._loop, self._report_blocker)
@@ -210,6 +214,7 @@ class Router:
             self._pulsed_at[address] = monotonic()
             self.send(address, lane_messages.PULSE)
             self._tell_ended(address, frames[1])
+            self._pulses_until_exit = max(0, self._pulses_until_exit - 1)
         elif frames in _ORDERS:
             if lane in self._waiting:
                 del self._waiting[lane]
@@ -248,6 +253,17 @@ class Router:
             self.lanes[address] = lane
             self._waiting[lane] = None
             self._start_waiting()
+            if (limits := self._setup.recycle_limits) is not None and limits.is_strict:
+                self._record_requests(limits, 1)
+
+    def _record_requests(self, limits: RecycleLimits, count: int) -> None:
+        """Count requests, and begin to close at a strict limit. Nothing is wrong with the process
+        then, so its streams go on until the balancer ends them, as in any recycled worker."""
+        if current_request.replacement_reason is None:
+            limits.record_requests(count)
+            if current_request.replacement_reason is not None:
+                self._pulses_until_exit = 2
+                self._close_if_asked(stream_grace_s=math.inf)
 
     def _start_waiting(self) -> None:
         while self._waiting and len(self.lanes) - len(self._waiting) < self._setup.concurrency:
@@ -285,6 +301,9 @@ class Router:
         with self._lock:
             del self.lanes[lane.address]
         lane.close()
+        if (limits := self._setup.recycle_limits) is not None:
+            # With strict limits the request was counted at its start, so only check the memory.
+            self._record_requests(limits, 0 if limits.is_strict else 1)
         if current_request.replacement_reason is not None:
             # The handler has asked for its replacement. Tell the balancer before the reply goes
             # out, because it would answer the reply with the next request.
@@ -295,8 +314,6 @@ class Router:
             reply = streams.answer_without_stream(unread)
         if reply is not None:
             self.send(lane.address, reply)
-        if self._setup.recycle_limits is not None:
-            self._setup.recycle_limits.record_requests(1)
         if self._waiting:
             self._loop.call_soon(self._start_waiting)
         if self._pinged_by is not None:
@@ -355,7 +372,7 @@ class Router:
                 self._pulsed_at[address] = monotonic()
             self.send(address, [self._pong])
 
-    def _close_if_asked(self) -> None:
+    def _close_if_asked(self, stream_grace_s: float | None = None) -> None:
         """Begin to close the worker after the stop signal or ``replace_worker``, and end it once it
         has no request left.
 
@@ -366,14 +383,12 @@ class Router:
         setup = self._setup
         reason = current_request.replacement_reason
         if reason is not None and self._streams_end_at is None:
-            self._streams_end_at = monotonic() + setup.stop_grace_s
+            self._streams_end_at = monotonic() + (stream_grace_s or setup.stop_grace_s)
             self._notify(Notice("spoilt"))
             # Other requests still run. Ask for the replacement now, so that it can start without
             # waiting for them.
-            if self.lanes:
-                setup.request_recycling(
-                    f"its handler asked to be replaced{reason and ': '}{reason}"
-                )
+            if self.lanes or self._pulses_until_exit:
+                setup.request_recycling(reason)
         if setup.stop.is_given and self._streams_end_at != -math.inf:
             self._streams_end_at = -math.inf
             self._notify(Notice("closing" if reason is None else "spoilt"))
@@ -382,7 +397,9 @@ class Router:
                 if setup.stop.is_given or lane.may_be_endless or not self._is_for_balancer(lane):
                     lane.abandon()
         if self._streams_end_at is not None and not self.lanes and not self._stopped.done():
-            self._loop.call_soon(self._stop)
+            has_balancer = self._balancer in self._pulsed_at and self._pinged_by is None
+            if setup.stop.is_given or not (has_balancer and self._pulses_until_exit):
+                self._loop.call_soon(self._stop)
 
     def _stop(self) -> None:
         if not self._stopped.done():

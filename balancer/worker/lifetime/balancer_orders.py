@@ -34,10 +34,15 @@ class BalancerOrders:
         order = supervisor_messages.decode(Order, frames)
         if is_trusted and order != self.latest:
             self.latest = order
-            self._limits.set_pool_limits(order.max_requests, order.max_rss_bytes)
-            self._supervisor.report("order", "", order=json.dumps(order._asdict()))
+            self._limits.set_pool_limits(order.max_requests, order.max_rss_bytes, order.is_strict)
+            # The supervisor may run an older version, which fails at a field that it does not know.
+            fields = order._asdict()
+            del fields["is_strict"]
+            self._supervisor.report("order", "", order=json.dumps(fields))
         tested, _, error = self._shared.test_result.partition(" ")
         limits = self._limits
         return supervisor_messages.encode(
-            Answer(limits.is_set, limits.exceeded, tested, printable_line(error))
+            Answer(
+                limits.is_set, limits.exceeded, tested, printable_line(error), can_be_strict=True
+            )
         )

@@ -36,12 +36,22 @@ class LauncherPipe:
         with contextlib.suppress(OSError):
             self.report("worn", f"the worker asks for its replacement: {why}", why=why, **fields)
 
-    def report_asking_for_replacement(self, why: str) -> None:
-        """Report that this process ends now at its handler's request, and needs a replacement."""
+    def report_overrun(self, why: str) -> None:
+        """Report that this process is at twice a limit, and has still not been replaced."""
+        warning = (
+            f"is at twice its max_requests or max_rss ({why}), because it serves until it is "
+            "replaced: with --strict-recycling (strict_recycling=True), it stops at the limit"
+        )
+        self.request_recycling(why, warning=warning)
+
+    def report_asking_for_replacement(self, why: str, *, is_routine: bool = False) -> None:
+        """Report that this process ends now by itself, and needs a replacement. The reason
+        is not printed if the end ``is_routine``, as at a strict limit."""
         # Print the reason, too. The supervisor of a remote worker logs the worker's output, but not
         # this report, and a worker that was started by hand sends none.
-        with contextlib.suppress(Exception):  # user code may have closed stderr
-            print(f"the worker ends: {why}", file=sys.stderr, flush=True)
+        if not is_routine:
+            with contextlib.suppress(Exception):  # user code may have closed stderr
+                print(f"the worker ends: {why}", file=sys.stderr, flush=True)
         if self._fd is not None:
             self.request_recycling(why, ends="now")
 

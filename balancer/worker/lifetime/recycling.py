@@ -24,7 +24,11 @@ takes longer to measure, and so is measured less often."""
 class RecycleLimits:
     """Checks ``max_requests`` and ``max_rss`` each time that ``record_requests`` is called. When
     the worker first exceeds one of them, ``report`` is called with the reason. The worker continues
-    to serve until the launcher replaces it.
+    to serve until the launcher replaces it. If it gets to twice a limit meanwhile,
+    ``report_overrun`` is called.
+
+    With ``is_strict``, ``end_worker`` is called instead. The worker then ends as it does after
+    ``replace_worker``, so requests must be recorded before their reply is sent.
 
     With ``counts_shared=False``, memory that the worker shares with other processes does not count
     against ``max_rss``.
@@ -37,11 +41,17 @@ class RecycleLimits:
         report: Callable[[str], None],
         *,
         counts_shared: bool = True,
+        is_strict: bool = False,
+        end_worker: Callable[[str], None] | None = None,
+        report_overrun: Callable[[str], None] | None = None,
     ) -> None:
         self.exceeded = ""
         """A text that names the limit which the worker has exceeded and reported; empty until
         then."""
         self._own_limits = max_requests, max_rss_bytes
+        self._is_always_strict = is_strict
+        self._report_overrun = report_overrun
+        self._end_worker = end_worker or report
         self._spread = MAX_REQUESTS_SPREAD * random.random()
         self.set_pool_limits(0, 0)
         self._counts_shared = counts_shared
@@ -49,32 +59,50 @@ class RecycleLimits:
         self._report = report
         self._served = 0
 
-    def set_pool_limits(self, max_requests: int, max_rss_bytes: int) -> None:
+    def set_pool_limits(
+        self, max_requests: int, max_rss_bytes: int, is_strict: bool = False
+    ) -> None:
         """Apply the limits that the balancer has sent to a remote worker; 0 means no limit. Where
         the worker has a limit from its own command line, too, the lower one applies."""
         most = min(filter(None, (max_requests, self._own_limits[0])), default=None)
+        self.is_strict = is_strict or self._is_always_strict
         self._max_requests = most and most - int(most * self._spread)
+        self._overrun_requests = most and 2 * most
         self._max_rss_bytes = min(filter(None, (max_rss_bytes, self._own_limits[1])), default=None)
         self.is_set = bool(self._max_requests or self._max_rss_bytes)
 
+    @property
+    def requests_left(self) -> int | None:
+        """How many requests of the next batch the worker may begin, or None for all."""
+        if self.is_strict and self._max_requests:
+            return max(1, self._max_requests - self._served)
+        return None
+
     def record_requests(self, count: int) -> None:
-        """Count handled requests, and ask for a new worker at the request or memory limit."""
-        if self.exceeded:
-            return
+        """Count requests, and ask for a new worker at the request or memory limit."""
         self._served += count
-        self.exceeded = self._exceeded_limit()
-        if self.exceeded:
-            self._report(self.exceeded)
+        if self.is_strict:
+            if why := self._reached(self._max_requests):
+                self._end_worker(why)
+        elif not self.exceeded:
+            self.exceeded = self._reached(self._max_requests)
+            if self.exceeded:
+                self._report(self.exceeded)
+        elif self._report_overrun and (why := self._reached(self._overrun_requests, rss_factor=2)):
+            self._report_overrun(why)
+            self._report_overrun = None
 
-    def _exceeded_limit(self) -> str:
-        """Return a text that names the exceeded request or memory limit, or an empty string."""
-        if self._max_requests is not None and self._served >= self._max_requests:
+    def _reached(self, requests: int | None, rss_factor: int = 1) -> str:
+        """Return a text that says so if the worker has served this many requests, or is above this
+        multiple of ``max_rss``. Otherwise return an empty string."""
+        if requests is not None and self._served >= requests:
             return f"served {self._served} requests"
-        return "" if self._max_rss_bytes is None else self._exceeded_memory(self._max_rss_bytes)
+        return self._exceeded_memory(self._max_rss_bytes, rss_factor) if self._max_rss_bytes else ""
 
-    def _exceeded_memory(self, limit_bytes: int) -> str:
-        if not self._counts_shared and time.monotonic() < self._measure_at:
+    def _exceeded_memory(self, max_rss_bytes: int, factor: int) -> str:
+        if not (self._counts_shared or self.is_strict) and time.monotonic() < self._measure_at:
             return ""
+        limit_bytes = factor * max_rss_bytes
         used_bytes, what = rss_bytes(), "memory"
         # The worker's own memory is slow to measure, and cannot exceed its resident memory, which
         # is cheap to read. So measure it only if the resident memory is above the limit.
@@ -86,7 +114,7 @@ class RecycleLimits:
             self._measure_at = time.monotonic() + max(OWN_MEMORY_INTERVAL_S, pause_s)
         if used_bytes <= limit_bytes:
             return ""
-        mebibytes, limit_mib = used_bytes / (1 << 20), limit_bytes / (1 << 20)
+        mebibytes, limit_mib = used_bytes / (1 << 20), max_rss_bytes / (1 << 20)
         return f"{mebibytes:.1f} MiB of {what} are above max_rss ({limit_mib:.1f} MiB)"
 
 

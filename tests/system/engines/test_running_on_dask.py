@@ -299,3 +299,15 @@ def test_a_missing_scheduler_is_named(project):
     exit_code, log = failure(project, "jobs:work", "--on", f"dask://127.0.0.1:{free_port()}")
     assert exit_code == 1
     assert "no Dask scheduler answers" in log.splitlines()[-1]
+
+
+def test_strict_recycling_gives_each_request_a_process(dask, project):
+    (project / "leak.py").write_text(LEAK)
+    options = "-w", "1", "--max-requests", "1", "--strict-recycling"
+    with (
+        Cluster("leak:work", "--on", dask.on, *options, cwd=project) as cluster,
+        asker(cluster.address) as client,
+    ):
+        replies = [client.ask(0, once=True) for _ in range(3)]
+    assert [reply.status for reply in replies] == [200] * 3
+    assert len({reply.body for reply in replies}) == 3

@@ -65,6 +65,7 @@ EXAMPLES: dict[str, tuple[str, object]] = {
     "req_rep_only": ("true", True),
     "preload": ("true", True),
     "stop_first": ("true", True),
+    "strict_recycling": ("true", True),
     "startup_timeout": ("5m", 300.0),
     "stop_grace": ("1m", 60.0),
     "scale_down_after": ("5s", 5.0),

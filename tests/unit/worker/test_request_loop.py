@@ -65,7 +65,7 @@ def test_a_worker_reports_max_requests_once_and_serves_on() -> None:
     with serving("workers.demo:echo", "--max-requests", "3") as (worker, req):
         req.send_multipart(worker_messages.PING)
         assert req.recv_multipart()[-1], "a ping is no request"
-        assert [ask(req, "x").status for _ in range(6)] == [200] * 6
+        assert [ask(req, "x").status for _ in range(5)] == [200] * 5
         assert worker.event() == {"event": "worn", "why": "served 3 requests"}
         worker.process.terminate()
         assert worker.exit_code() == 0

@@ -48,7 +48,7 @@ def test_a_late_report_does_not_put_an_ending_process_into_rotation(
 ) -> None:
     slot = new_slot(loop, log, Config())
     state = {"is_alive": True, "end.is_stopping": False, "end.kill_reason": ""} | ending
-    process = slot.processes.current = Mock(**state)
+    process = slot.processes.current = Mock(**state, **{"end.exits_for_replacement": False})
     slot.on_ready(process)
     process.on_in_rotation.assert_not_called()
     assert (slot.status_note, log.lines) == ("starting", [])

@@ -115,3 +115,20 @@ def test_all_memory_counts_where_the_own_part_is_unknown(monkeypatch: pytest.Mon
     said: list[str] = []
     RecycleLimits(None, MIB, said.append, counts_shared=False).record_requests(1)
     assert said[0].endswith("MiB of memory are above max_rss (1.0 MiB)")
+
+
+def test_twice_max_requests_is_reported_once() -> None:
+    said: list[str] = []
+    limits = RecycleLimits(50, None, print, report_overrun=said.append)
+    for _ in range(500):
+        limits.record_requests(1)
+    assert said == ["served 100 requests"]
+
+
+def test_twice_max_rss_is_reported_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    said: list[str] = []
+    monkeypatch.setattr(recycling, "rss_bytes", iter(range(MIB, 99 * MIB, MIB)).__next__)
+    limits = RecycleLimits(None, 10 * MIB, print, report_overrun=said.append)
+    for _ in range(50):
+        limits.record_requests(1)
+    assert said == ["21.0 MiB of memory are above max_rss (10.0 MiB)"]
