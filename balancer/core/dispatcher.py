@@ -139,6 +139,7 @@ class Dispatcher:
             # About workers with lanes, which run several requests at once.
             ev.WorkerBlocked: lane_faults.on_blocked,
             ev.WorkerUnblocked: lane_faults.on_unblocked,
+            ev.SilenceChanged: lane_faults.on_silence_changed,
             ev.CancelIgnored: lane_faults.on_cancel_ignored,
             ev.WorkerClosing: lane_faults.on_closing,
             # About pools with a range.

@@ -447,6 +447,15 @@ class WorkerUnblocked:
 
 
 @record
+class SilenceChanged:
+    """Event: nothing arrives any more from a busy remote worker with lanes, or something arrives
+    again. If the silence lasts too long, ``WorkerLost`` follows."""
+
+    worker: WorkerId
+    is_silent: bool
+
+
+@record
 class WorkerClosing:
     """Event: a worker with lanes takes no further request, and will exit when it has finished its
     running requests."""
@@ -669,6 +678,7 @@ Event = (
     | WorkerLost
     | WorkerBlocked
     | WorkerUnblocked
+    | SilenceChanged
     | WorkerClosing
     | ReplyArrived
     | ChunkArrived

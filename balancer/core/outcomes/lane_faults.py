@@ -9,6 +9,7 @@ A worker with ``--concurrency`` runs several requests in one process, each in a 
 - A request **ignores its cancellation**, as it must if it runs in a thread or blocks the loop. The
   process is replaced, and is killed when its other requests have ended. A process that cannot be
   killed goes on with its remaining lanes.
+- A remote worker is **silent**. It keeps its requests, and gets no new ones until it answers again.
 - The worker is **closing**: it takes no new request, and exits when its running requests are done.
 
 A loop counts as blocked after 2 s, or after half of ``try_timeout`` if that is shorter.
@@ -19,6 +20,7 @@ from balancer.core.events import (
     AttemptFailure,
     CancelIgnored,
     HangConfirmed,
+    SilenceChanged,
     WorkerBlocked,
     WorkerClosing,
     WorkerUnblocked,
@@ -84,6 +86,15 @@ class LaneFaults:
         worker.lanes.is_blocked = False
         worker.lanes.blocker = None
         self._core.pools.update_room(worker)
+
+    def on_silence_changed(self, event: SilenceChanged, now: float) -> None:
+        """Send no new requests to a remote worker for as long as it is silent."""
+        process = self._core.pools.find(event.worker)
+        if process is not None and process.lanes is not None:
+            if event.is_silent and not process.lanes.is_withdrawn:
+                self._withdraw(process)
+            process.lanes.is_silent = event.is_silent
+            self._core.pools.update_room(process)
 
     def on_cancel_ignored(self, event: CancelIgnored, now: float) -> None:
         """Handle a lane that goes on running its request, although it was told to cancel it.

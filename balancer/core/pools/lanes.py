@@ -41,6 +41,8 @@ class Lanes(Generic[Lane]):
         processes would pile up."""
         self.is_blocked = False
         """True while the event loop of the process is blocked."""
+        self.is_silent = False
+        """True while nothing arrives from the process, not even the answer to a heartbeat."""
         self.answered_at = -inf
         """When the process last gave a valid reply."""
         self.was_blocked_at = -inf
@@ -63,7 +65,7 @@ class Lanes(Generic[Lane]):
     @property
     def is_withdrawn(self) -> bool:
         """Return True if the process gets no new requests even if it has a free lane."""
-        return self.is_blocked or self.is_closing or self.is_stuck
+        return self.is_blocked or self.is_closing or self.is_stuck or self.is_silent
 
     def holds_up(self, lane: Lane) -> bool:
         """Return True if the event loop is blocked, and another lane may be the cause."""

@@ -39,9 +39,11 @@ READ_BYTES = 256 * 1024
 PEERS_CHECK_S = 1.0
 LINGER_S = 2.0
 """Time that the peer gets for the last reply after the worker has disconnected."""
-UNACKNOWLEDGED_MAX_MS = 30_000
+UNACKNOWLEDGED_MAX_MS = 65_000
 """How long sent data may stay unacknowledged before the kernel closes the connection. This limit is
-needed because TCP keepalive does not detect a vanished host while such data exists (tcp(7)).
+needed because TCP keepalive does not detect a vanished host while such data exists (tcp(7)). It
+also replaces the limit of keepalive. It is above the longest silence that a balancer allows a busy
+worker, so that this end never gives up first.
 """
 
 OnKillOrder = Callable[[bytes, bool], None]

@@ -24,6 +24,7 @@ from balancer.core.events import (
     WorkerId,
     WorkerLost,
 )
+from balancer.core.pools.pool import Worker
 from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.keyed_link import KeyedLink
 from balancer.server.links.lane_link import LaneLink
@@ -31,6 +32,7 @@ from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_diagnosis import Diagnosis
+from balancer.server.links.worker_heartbeat import allowed_silence_s
 from balancer.server.links.worker_socket import Target
 from balancer.wire.encoding import Blob
 from balancer.wire.supervisor_messages import Order
@@ -63,6 +65,7 @@ class Links:
         *,
         ends_streams: Callable[[WorkerId, float], bool],
         try_timeout_s: Callable[[WorkerId], float],
+        find_worker: Callable[[WorkerId], Worker | None],
     ) -> None:
         """Start without any link.
 
@@ -70,10 +73,12 @@ class Links:
         - ``ends_streams`` returns True if a worker with lanes is to stop, and the time for its
           streams is over.
         - ``try_timeout_s`` returns the time limit of one attempt in a worker's pool.
+        - ``find_worker`` returns the core's record of a worker, if it has one.
         """
         self._is_request_open = is_open
         self._ends_streams = ends_streams
         self._try_timeout_s = try_timeout_s
+        self._find_worker = find_worker
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         """Returns the tracing data to send with a new worker's first ping, if there is any."""
         self.open: dict[WorkerId, Link] = {}
@@ -269,7 +274,11 @@ class Links:
             self._selector.register(descriptor, selectors.EVENT_READ, callback)
         self._selector.register(monitor, selectors.EVENT_READ, lambda: self._on_monitor_event(link))
         if link.counts_bytes:
-            link.watch_silence(self._after, self._on_monitor_event)
+            link.watch_silence(
+                self._after,
+                self._on_monitor_event,
+                lambda: allowed_silence_s(self._find_worker(link.worker)),
+            )
         if isinstance(link, LaneLink):
             try_timeout_s = partial(self._try_timeout_s, link.worker)
             link.watch_loop(self._after, self._on_monitor_event, try_timeout_s)

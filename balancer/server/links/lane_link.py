@@ -23,6 +23,7 @@ from balancer.core.events import (
     Forward,
     Outcome,
     ReplyArrived,
+    SilenceChanged,
     WorkerBlocked,
     WorkerClosing,
     WorkerId,
@@ -32,6 +33,7 @@ from balancer.core.events import (
     WorkerUnblocked,
 )
 from balancer.net.zmq_socket import Part
+from balancer.server.links import worker_heartbeat
 from balancer.server.links.keyed_link import KeySettings
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
@@ -93,6 +95,8 @@ class LaneLink(Link):
         has answered it."""
         self._blocker = 0
         """The lane whose request blocks the worker's event loop, as the worker reports it, or 0."""
+        self._is_silent = False
+        """True if the core was last told that the worker is silent."""
         self._is_key_removed = False
         self._closing_cause: LossCause | None = None
         """Why the worker has announced that it will stop, or None if it has not."""
@@ -300,8 +304,15 @@ class LaneLink(Link):
         if self._socket.closed or self.loss_cause is not None:
             return
         interval_s = _pulse_interval_s(try_timeout_s())
+        self._report_silence()
         if self._pulses_missed is not None:
-            self._pulses_missed += 1
+            has_missed_heartbeat = self._silent_s >= worker_heartbeat.MISSED_AFTER_S
+            if has_missed_heartbeat and self._pulses_missed < PULSES_MISSED_MAX:
+                # A worker with a blocked loop still answers heartbeats. This one does not, so the
+                # missing pulse says nothing about its loop.
+                self._pulses_missed = 0
+            else:
+                self._pulses_missed += 1
             if self._pulses_missed == PULSES_MISSED_MAX:
                 blocked_s = PULSES_MISSED_MAX * interval_s
                 self._events.append(WorkerBlocked(self.worker, self._blocker, blocked_s))
@@ -310,6 +321,14 @@ class LaneLink(Link):
             self.send(lane_messages.encode_pulse(self._ended_lanes() if self._wants_ended else []))
         on_change(self)
         after(interval_s, lambda: self.watch_loop(after, on_change, try_timeout_s))
+
+    def _report_silence(self) -> None:
+        """Tell the core if the worker has been silent for longer than an idle one may be, or has
+        answered again."""
+        is_silent = self._silent_s >= worker_heartbeat.SILENCE_MAX_S
+        if is_silent != self._is_silent:
+            self._is_silent = is_silent
+            self._events.append(SilenceChanged(self.worker, is_silent))
 
     def _ended_lanes(self) -> list[int]:
         """Return the lanes whose requests should end because their clients have left. If the worker

@@ -144,6 +144,8 @@ class Link:
         """True if the link watches the kernel's byte counters of its TCP connection, to detect a
         frozen worker or a vanished host. ``watch_silence`` does that."""
         self._liveness: LivenessCheck | None = None
+        self._silent_s = 0.0
+        """For how long no bytes have moved, as of the latest check of ``watch_silence``."""
         self._socket, self._monitor = worker_socket.connect(context, target, max_body_bytes)
         self._messages = ZmqSocket(self._socket)
 
@@ -400,7 +402,7 @@ class Link:
         the events."""
         for event, value in self._monitor.read():
             if event == zmq.EVENT_CONNECTED and self.counts_bytes:
-                self._liveness = LivenessCheck(value, worker_heartbeat.SILENCE_MAX_S)
+                self._liveness = LivenessCheck(value, CHECK_INTERVAL_S)
             else:
                 if (event, value) == _MEMORY_NOTICE and self.is_accepted and self.target.secret:
                     self.is_over_memory = True
@@ -409,19 +411,24 @@ class Link:
                 self._on_monitor_event(event)
 
     def watch_silence(
-        self, after: Callable[[float, Callable[[], None]], None], on_lost: Callable[["Link"], None]
+        self,
+        after: Callable[[float, Callable[[], None]], None],
+        on_lost: Callable[["Link"], None],
+        allowed_s: Callable[[], float],
     ) -> None:
         """Check every CHECK_INTERVAL_S that bytes still move on the worker's TCP connection. If
-        none have for too long, mark the link as lost and call ``on_lost``. ``after`` schedules a
-        delayed call."""
+        none have for ``allowed_s()``, mark the link as lost and call ``on_lost``. ``after``
+        schedules a delayed call."""
         if self._socket.closed or self.loss_cause is not None:
             return
-        if self._liveness is not None and self._liveness.check():
+        if self._liveness is not None:
+            self._silent_s = self._silent_s + CHECK_INTERVAL_S if self._liveness.check() else 0.0
+        if self._silent_s >= worker_heartbeat.SILENCE_MAX_S and self._silent_s >= allowed_s():
             is_in_handshake = self.target.secret is not None and not self.is_accepted
             self._lose(LossCause.NO_HANDSHAKE if is_in_handshake else LossCause.SILENT)
             on_lost(self)
         else:
-            after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost))
+            after(CHECK_INTERVAL_S, lambda: self.watch_silence(after, on_lost, allowed_s))
 
     def _on_monitor_event(self, event: int) -> None:
         """Record what a monitor event means: either the link is lost, or it has connected."""

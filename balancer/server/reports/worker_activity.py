@@ -57,7 +57,9 @@ class Activities:
             # The core calls a process idle as long as it has a free lane. The status shows it as
             # busy as soon as it has any request.
             activity["state"] = "busy" if lanes.running else "idle"
-        if lanes.is_blocked:
+        if lanes.is_silent:
+            activity["why"] = "answers no heartbeats, so it gets no new requests"
+        elif lanes.is_blocked:
             blocker = f" by request {self._names_in([lanes.blocker])}" if lanes.blocker else ""
             activity["why"] = f"its event loop is blocked{blocker}"
         elif lanes.is_withdrawn:

@@ -1,0 +1,41 @@
+"""How long a remote worker may be silent, and what it gets meanwhile."""
+
+import pytest
+
+from balancer.core.events import SilenceChanged, WorkerUnblocked
+from balancer.remote.supervisor.connections import UNACKNOWLEDGED_MAX_MS
+from balancer.server.links.worker_heartbeat import BUSY_SILENCE_MAX_S, allowed_silence_s
+from tests.support.core.story import Story, request, worker_id
+from tests.unit.core.steps import answer_in, blocked
+
+WORKER = worker_id("a")
+
+
+@pytest.mark.parametrize(("try_timeout_s", "busy_s"), [(1, 2), (10, 2), (100, 20), (720, 60)])
+def test_only_a_busy_worker_gets_a_fifth_of_try_timeout(try_timeout_s: int, busy_s: int) -> None:
+    story = Story("a", try_timeout_s=try_timeout_s, deadline_s=900, deadline_max_s=900)
+    assert allowed_silence_s(story.core.pools.find(WORKER)) == 2
+    story.at(1000.0, request(1))
+    assert allowed_silence_s(story.core.pools.find(WORKER)) == busy_s
+
+
+def test_the_longest_running_attempt_counts_with_its_own_limit() -> None:
+    story = Story("a", lanes=4, try_timeout_s=50, deadline_s=300)
+    story.at(1000.0, request(1, try_timeout_s=200), request(2, try_timeout_s=20))
+    assert allowed_silence_s(story.core.pools.find(WORKER)) == 40
+    story.at(1001.0, answer_in("a", 1))
+    assert allowed_silence_s(story.core.pools.find(WORKER)) == 4
+
+
+def test_a_worker_gets_requests_only_when_it_is_neither_silent_nor_blocked() -> None:
+    story = Story("a", lanes=4, try_timeout_s=100, deadline_s=300)
+    story.at(1000.0, request(1))
+    assert story.at(1002.0, SilenceChanged(WORKER, True), request(2)) == []
+    assert story.at(1019.0, SilenceChanged(WORKER, False)) == ["2 -> a (attempt 1)"]
+    story.at(1022.0, blocked("a", 1), SilenceChanged(WORKER, True), request(3))
+    assert story.at(1025.0, SilenceChanged(WORKER, False)) == []
+    assert story.at(1026.0, WorkerUnblocked(WORKER)) == ["3 -> a (attempt 1)"]
+
+
+def test_a_supervisor_waits_longer_than_the_balancer() -> None:
+    assert UNACKNOWLEDGED_MAX_MS > BUSY_SILENCE_MAX_S * 1000
