@@ -3,6 +3,7 @@
 The limits belong to the function, so they hold for clients in every language.
 """
 
+import re
 from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple, TypeVar, overload
@@ -11,6 +12,7 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 Mark = TypeVar("Mark")
 
 _LIMITS, _UNPACK, _VALIDATE = "_failover_limits", "_failover_unpack", "_failover_validate"
+_MEDIA_TYPE = "_failover_media_type"
 TRY_TIMEOUT_MAX_S = 1e8
 """The upper limit of ``try_timeout``; a larger value is reduced to it. The system's timer refuses
 very long times."""
@@ -37,6 +39,7 @@ def task(
     retries: int | None = None,
     unpack: bool | None = None,
     validate: bool | None = None,
+    media_type: str | None = None,
 ) -> Callable[[Function], Function]: ...
 def task(
     function: Any = None,
@@ -46,6 +49,7 @@ def task(
     retries: int | None = None,
     unpack: bool | None = None,
     validate: bool | None = None,
+    media_type: str | None = None,
     **others: Any,
 ) -> Any:
     """Mark a function, so that clients can call it by its name: ``client.call.resize(request)``.
@@ -61,6 +65,8 @@ def task(
       parameters.
     - ``validate``: True has pydantic check and convert the arguments by their annotations. A wrong
       request gets a 400.
+    - ``media_type``: such as ``"image/png"``. Over HTTP, a result that is ``bytes`` or ``str`` is
+      the body of the response, with this ``Content-Type``.
 
     Raises TypeError or ValueError if an option cannot be kept.
     """
@@ -70,6 +76,7 @@ def task(
     for name, value in (("unpack", unpack), ("validate", validate)):
         if value is not None and type(value) is not bool:
             raise TypeError(f"{name} must be True or False, not {value!r}")
+    _check_media_type(media_type)
 
     def mark(function: Function) -> Function:
         if isinstance(function, type) or not callable(function):
@@ -77,6 +84,7 @@ def task(
         setattr(function, _LIMITS, limits)
         setattr(function, _UNPACK, unpack)
         setattr(function, _VALIDATE, validate)
+        setattr(function, _MEDIA_TYPE, media_type)
         return function
 
     return mark if function is None else mark(function)
@@ -98,6 +106,12 @@ def validate_option_of(call: Any) -> bool | None:
     return validate_option_of(call.func) if option is None and type(call) is partial else option
 
 
+def media_type_of(call: Any) -> str | None:
+    """Return the option ``media_type`` that ``@task`` set on a function, or None."""
+    option = _mark_of(call, _MEDIA_TYPE, str)
+    return media_type_of(call.func) if option is None and type(call) is partial else option
+
+
 def _mark_of(call: Any, attribute: str, kind: type[Mark]) -> Mark | None:
     for place in (call, type(call).__call__):
         mark = getattr(place, attribute, None)
@@ -108,7 +122,7 @@ def _mark_of(call: Any, attribute: str, kind: type[Mark]) -> Mark | None:
 
 
 def _explain_unknown(name: str) -> str:
-    text = f"@task has no option {name!r}, only try_timeout, retries, unpack and validate"
+    text = f"@task has no option {name!r}, only try_timeout, retries, unpack, validate, media_type"
     if name in ("timeout", "priority", "key", "id"):
         return f"{text}: write {name} in each call, for example call.resize(request, {name}=…)"
     if name == "once":
@@ -134,3 +148,13 @@ def _check_number(retries: Any) -> int | None:
     if retries is not None and retries < 0:
         raise ValueError(f"retries must be 0 or more, not {retries}")
     return retries
+
+
+def _check_media_type(media_type: Any) -> None:
+    if media_type is None:
+        return
+    problem = f"media_type must be a text such as 'image/png', not {media_type!r}"
+    if not isinstance(media_type, str):
+        raise TypeError(problem)
+    if not re.fullmatch(r"[\w.+-]+/[\w.+-]+( *;[ -~]*)?", media_type, re.ASCII):
+        raise ValueError(problem)
