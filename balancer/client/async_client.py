@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Iterab
 from contextlib import nullcontext
 from time import monotonic
 from types import TracebackType
-from typing import Any, Unpack
+from typing import Any, Self, Unpack
 
 from balancer.client.call import CallOptions, PackedRequest
 from balancer.client.client import DEFAULT_ADDRESS, DEFAULT_TIMEOUT_S, BaseClient
@@ -171,7 +171,7 @@ class AsyncClient(BaseClient):
         await self._connection.stop_cancelled()
         self._connection.close()
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(

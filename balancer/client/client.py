@@ -5,7 +5,7 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from time import monotonic
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, NoReturn, Unpack
+from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from balancer.client.call import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
 from balancer.client.call import Call, CallOptions, PackedRequest
@@ -310,7 +310,7 @@ class Client(BaseClient):
         self._is_closed = True
         self._connection.close()
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(
