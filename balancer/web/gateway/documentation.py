@@ -10,10 +10,10 @@ from pathlib import Path
 from urllib.parse import quote
 
 from balancer.web.gateway.cluster_paths import ClusterPaths
-from balancer.web.gateway.http_request import BINARY, HEADERS, read_qualities
+from balancer.web.gateway.http_request import BINARY, FORM, HEADERS, read_qualities
 from balancer.web.gateway.http_response import USE_AN_APP, Refusal, json_response
 from balancer.web.gateway.openapi import Operation, openapi, operations, request_content
-from balancer.web.gateway.request_schemas import Schema, field_of, file_fields, part_of, sole_choice
+from balancer.web.gateway.request_schemas import Schema, field_of, file_fields, part_of
 from balancer.web.http_exchange import HttpExchange, Response, text_response
 
 STYLE = (Path(__file__).parent / "overview.css").read_bytes()
@@ -89,12 +89,13 @@ def as_html(name: str, url: str, operations: Iterable[Operation], needs_token: b
 
 
 def _command(url: str, operation: Operation, needs_token: bool) -> str:
-    request = operation.handler.request
-    body = "-d '{}'".format(json.dumps(_example(request)).replace("'", "\\u0027"))
-    if BINARY in request_content(request):
+    [(media_type, content)] = request_content(operation.handler).items()
+    if media_type == BINARY:
         body = "-F file=@FILE"
-    elif file_fields(whole := sole_choice(request)):
-        body = _form_example(whole)
+    elif media_type == FORM:
+        body = _form_example(content["schema"])
+    else:
+        body = "-d '{}'".format(json.dumps(_example(content["schema"])).replace("'", "\\u0027"))
     token = ' -H "Authorization: Bearer $TOKEN"' if needs_token else ""
     return f"curl{token} {body} {url}{quote(operation.path, safe='/*')}"
 
@@ -132,6 +133,8 @@ def _example(schema: Schema) -> object:
     if "properties" in schema:
         required = schema.get("required", ())
         return {key: _example(one) for key, one in schema["properties"].items() if key in required}
-    if kind == "array" and "items" in schema:
+    if "prefixItems" in schema:
+        return [_example(one) for one in schema["prefixItems"]]
+    if kind == "array" and schema.get("items"):
         return [_example(schema["items"])]
     return _EXAMPLES.get(kind) if isinstance(kind, str) else None

@@ -12,10 +12,12 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from balancer.web.gateway.cluster_paths import ClusterPaths, ReportedPool
+from balancer.web.gateway.generator_support import operation_ids, portable
 from balancer.web.gateway.http_request import BINARY, FORM, HEADERS
 from balancer.web.gateway.request_schemas import (
     ANY_VALUE,
     Schema,
+    choices_of,
     field_of,
     file_fields,
     is_file,
@@ -90,12 +92,14 @@ _decoded = lru_cache(maxsize=32)(json.loads)
 def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dict[str, Any]:
     """Return the OpenAPI document for the cluster ``name`` with these operations."""
     errors = (_ERRORS | _TOKEN_ERRORS) if needs_token else _ERRORS
+    by_path = {one.path.replace("*", f"{{{ANY_TEXT}}}"): one for one in described}
+    ids = operation_ids(by_path)
     document: dict[str, Any] = {
         "openapi": "3.1.0",
         "info": {"title": name, "version": "1"},
         "paths": {
-            operation.path.replace("*", f"{{{ANY_TEXT}}}"): {"post": _operation(operation, errors)}
-            for operation in described
+            path: {"post": {"operationId": ids[path], **_operation(operation, errors)}}
+            for path, operation in by_path.items()
         },
         "components": {"schemas": {"Error": _ERROR_SCHEMA}},
     }
@@ -113,7 +117,6 @@ _CHUNKS = {
 }
 
 _FILE = {"type": "string", "format": "binary", "contentMediaType": BINARY}
-_UPLOAD = {"type": "object", "properties": {"file": _FILE}, "required": ["file"]}
 
 _ERROR_SCHEMA = {
     "type": "object",
@@ -131,11 +134,9 @@ _ERROR_SCHEMA = {
 
 
 def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]:
-    text, request, answer, has_chunks, form = operation.handler
-    takes, gives = request_content(request), _content(answer) | (_CHUNKS if has_chunks else {})
-    if form:
-        by_name = {FORM: _form(form)}
-        takes = by_name | takes | by_name if file_fields(form) else takes | by_name
+    handler, text = operation.handler, operation.handler.text
+    takes = request_content(handler)
+    gives = _content(handler.answer) | (_CHUNKS if handler.has_chunks else {})
     errors = {
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
         for status, meaning in sorted(meanings.items())
@@ -156,16 +157,17 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
     }
 
 
-def request_content(schema: Schema) -> dict[str, Any]:
-    """Return the media types in which a request of this schema can be sent, each with its schema.
+def request_content(handler: Description) -> dict[str, Any]:
+    """Return the media type in which to send a request, with its schema: a form if some fields are
+    files, the raw body if the request is a file, and otherwise JSON.
 
-    Tools such as Swagger UI offer the first media type by default. So the multipart form comes
-    first if some fields of the request are files.
+    The gateway accepts more. But generated clients mix up several types: OpenAPI Generator takes
+    the arguments of the first one, and sends them as JSON.
     """
-    content, whole = _content(schema), sole_choice(schema)
-    if BINARY in content:
-        return content | {FORM: {"schema": _UPLOAD}}
-    return {FORM: _form(whole)} | content if file_fields(whole) else content
+    schema = handler.form or handler.request
+    if file_fields(whole := sole_choice(schema)):
+        return {FORM: _form(whole)}
+    return {BINARY: {"schema": _FILE}} if any(map(is_file, choices_of(schema))) else _json(schema)
 
 
 def _form(whole: Schema) -> dict[str, Any]:
@@ -178,7 +180,7 @@ def _form(whole: Schema) -> dict[str, Any]:
         if is_list(field) and name not in file_fields(whole)
     }
     schema = {"type": "object", "properties": fields, "required": whole.get("required", [])}
-    return {"schema": schema} | ({"encoding": lists} if lists else {})
+    return {"schema": portable(schema)} | ({"encoding": lists} if lists else {})
 
 
 def _without_null(field: Schema) -> Schema:
@@ -193,8 +195,8 @@ def _without_null(field: Schema) -> Schema:
 
 
 def _content(schema: Schema) -> dict[str, Any]:
-    """Return the media types of a body of this schema, each with its schema. A value that is just
-    bytes is sent as the raw body; all others are sent as JSON."""
+    """Return the media types of an answer of this schema, each with its schema. A value that is
+    just bytes is sent as the raw body; all others are sent as JSON."""
     choices = schema.get("anyOf", [schema])
     others = [one for one in choices if not is_file(one) and "contentEncoding" not in one]
     if len(others) == len(choices):
@@ -207,4 +209,4 @@ def _parameter(name: str, place: str, meaning: str) -> dict[str, Any]:
 
 
 def _json(schema: Any) -> dict[str, Any]:
-    return {"application/json": {"schema": schema}}
+    return {"application/json": {"schema": portable(schema)}}

@@ -75,8 +75,7 @@ def test_the_openapi_document_describes_paths_schemas_and_headers(api: Gateway) 
 def test_bytes_are_described_as_they_travel(api):
     paths = api.get("/openapi.json").json["paths"]
     takes = paths["/type_of"]["post"]["requestBody"]
-    assert {*takes["content"]} == {BINARY, "application/json", "multipart/form-data"}
-    assert schema(takes) == {"anyOf": [{"type": "null"}]}
+    assert [*takes["content"]] == [BINARY]
     assert [*paths["/picture"]["post"]["responses"]["200"]["content"]] == [BINARY]
     page = api.get("/", Accept="text/html;q=0").text
     assert f"curl -F file=@FILE http://{api.host}/type_of" in page.splitlines()

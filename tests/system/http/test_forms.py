@@ -95,9 +95,9 @@ def test_the_openapi_document_describes_the_form(api):
     paths = api.get("/openapi.json").json["paths"]
     assert "base64" not in json.dumps(paths)
     takes = {path: one["post"]["requestBody"]["content"] for path, one in paths.items()}
-    assert [*takes["/resize"]] == [*takes["/page"]] == [FORM, "application/json"]
+    assert [*takes["/resize"]] == [*takes["/page"]] == [FORM]
     assert [*takes["/whole"]] == ["application/json"]
-    assert [*takes["/scale"]] == [FORM, "application/octet-stream"]
+    assert [*takes["/scale"]] == [FORM]
     assert [*takes["/scale"][FORM]["schema"]["properties"]] == ["image", "width", "mask"]
     file = {"type": "string", "format": "binary"}
     optional = takes["/optional"][FORM]["schema"]
