@@ -62,6 +62,13 @@ class DefaultTimeout(float):
 DEFAULT_TIMEOUT_S = DefaultTimeout(30)
 
 
+class FunctionName(str):
+    """The route of a call by name, such as ``client.call.resize``. A cluster of several handlers
+    refuses such a route if it does not know it."""
+
+    __slots__ = ()
+
+
 class CallOptions(TypedDict, total=False):
     """The keyword options of a call other than ``timeout``, ``once`` and ``id``."""
 
@@ -270,6 +277,7 @@ class Call(Generic[Owner]):
             request.key,
             request.outer,
             request.item_of,
+            type(request.route) is FunctionName,
         )
         if request.request_id is None and (extra is None or extra is BEGIN_STREAM):
             header = _repeated_header(options, extra is not None)
@@ -323,7 +331,9 @@ class Call(Generic[Owner]):
 
 
 def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: Any) -> bytes:
-    timeout_ms, try_timeout_s, once, exclusive, priority, route, key, outer, item_of = options
+    timeout_ms, try_timeout_s, once, exclusive, priority, route, key, outer, item_of, by_name = (
+        options
+    )
     return client_request.encode_header(
         timeout_ms=timeout_ms,
         try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
@@ -335,6 +345,7 @@ def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: An
         id=id,
         outer=outer,
         item_of=item_of,
+        by_name=by_name or None,
         **extra,
     )
 

@@ -5,6 +5,8 @@ from functools import partial
 from types import MethodType
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
+from balancer.client.call import FunctionName
+
 Owner = TypeVar("Owner")
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -80,7 +82,7 @@ class BoundCall(Generic[P, R]):
             return found
         if self._check is not None:
             self._check(self.__self__, name)
-        return _NamedCall(self.__wrapped__, route=name)
+        return _NamedCall(self.__wrapped__, route=FunctionName(name))
 
 
 class CallableByName(Generic[Owner, P, R]):

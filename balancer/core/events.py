@@ -151,6 +151,12 @@ class WorkerReply:
 
 
 @record
+class NotEntered(WorkerReply):
+    """The answer 400 of a worker that has refused a request before it entered the user's function,
+    for example because an argument is missing."""
+
+
+@record
 class TurnedAway(WorkerReply):
     """The EXPIRED reply to a request in the last batch of a process. The slot's next process may
     get the request."""
@@ -213,6 +219,8 @@ class RequestArrived:
     is_item: bool = False
     """True if the request is an *item*: one of many jobs that a client submits, as with ``map``.
     The timeout of an item begins when a worker starts on it, and not when it arrives."""
+    is_by_name: bool = False
+    """True if the client means ``route`` as the name of a function, as in ``client.call.NAME``."""
 
 
 @record

@@ -51,6 +51,8 @@ class Header:
     """Set if the request is an item: a job of the client's ``map`` or ``submit``, whose timeout
     begins only when its work begins. The value names the ``map``, and items with the same name
     share one turn in the queue. An empty name means that the item belongs to no such group."""
+    by_name: bool = False
+    """True if the client means ``route`` as the name of a function, as in ``client.call.NAME``."""
 
 
 @record
@@ -114,7 +116,7 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
 _TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
 _HEADER_KEYS = {
     *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id"),
-    *("exclusive", "traceparent", "tracestate", "outer", "item_of"),
+    *("exclusive", "traceparent", "tracestate", "outer", "item_of", "by_name"),
 }
 
 
@@ -175,6 +177,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         parent=parent_in(fields) if "traceparent" in fields else None,
         outer=_outer(fields),
         item_of=_item_of(fields),
+        by_name=fields.get("by_name") is True,
     )
 
 

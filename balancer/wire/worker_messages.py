@@ -407,6 +407,12 @@ def mark_as_last(reply: list[bytes]) -> list[bytes]:
     return [msgpack.packb({**msgpack.unpackb(reply[0]), "last": True}), *reply[1:]]
 
 
+def mark_as_not_entered(reply: list[bytes]) -> list[bytes]:
+    """Add a flag to a reply with status 400 which says that the user's function was not entered.
+    An older balancer ignores the flag."""
+    return [msgpack.packb({**msgpack.unpackb(reply[0]), "entered": False}), *reply[1:]]
+
+
 def encode_idle_answer(background_work: str) -> list[bytes]:
     """Encode the reply to IDLE_QUESTION. The text is empty if there is no background work."""
     text = background_work[:BACKGROUND_WORK_CHARACTERS_MAX]

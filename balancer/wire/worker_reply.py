@@ -10,6 +10,7 @@ from balancer.core.events import (
     END_STATUS,
     Batching,
     IdleAnswered,
+    NotEntered,
     Outcome,
     RetryLater,
     TurnedAway,
@@ -221,7 +222,8 @@ def _read_error(fields: Any, value: Blob) -> WorkerReply:
     if status == RETRY_STATUS and delay_ms >= 0:
         return RetryLater(Outcome.RETRY, RETRY_STATUS, error=error, delay_s=delay_ms / 1000)
     if status == 400:
-        return WorkerReply(Outcome.ANSWER, status, error=error)
+        kind = NotEntered if fields.get("entered") is False else WorkerReply
+        return kind(Outcome.ANSWER, status, error=error)
     if status == 500:
         return _read_exception(error, value)
     raise WireError(f"status {status}")

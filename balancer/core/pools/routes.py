@@ -33,7 +33,7 @@ class Routes:
     A pattern is a whole route, or has one ``*`` for any text, ``/`` included. A request without a
     route goes to the pools without patterns, and to those with the pattern NO_ROUTE. While no pool
     has patterns, a route that is the name of a handler skips the pools of the other handlers, and
-    any other route is ignored.
+    any other route is ignored, except in a call by name (``is_unknown_name``).
     """
 
     def __init__(self, pools: tuple[Pool, ...]) -> None:
@@ -52,6 +52,11 @@ class Routes:
         self.are_all_equal = not self.patterns and not has_weights and len(self._handler_names) < 2
         """True if every request goes to all pools in their configured order, so that the caller can
         use ``pools`` and need not call ``assign``."""
+        # A pool with a weight, or of workers that others have started, has no handler's name. It
+        # may serve any name.
+        are_all_named = all(pool.settings.handler_name for pool in pools)
+        self._checks_names = are_all_named and not self.patterns and len(self._handler_names) > 1
+        self._names = self._handler_names | {pool.name for pool in pools}
         self._found.clear()
 
     def assign(self, route: str | None, affinity: Affinity | None = None) -> tuple[Pool, ...]:
@@ -85,9 +90,17 @@ class Routes:
         match = self._match(route)
         return match.sharing + match.others
 
+    def is_unknown_name(self, name: str | None) -> bool:
+        """Return True if names choose among several handlers, and no handler or pool has this
+        one. No pool then serves a call by that name."""
+        return self._checks_names and name is not None and name not in self._names
+
     def explain(self, route: str | None) -> str:
         """Return the error text for a route that no pool serves, with the fix."""
         named = "it names no route" if route is None else f"its route is {route[:NAMED_MAX]!r}"
+        if not self.patterns:
+            handlers = ", ".join(sorted(filter(None, self._handler_names)))
+            return f"{named}; the handlers are {handlers[:NAMED_MAX]}: call one of these"
         fix = "name one with route= or call.NAME()"
         if route is not None:
             fix = "use one of these, or add it with routes or @task"

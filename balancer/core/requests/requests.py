@@ -11,6 +11,7 @@ from balancer.core.events import (
     AttemptTimedOut,
     ClientId,
     Forget,
+    NotEntered,
     Outcome,
     Reason,
     Refuse,
@@ -68,6 +69,8 @@ class Requests:
             placement = request.placement
             route = request.arrival.route
             placement.pools = self.routes.reassign(route, placement.affinity, placement.pools)
+            if request.arrival.is_by_name and self.routes.is_unknown_name(route):
+                placement.pools = ()
 
     def find(self, request: RequestId) -> Request | None:
         """Return the request if it is still open, else None."""
@@ -111,6 +114,8 @@ class Requests:
             affinity = Affinity(event.key, may_wait=self._core.limits.sticky_wait_s != 0)
         routes = self.routes
         pools = routes.pools if routes.are_all_equal else routes.assign(event.route, affinity)
+        if event.is_by_name and routes.is_unknown_name(event.route):
+            pools = ()
         request = self._add(event, now, pools, affinity)
         if event.stream is not None:
             request.stream = event.stream
@@ -169,6 +174,8 @@ class Requests:
         if request.runs.attempts > 1:
             self.supersede(request.id, [one for one in request.runs.workers if one != worker_id])
         history = request.history
+        if request.arrival.once and _was_never_entered(request, reply):
+            self.once_ids.forget(request)
         placement = request.placement
         sticky = None
         if placement.affinity is not None:
@@ -196,7 +203,7 @@ class Requests:
             self.answer(request, history.done.worker, _NIL, history.done.started_at)
         elif request.runs.attempts:
             self.refuse(request, Reason.EXHAUSTED, now, explain_last_attempt(request))
-        elif not request.placement.pools and self.routes.patterns:
+        elif not request.placement.pools and not self.routes.are_all_equal:
             self.refuse(request, Reason.NO_ROUTE, now, self.routes.explain(request.arrival.route))
         else:
             self.refuse(request, Reason.NO_WORKERS, now)
@@ -354,3 +361,10 @@ class Requests:
             waits_s = (len(self.queue) + 1) * service_s / max(1, pools.serving())
             return waits_s or None
         return None
+
+
+def _was_never_entered(request: Request, reply: WorkerReply) -> bool:
+    """Return True if it is certain that no attempt of an answered request entered a function."""
+    return isinstance(reply, NotEntered) and all(
+        one.why is AttemptFailure.UNDELIVERED for one in request.history.tried
+    )

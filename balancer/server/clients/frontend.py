@@ -204,6 +204,7 @@ class Frontend:
             None if header.outer is None else number_in(header.outer, self._boot),
             None,
             header.item_of is not None,
+            header.by_name,
         )
         self._arrivals.append(arrival)
 

@@ -30,7 +30,8 @@ def request_of(task: Task) -> tuple[Any, float]:
         try:
             request = unpack_value(task.payload)
         except encoding.WireError as error:
-            raise TaskRefused(worker_messages.encode_error(400, str(error))) from None
+            reply = worker_messages.encode_error(400, str(error))
+            raise TaskRefused(worker_messages.mark_as_not_entered(reply)) from None
     # Check the time after decoding, because a large request may expire while it is decoded.
     now = time.monotonic()
     expires_at = task.expires_at

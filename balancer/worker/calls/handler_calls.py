@@ -15,6 +15,7 @@ from balancer.text.printable_text import printable_line
 from balancer.wire import encoding, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.encoding import Blob
+from balancer.worker.before_call import mark_before_call
 from balancer.worker.calls import streams, traced_calls
 from balancer.worker.calls.decoding import TaskRefused, request_of
 from balancer.worker.calls.replies import (
@@ -188,6 +189,7 @@ def _respond_to_batch(
         except TaskRefused as refused:
             replies[number] = refused.reply
         except BaseException as error:  # validation runs user code, which may raise anything
+            mark_before_call(error)
             replies[number] = reply_to_error(task, error, logged)
     if requests:
         tasks = [batch[number] for number in requests]

@@ -16,6 +16,7 @@ from balancer.values.unsendable import Unsendable
 from balancer.wire import typed_payload, worker_messages
 from balancer.wire.binary_task import Task
 from balancer.wire.worker_messages import encode_value
+from balancer.worker.before_call import take_mark
 from balancer.worker.handler import (
     BadRequest,
     Current,
@@ -106,7 +107,8 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
     if isinstance(error, Retry):
         return worker_messages.encode_retry(describe(error), error.after)
     if is_bad_request(error):
-        return worker_messages.encode_error(400, message_of(error) or describe(error))
+        reply = worker_messages.encode_error(400, message_of(error) or describe(error))
+        return worker_messages.mark_as_not_entered(reply) if take_mark(error) else reply
     text = describe(error)
     error_type, stack = _class_and_traceback(error)
     if logged and stack in logged:

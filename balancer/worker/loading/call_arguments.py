@@ -11,6 +11,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from balancer.errors.handler import BadRequest
+from balancer.worker.before_call import mark_before_call
 from balancer.worker.loading.handler_import import is_plain
 from balancer.worker.task import validate_option_of
 
@@ -51,7 +53,11 @@ def named_parameters(call: Callable[..., Any]) -> "Parameters | None":
 
 def _unpacking(call: Callable[..., Any], parameters: "Parameters") -> Callable[[Any], Any]:
     def call_with_items(request: Any) -> Any:
-        arguments, keywords = parameters.arguments_from(request)
+        try:
+            arguments, keywords = parameters.arguments_from(request)
+        except BadRequest as error:
+            mark_before_call(error)
+            raise
         return call(*arguments, **keywords)
 
     return call_with_items
@@ -63,7 +69,11 @@ def _validating(call: Callable[..., Any], unpacks: bool) -> Callable[..., Any]:
     validate = argument_validator(call, unpacks=unpacks)
 
     def validate_and_call(*arguments: Any, **keywords: Any) -> Any:
-        converted, keywords = validate(*arguments, **keywords)
+        try:
+            converted, keywords = validate(*arguments, **keywords)
+        except BadRequest as error:
+            mark_before_call(error)
+            raise
         return call(*converted, **keywords)
 
     return validate_and_call

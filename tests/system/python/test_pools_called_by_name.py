@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from balancer import Client, Cluster, Unavailable
+from balancer import Client, Cluster, ClusterError, Unavailable
 from tests.support import cluster as launched
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.python.failing_jobs import Count, delete, preview
@@ -25,6 +25,22 @@ def test_each_kind_of_call_reaches_only_the_handler_that_it_names(workers: int) 
             cluster.call.preview("secret")
         with pytest.raises(AttributeError, match="no function 'pictures'"):
             cluster.call.pictures("a")
+
+
+def test_a_misspelt_name_gets_a_404_in_each_kind_of_call() -> None:
+    with Cluster([delete, preview], workers=1) as cluster, Client(cluster.address) as client:
+        calls: list[Any] = [
+            client.call.preveiw,
+            lambda name: client.call.preveiw(name, once=True, id="1"),
+            lambda name: client.submit.preveiw(name).result(),
+            lambda name: [*client.map.preveiw([name])],
+            lambda name: [*client.stream.preveiw(name)],
+        ]
+        for call in calls:
+            with pytest.raises(ClusterError, match=r"404.*the handlers are delete, preview"):
+                call("a")
+            assert client.call("a", route="preveiw") == "deleted a"
+        assert client.call.preview("a", once=True, id="1") == "preview of a"
 
 
 def test_pools_with_weights_share_the_requests_whatever_their_route() -> None:

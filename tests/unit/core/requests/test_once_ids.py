@@ -1,7 +1,9 @@
 """A request marked ``once`` that comes again under the same id is never taken in twice."""
 
-from balancer.core.events import OnceIdsRestored
-from tests.support.core.story import Story, answer, leaves, request
+import pytest
+
+from balancer.core.events import NotEntered, OnceIdsRestored, Outcome, ReplyArrived, WorkerReply
+from tests.support.core.story import Story, answer, leaves, request, worker_id
 
 
 def test_a_repeated_once_id_is_refused_while_the_first_is_open_and_after() -> None:
@@ -24,6 +26,24 @@ def test_a_once_request_that_did_not_run_may_be_sent_again() -> None:
     story = Story("a")
     story.at(1000.0, request(1, "other"), request(2, once=True, id=b"x"), leaves())
     assert story.at(1000.1, request(3, once=True, id=b"x"), answer("a"))[-1] == "3 -> a (attempt 1)"
+
+
+@pytest.mark.parametrize(
+    ("earlier", "kind", "is_used_up"),
+    [
+        (Outcome.EXPIRED, NotEntered, False),
+        (Outcome.EXPIRED, WorkerReply, True),
+        (Outcome.EMPTY, NotEntered, True),
+    ],
+)
+def test_a_400_frees_the_id_only_if_no_attempt_entered_a_function(
+    earlier: Outcome, kind: type[WorkerReply], is_used_up: bool
+) -> None:
+    story = Story("a", "b")
+    story.at(1000.0, request(1, once=True, id=b"x"))
+    story.at(1000.1, ReplyArrived(worker_id("a"), WorkerReply(earlier)))
+    assert "400" in story.at(1000.2, ReplyArrived(worker_id("b"), kind(Outcome.ANSWER, 400)))[0]
+    assert ("409" in story.at(1000.3, request(2, once=True, id=b"x"))[0]) == is_used_up
 
 
 def test_the_oldest_ids_are_forgotten() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 import msgpack
 import pytest
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.events import NotEntered, Outcome, WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.encoding import NOT_MSGPACK
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
@@ -84,7 +84,12 @@ def test_current_describes_each_request_of_a_batch_in_turn() -> None:
 
 def test_an_unreadable_or_expired_request_of_a_batch_is_refused_alone() -> None:
     replies = replies_of("reply_with", "0", UNREADABLE, "0", "0", expires_in_s={2: 0.0})
-    assert replies == [answered(0), failed(NOT_MSGPACK, 400), EXPIRED, answered(0)]
+    assert replies == [
+        answered(0),
+        NotEntered(Outcome.ANSWER, 400, error=NOT_MSGPACK),
+        EXPIRED,
+        answered(0),
+    ]
 
 
 def test_a_request_that_expires_during_its_batch_is_not_started() -> None:
@@ -125,7 +130,7 @@ def test_a_batch_attribute_that_is_not_callable_is_ignored() -> None:
 
 def test_unreadable_and_expired_requests_are_not_passed_to_batch() -> None:
     replies = replies_of("Together", UNREADABLE, 7, 8, 9, expires_in_s={2: 0.0})
-    unreadable = failed(NOT_MSGPACK, 400)
+    unreadable = NotEntered(Outcome.ANSWER, 400, error=NOT_MSGPACK)
     assert replies == [unreadable, answered([7, 2]), EXPIRED, answered([9, 2])]
 
 

@@ -1,0 +1,76 @@
+"""A call with ``once`` uses up its id only if it may have entered its function."""
+
+from collections.abc import AsyncIterator, Iterator
+from typing import Annotated, Any
+
+import pytest
+from pydantic import AfterValidator
+
+from balancer import BadRequest, Cluster, errors, task
+from tests.support.waiting import PATIENCE_S
+
+REFUSAL = BadRequest("not this amount")
+
+
+def _not_zero(amount: int) -> int:
+    if not amount:
+        raise REFUSAL
+    return amount
+
+
+Amount = Annotated[int, AfterValidator(_not_zero)]
+
+
+@task(validate=True, unpack=True)
+def pay(amount: Amount) -> int:
+    if amount < 0:
+        raise REFUSAL
+    return amount
+
+
+@task(validate=True, unpack=True)
+async def pay_in_parts(amount: Amount) -> AsyncIterator[int]:
+    yield pay(amount)
+
+
+class PayAll:
+    @task(validate=True)
+    def batch(self, orders: list[dict[str, Amount]]) -> list[int]:
+        return [pay(**order) for order in orders]
+
+
+POOLS: dict[str, dict[str, Any]] = {
+    "plain": {"handler": pay},
+    "lanes": {"handler": pay_in_parts, "concurrency": 2},
+    "batch": {"handler": PayAll},
+}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    pools = [pool | {"routes": [route]} for route, pool in POOLS.items()]
+    cluster = Cluster(pools, workers=1, timeout=PATIENCE_S)
+    with cluster:
+        yield cluster
+
+
+@pytest.mark.parametrize("route", POOLS)
+def test_refused_arguments_leave_the_id_for_the_corrected_call(
+    cluster: Cluster, route: str
+) -> None:
+    payloads = [{"sum": "x"}, {"amount": "x"}, {"amount": 0}, {"amount": 5}, {"amount": 5}]
+    replies = [cluster.send(one, route=route, once=True, id=route) for one in payloads]
+    assert [reply.status for reply in replies] == [400, 400, 400, 200, 409]
+
+
+@pytest.mark.parametrize("route", POOLS)
+def test_a_refusal_by_the_function_uses_up_the_id(cluster: Cluster, route: str) -> None:
+    payloads = [{"amount": 0}, {"amount": -1}, {"amount": 5}]
+    replies = [cluster.send(one, route=route, once=True, id=f"own {route}") for one in payloads]
+    assert [reply.status for reply in replies] == [400, 400, 409]
+
+
+def test_refused_arguments_leave_the_id_of_a_stream(cluster: Cluster) -> None:
+    with pytest.raises(errors.BadRequest):
+        list(cluster.stream.lanes({}, once=True, id="stream"))
+    assert [*cluster.stream.lanes({"amount": 5}, once=True, id="stream")] == [5]
