@@ -2,9 +2,12 @@
 
 import pytest
 
+from balancer.core.default_limits import Limits
+from balancer.core.events import Reconfigured
 from balancer.core.pool_settings import PoolSettings
 from balancer.core.pools.pool import Pools
 from balancer.core.pools.routes import Routes
+from tests.support.core.story import Story, request
 
 DELETE = PoolSettings(handler_name="delete")
 PREVIEW = PoolSettings(handler_name="preview")
@@ -32,3 +35,11 @@ def test_several_handlers_know_only_the_names_of_handlers_and_pools() -> None:
 )
 def test_other_clusters_do_not_check_names(others: list[PoolSettings]) -> None:
     assert not routes_of(DELETE, *others).is_unknown_name("predict")
+
+
+def test_an_unknown_name_is_refused_once_all_handlers_have_loaded() -> None:
+    loading = PoolSettings(handler_name="preview", routes=("*",))
+    story = Story(pools={"one": "a", "two": "-b"}, settings={"one": DELETE, "two": loading})
+    assert story.at(1000.0, request(1, route="preveiw", is_by_name=True)) == []
+    loaded = Reconfigured(Limits(), ("one", "two"), {"one": DELETE, "two": PREVIEW})
+    assert "404" in story.at(1000.0, loaded)[0]
