@@ -122,7 +122,7 @@ class Cluster(Client):
             # start of each worker that imports the user's script.
             from balancer.embedded import local_handlers
 
-            self._local = local_handlers.LocalHandlers(config)
+            self._local = local_handlers.LocalHandlers(config, options)
             self._has_routes = self._local.has_routes
             self._timeout_s = checked_seconds("timeout", timeout)
             return

@@ -2,7 +2,7 @@
 
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, field
 from itertools import count
@@ -46,13 +46,15 @@ class LocalReply(Reply):
 _NIL = WorkerReply(Outcome.ANSWER, 200, worker_messages.encode_value(None)[0])
 
 
-def _options_for_processes(config: Config) -> list[str]:
-    """Return the options that only worker processes obey, as far as a pool uses them."""
+def _options_for_processes(config: Config, keywords: Container[str]) -> list[str]:
+    """Return the options that only worker processes obey, as far as the user has changed them.
+    ``keywords`` are those given to ``Cluster``."""
     names, default = set(), Config()
     for pool in config.pools:
-        for option in POOL_OPTIONS.values():
-            if option.value_in(config.for_pool(pool)) != option.value_in(default):
-                names.add(option.name)
+        for name, option in POOL_OPTIONS.items():
+            is_given = name in keywords or pool.sets(name)
+            if is_given and option.value_in(config.for_pool(pool)) != option.value_in(default):
+                names.add(name)
         if config.concurrency_of(pool) > 1:
             names.add("concurrency")
         if pool.env or pool.worker:
@@ -67,8 +69,8 @@ class LocalHandlers:
     process.
     """
 
-    def __init__(self, config: Config) -> None:
-        if ignored := _options_for_processes(config):
+    def __init__(self, config: Config, keywords: Container[str]) -> None:
+        if ignored := _options_for_processes(config, keywords):
             LOG.warning(ignored_settings.without_workers(ignored))
         pools = [pool for pool in config.pools if pool.handler is not None]
         for pool in pools:

@@ -75,10 +75,10 @@ def test_a_short_deadline_is_logged_if_a_call_gets_more(caplog, deadline_max_s, 
 
 
 def test_options_for_processes_are_logged_if_there_are_none(caplog):
-    Cluster(ECHO, workers=0).close()
-    Cluster({"handler": ECHO, "try_timeout": 20}, workers=0, concurrency=2).close()
+    Cluster(ECHO, workers=0, deadline=5).close()  # which shortens the unset try_timeout
+    Cluster({"handler": ECHO, "try_timeout": 20}, workers=0, concurrency=2, max_requests=9).close()
     [text] = warnings_in(caplog)
-    assert text.startswith("concurrency, try_timeout cannot")
+    assert text.startswith("concurrency, max_requests, try_timeout cannot")
 
 
 def test_a_submitted_call_says_that_its_timeout_includes_the_queue():
