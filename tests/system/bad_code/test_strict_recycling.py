@@ -23,12 +23,16 @@ def served_by_each(client, calls):
 
 
 @pytest.mark.parametrize("limit", [1, 3])
-@pytest.mark.parametrize(
-    ("name", "options"), [("pid", {}), ("pid", {"concurrency": 8}), ("Together", {"batch_max": 8})]
-)
-def test_each_process_serves_max_requests(name, options, limit):
-    with strict(name, max_requests=limit, **options) as cluster:
+@pytest.mark.parametrize("concurrency", [1, 8])
+def test_each_process_serves_max_requests(concurrency, limit):
+    with strict("pid", max_requests=limit, concurrency=concurrency) as cluster:
         assert set(served_by_each(cluster, 6)) == {limit}
+
+
+@pytest.mark.parametrize("limit", [1, 3])
+def test_the_rest_of_a_batch_goes_to_the_next_process(limit):
+    with strict("Together", max_requests=limit, batch_max=8, batch_wait=0.1) as cluster:
+        assert set(Counter(cluster.map([0] * 12)).values()) == {limit}
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])
@@ -54,3 +58,9 @@ def test_a_remote_worker_is_strict_from_its_first_request(tmp_path, concurrency)
     ):
         wait_for_links(cluster, 1)
         assert served_by_each(cluster.client, 4) == [1] * 4
+
+
+@pytest.mark.parametrize(("limits", "count"), [({}, 1), ({"max_rss": "1GiB"}, 0)])
+def test_the_log_says_if_there_is_no_limit(caplog, limits, count):
+    strict("pid", **limits).close()
+    assert caplog.text.count("set max_requests or max_rss") == count
