@@ -151,7 +151,14 @@ class WorkerReply:
 
 
 @record
-class NotEntered(WorkerReply):
+class BadRequestReply(WorkerReply):
+    """The answer 400 of a worker, with the status that HTTP clients get for it."""
+
+    http_status: int = 400
+
+
+@record
+class NotEntered(BadRequestReply):
     """The answer 400 of a worker that has refused a request before it entered the user's function,
     for example because an argument is missing."""
 

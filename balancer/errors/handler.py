@@ -1,5 +1,7 @@
 """The exceptions by which a handler says what the balancer is to do with its request."""
 
+from typing import Any
+
 RETRY_AFTER_MAX_S = 86400
 
 
@@ -18,6 +20,22 @@ class BadRequest(Exception):
     Python client the call raises ``balancer.errors.BadRequest``, which is a subclass of this. Raise
     it before you do any work for the request.
     """
+
+    # The name is private, because a user's subclass may have a ``status`` with another meaning.
+    _failover_http_status = 400
+
+    def __init__(self, *args: object, status: int = 400, **others: Any) -> None:
+        """``status`` is what an HTTP client gets, from 400 to 499. Other clients always get 400."""
+        if not isinstance(status, int) or not 400 <= status <= 499:
+            raise ValueError(f"status must be a whole number from 400 to 499, not {status!r}")
+        super().__init__(*args, **others)
+        if status != 400:
+            self._failover_http_status = int(status)
+
+
+def http_status_of(error: BaseException) -> int:
+    """Return the ``status`` with which a ``BadRequest`` was made."""
+    return getattr(error, "_failover_http_status", 400)
 
 
 class Retry(Exception):

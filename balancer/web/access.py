@@ -103,6 +103,10 @@ class Access:
         # its own name at this server. With TLS and a token the check is not needed: the certificate
         # does not match the page's name, and the page has no token.
         self.hosts = None if tls and token_file else hosts
+        self.proxy_hosts = frozenset(host.lower() for host in configuration.get("hosts", ()))
+        """The names in ``--allowed-hosts``."""
+        self.hides_errors: bool = configuration.get("hide_errors", False)
+        """True if clients may not see the texts of exceptions."""
 
 
 def _contains(digests: Iterable[bytes], digest: bytes) -> bool:

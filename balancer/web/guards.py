@@ -28,6 +28,10 @@ from balancer.web.http_exchange import HttpExchange, RawHeaders, Response, text_
 _CHALLENGE = {b"www-authenticate": b'Basic realm="failover-cluster"'}
 METHODS = ("GET", "HEAD", "POST")
 _ALLOWED_SITES = ("none", "same-origin")
+OTHER_PAGE = (
+    "requests from other web pages are not allowed; if your page calls through its own proxy, add "
+    "the page's host to --allowed-hosts"
+)
 HEADERS = {
     "content-security-policy": "; ".join(
         [
@@ -88,7 +92,7 @@ class Guard:
         host = headers.get(b"host", b"").decode("latin-1").lower()
         if not self.is_for_app:
             exchange.added_lines = _LINES
-        if hosts is not None and host not in hosts and host.rpartition(":")[0] not in hosts:
+        if hosts is not None and not _is_among(host, hosts):
             known, fix = ", ".join(sorted(hosts)), "give the name of a proxy with --allowed-hosts"
             return self.refuse(421, f"unknown host name: this server is {known}; {fix}", None)
         if self.is_for_app:
@@ -97,8 +101,9 @@ class Guard:
             allowed = ", ".join(METHODS)
             error = f"method not allowed: use {allowed}"
             return self.refuse(405, error, {b"allow": allowed.encode()})
-        if (b"origin" in headers or b"sec-fetch-site" in headers) and not _is_ours(host, exchange):
-            return self.refuse(403, "requests from other web pages are not allowed", None)
+        is_from_browser = b"origin" in headers or b"sec-fetch-site" in headers
+        if is_from_browser and not _is_ours(host, exchange, self.access.proxy_hosts):
+            return self.refuse(403, OTHER_PAGE, None)
         return None
 
     def _refusal_of_token(self, exchange: HttpExchange, tokens: Tokens) -> Response | None:
@@ -111,7 +116,12 @@ class Guard:
         return None
 
 
-def _is_ours(host: str, exchange: HttpExchange) -> bool:
+def _is_among(host: str, hosts: Collection[str]) -> bool:
+    """Return True if ``hosts`` has this host, with its port or without one."""
+    return host in hosts or host.rpartition(":")[0] in hosts
+
+
+def _is_ours(host: str, exchange: HttpExchange, proxy_hosts: Collection[str]) -> bool:
     """Return False if the headers show that a web page of another site sent the request.
 
     ``Sec-Fetch-Site: none`` means that the user typed the address or opened a bookmark. Programs
@@ -119,12 +129,12 @@ def _is_ours(host: str, exchange: HttpExchange) -> bool:
     """
     headers = Headers(scope={"headers": exchange.request["headers"]})
     origins, sites = headers.getlist("origin"), headers.getlist("sec-fetch-site")
-    return all(_is_origin_of(host, origin, sites) for origin in origins) and all(
+    return all(_is_origin_of(host, origin, sites, proxy_hosts) for origin in origins) and all(
         site in _ALLOWED_SITES for site in sites
     )
 
 
-def is_sent_by_our_page(headers: Headers) -> bool:
+def is_sent_by_our_page(headers: Headers, proxy_hosts: Collection[str]) -> bool:
     """Return True if the server's own page sent the request.
 
     Requests that change something need this check. It is stricter than ``_is_ours``, which also
@@ -132,17 +142,19 @@ def is_sent_by_our_page(headers: Headers) -> bool:
     """
     host = headers.get("host", "").lower()
     sites = headers.getlist("sec-fetch-site")
-    return sites == ["same-origin"] and _is_origin_of(host, headers.get("origin", ""), sites)
+    origin = headers.get("origin", "")
+    return sites == ["same-origin"] and _is_origin_of(host, origin, sites, proxy_hosts)
 
 
-def _is_origin_of(host: str, origin: str, sites: list[str]) -> bool:
-    """Return True if the origin belongs to this host, or to a TLS proxy in front of it.
+def _is_origin_of(host: str, origin: str, sites: list[str], proxy_hosts: Collection[str]) -> bool:
+    """Return True if the origin belongs to this host, or to a proxy in front of it.
 
-    A proxy may replace the Host header. An https origin is then accepted if the browser has sent
-    ``Sec-Fetch-Site: same-origin`` (``sites``), which no page can forge. The proxy's TLS
-    certificate rules out DNS rebinding.
+    A proxy may replace the Host header. Its origin is then accepted if the browser has sent
+    ``Sec-Fetch-Site: same-origin`` (``sites``), which no page can forge. To rule out DNS rebinding,
+    the proxy must also have a TLS certificate, or a name in ``proxy_hosts``.
     """
-    is_proxy = origin.startswith("https://") and sites == ["same-origin"]
+    scheme, _, name = origin.lower().partition("://")
+    is_proxy = sites == ["same-origin"] and (scheme == "https" or _is_among(name, proxy_hosts))
     return is_proxy or origin.lower() in (f"http://{host}", f"https://{host}")
 
 

@@ -40,6 +40,8 @@ class Reply:
     """If the handler raised an exception: the name of its class, as in ``HandlerError``."""
     traceback: str = field(default="", compare=False, repr=False)
     """If the handler raised an exception: its traceback, as in ``HandlerError``."""
+    http_status: int | None = field(default=None, compare=False, repr=False)
+    """The status that HTTP clients get in place of 400, if the handler's ``BadRequest`` has one."""
 
 
 class _UsualReply:
@@ -56,7 +58,7 @@ class _UsualReply:
         self.status, self.body, self.worker, self.attempts = status, body, worker, attempts
         self.error = self.reason = self.sticky = self.request = ""
         self.error_type = self.traceback = ""
-        self.retry_after_ms = self.id = None
+        self.retry_after_ms = self.id = self.http_status = None
         self.tried, self.may_have_run = (), False
         self.__class__ = Reply  # type: ignore[assignment]
 

@@ -7,7 +7,15 @@ from typing import Any
 
 import msgpack
 
-from balancer.core.events import STATUS, FailedAttempt, Reason, Refuse, Sticky, WorkerReply
+from balancer.core.events import (
+    STATUS,
+    BadRequestReply,
+    FailedAttempt,
+    Reason,
+    Refuse,
+    Sticky,
+    WorkerReply,
+)
 from balancer.core.requests.error_texts import ERRORS, UNREAD_ERROR
 from balancer.wire.client_request import ClientRequestId
 from balancer.wire.typed_payload import MARK
@@ -26,8 +34,8 @@ def encode_answer(
     request_name: str = "",
 ) -> bytes:
     """Encode the reply to a client from a worker's reply. The worker's result is copied into it
-    without being decoded. ``request_name``, the request's id in the log, is included only in an
-    error."""
+    without being decoded. ``request_name``, the request's id in the log, is left out if the status
+    is 200."""
     value = reply.value
     if reply.status == 200 and not tried and id is None and value[0] != MARK:
         head, tail = _around_body(worker, attempts, sticky)
@@ -41,11 +49,15 @@ def encode_answer(
         fields["may_have_run"] = reply.status == 500
         if isinstance(reply, HandlerRaised):
             fields |= {"error_type": reply.error_type, "traceback": reply.traceback}
+        elif isinstance(reply, BadRequestReply) and reply.http_status != 400:
+            fields["http_status"] = reply.http_status
     fields |= {"worker": worker, "attempts": attempts} | _tried(tried) | _sticky(sticky)
     if id is not None:
         fields["id"] = id
+    if request_name and reply.status != 200:
+        fields["request"] = request_name
     if reply.status >= 300:
-        return bytes(msgpack.packb(fields | _request(request_name)))
+        return bytes(msgpack.packb(fields))
     head, tail = _split(fields)
     if value[0] == MARK:
         # The value carries Python types (see typed_payload.py). After its first byte, it already

@@ -350,6 +350,14 @@ def encode_error(status: int, error: str) -> list[bytes]:
     return [msgpack.packb({"status": status, "error": error}), _NIL]
 
 
+def encode_bad_request(error: str, http_status: int) -> list[bytes]:
+    """Encode the reply for a handler's ``BadRequest``. The status for HTTP clients has a field of
+    its own, because a balancer takes a worker's status 404 for a decline."""
+    if http_status == 400:
+        return encode_error(400, error)
+    return [msgpack.packb({"status": 400, "error": error, "http_status": http_status}), _NIL]
+
+
 def encode_exception(error: str, error_type: str, traceback: str) -> list[bytes]:
     """Encode the reply for a handler's exception.
 

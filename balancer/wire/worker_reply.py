@@ -8,6 +8,7 @@ import msgpack
 from balancer.core.events import (
     CHUNK_STATUS,
     END_STATUS,
+    BadRequestReply,
     Batching,
     IdleAnswered,
     NotEntered,
@@ -222,11 +223,21 @@ def _read_error(fields: Any, value: Blob) -> WorkerReply:
     if status == RETRY_STATUS and delay_ms >= 0:
         return RetryLater(Outcome.RETRY, RETRY_STATUS, error=error, delay_s=delay_ms / 1000)
     if status == 400:
-        kind = NotEntered if fields.get("entered") is False else WorkerReply
-        return kind(Outcome.ANSWER, status, error=error)
+        return _read_bad_request(error, fields)
     if status == 500:
         return _read_exception(error, value)
     raise WireError(f"status {status}")
+
+
+def _read_bad_request(error: str, fields: Mapping[str, Any]) -> WorkerReply:
+    """Decode a reply with status 400. Ignore an ``http_status`` that is no 4xx."""
+    named = fields.get("http_status")
+    http_status = named if type(named) is int and 400 <= named <= 499 else 400
+    if fields.get("entered") is False:
+        return NotEntered(Outcome.ANSWER, 400, error=error, http_status=http_status)
+    if http_status != 400:
+        return BadRequestReply(Outcome.ANSWER, 400, error=error, http_status=http_status)
+    return WorkerReply(Outcome.ANSWER, 400, error=error)
 
 
 def _read_exception(error: str, value: Blob) -> WorkerReply:

@@ -298,7 +298,8 @@ class Frontend:
             action = self._answers.popleft()
             connection, envelope, header, _ = self.open_requests.pop(action.request)
             slot = action.worker.slot
-            name = "" if action.reply.status < 300 else self._name_for(action.request, header)
+            # The first chunk of a stream has the name too, because a later error lacks it.
+            name = "" if action.reply.status == 200 else self._name_for(action.request, header)
             body = reply_encoding.encode_answer(
                 action.reply, slot, action.attempts, action.tried, header.id, action.sticky, name
             )

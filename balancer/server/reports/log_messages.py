@@ -163,6 +163,9 @@ def refused(name: str, action: Refuse, took_s: float, *, is_logged: bool) -> Log
     text = f"request {name} answered {status} {reason} in {log_duration(took_s)}"
     if action.tried:
         text += f", tried {_format_attempts(action.tried)}"
+        # The worker does not log a ``Retry``, and with --hide-errors no HTTP client sees its text.
+        if action.detail and action.tried[-1].why is AttemptFailure.RETRY:
+            text += f": {printable_line(shortened(action.detail))}"
     fields = {"event": "refused", "request": name, "status": status, "reason": reason}
     fields |= {"attempts": action.attempts, "ms": ms(took_s), "tried": _tried(action.tried)}
     return LogMessage("warning", text, fields, is_logged)

@@ -75,11 +75,11 @@ class Viewers:
 class LiveState:
     """Stores each status and event of the cluster, and sends it to all connected browsers."""
 
-    def __init__(self, cluster: str, *, is_admin: bool) -> None:
+    def __init__(self, cluster: str, *, is_admin: bool, hides_errors: bool) -> None:
         """Prepare to watch the named cluster. With ``is_admin`` the page shows its buttons for
         actions."""
         loop = asyncio.get_running_loop()
-        self.history = RecentHistory(loop.time, time.time)
+        self.history = RecentHistory(loop.time, time.time, hides_errors=hides_errors)
         self.viewers = Viewers()
         self.watcher = Watcher(
             cluster,

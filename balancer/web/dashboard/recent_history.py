@@ -7,6 +7,7 @@ from typing import Any
 
 from balancer.control.channel import Message
 from balancer.control.chart_points import ChartPoints, Point
+from balancer.web.dashboard.hidden_errors import event_without_errors, status_without_errors
 from balancer.web.dashboard.public_fields import escaped_text, public_event, public_status
 
 FEED_MAX = 500
@@ -25,11 +26,14 @@ FRESH_S = 3.0
 class RecentHistory:
     """The dashboard's memory: the last status, chart points, recent events and workers' stacks."""
 
-    def __init__(self, clock: Callable[[], float], date: Callable[[], float]) -> None:
+    def __init__(
+        self, clock: Callable[[], float], date: Callable[[], float], *, hides_errors: bool = False
+    ) -> None:
         """Start an empty history. ``clock`` is monotonic; ``date`` is the wall clock that gives
         each chart point its time."""
         self._clock = clock
         self._date = date
+        self._hides_errors = hides_errors
         self.last_known: Message | None = None
         """The last status, however old it is."""
         self._answered_at = 0.0
@@ -57,7 +61,8 @@ class RecentHistory:
 
     def record_status(self, status: Mapping[str, Any]) -> Point | None:
         """Store the cluster's latest status. Return the chart point that it added, or None."""
-        self.last_known = public_status(status)
+        shown = public_status(status)
+        self.last_known = status_without_errors(shown) if self._hides_errors else shown
         self._answered_at = self._clock()
         self._is_silent = False
         for worker in status["workers"]:
@@ -90,6 +95,8 @@ class RecentHistory:
         if key in self._replayed or record.get("is_repeat"):
             return None
         self._keys.append(key)
+        if self._hides_errors:
+            event = event_without_errors(event)
         self.feed.append(event)
         if name := event.get("worker"):
             history = self._history_of(name)

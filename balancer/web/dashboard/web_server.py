@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from prometheus_client.exposition import generate_latest
@@ -39,7 +39,7 @@ _TYPES = {
 class Application:
     """The dashboard's ASGI application: the page, the status, the metrics and the health checks."""
 
-    def __init__(self, state: LiveState, token: str | None) -> None:
+    def __init__(self, state: LiveState, token: str | None, proxy_hosts: Collection[str]) -> None:
         self._state = state
         self._collector = StatusCollector(lambda: state.history.status)
         metrics_and_probes = [
@@ -59,7 +59,7 @@ class Application:
                 Route("/status.json", self._status),
                 Route("/stream", self._stream),
                 Route("/worker/{name}.json", self._worker),
-                *(admin_routes(token, state.watcher.ask) if token else ()),
+                *(admin_routes(token, proxy_hosts, state.watcher.ask) if token else ()),
             ],
             redirect_slashes=False,
             default=PlainTextResponse(_NOT_FOUND, 404),
@@ -128,8 +128,8 @@ async def serve(
 ) -> None:
     """Serve until the process is killed or a task fails; the launcher then starts a new process."""
     token = configuration["token"]
-    state = LiveState(configuration["name"], is_admin=bool(token))
-    application = Application(state, token)
+    state = LiveState(configuration["name"], is_admin=bool(token), hides_errors=access.hides_errors)
+    application = Application(state, token, access.proxy_hosts)
     if is_local(listener) or (access.certificate and access.tokens):
         app = application.asgi
     else:

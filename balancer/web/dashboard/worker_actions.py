@@ -2,7 +2,7 @@
 
 import hmac
 import json
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 
 from starlette.exceptions import HTTPException
@@ -22,9 +22,9 @@ NAME_CHARACTERS_MAX = 200
 Ask = Callable[[Message], Awaitable[Message]]
 
 
-def _check_permission(request: Request, token: str) -> None:
+def _check_permission(request: Request, token: str, proxy_hosts: Collection[str]) -> None:
     """Raise HTTPException unless the dashboard's own page sent the request with this token."""
-    if not is_sent_by_our_page(request.headers):
+    if not is_sent_by_our_page(request.headers, proxy_hosts):
         raise HTTPException(403, "only the dashboard's own page may send this request")
     if not hmac.compare_digest(_token_of(request).encode(), token.encode()):
         raise HTTPException(401, "wrong token", {"www-authenticate": "Bearer"})
@@ -40,18 +40,20 @@ def _token_of(request: Request) -> str:
     return request.headers.get("x-admin-token", token if scheme.lower() == "bearer" else "")
 
 
-def admin_routes(token: str, ask: Ask) -> list[Route]:
+def admin_routes(token: str, proxy_hosts: Collection[str], ask: Ask) -> list[Route]:
     """Return the routes /admin/ACTION, which pass an action on a worker to the launcher. ``ask``
     sends a request to the cluster and raises NotRunning if there is no reply."""
     return [
-        Route(f"/admin/{action}", partial(_act, action, token, ask), methods=["POST"])
+        Route(f"/admin/{action}", partial(_act, action, token, proxy_hosts, ask), methods=["POST"])
         for action in ACTIONS
     ]
 
 
-async def _act(action: str, token: str, ask: Ask, request: Request) -> Response:
+async def _act(
+    action: str, token: str, proxy_hosts: Collection[str], ask: Ask, request: Request
+) -> Response:
     try:
-        _check_permission(request, token)
+        _check_permission(request, token, proxy_hosts)
         worker = _worker_in(await _body_of(request))
         reply = await ask({"op": action, "worker": worker, "by": "dashboard"})
     except HTTPException as refused:

@@ -5,6 +5,7 @@ which a request selects a pool.
 """
 
 import asyncio
+import json
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -50,6 +51,12 @@ class ClusterPaths:
         """Replace the pools and the limits with those of a new message from the launcher."""
         self.pools = [ReportedPool(**pool) for pool in cluster["pools"]]
         self._exact = frozenset(path for path in self.all() if "*" not in path)
+        self._media_types: dict[tuple[str, str], str] = {
+            (pool.name, method): described["media_type"]
+            for pool in self.pools
+            for method, described in json.loads(pool.descriptions or "{}").items()
+            if "media_type" in described
+        }
         self.deadline_s: float = cluster["deadline_s"]
         self.deadline_max_s: float = cluster["deadline_max_s"]
         self.keeps_slow_workers: bool = cluster.get("keeps_slow_workers", False)
@@ -113,6 +120,13 @@ class ClusterPaths:
         if not any(ranks):
             return self.all().get(path, [])
         return [pool for pool, rank in zip(self.pools, ranks, strict=True) if rank == max(ranks)]
+
+    def media_type(self, path: str, worker: str) -> str:
+        """Return the ``media_type`` of the function that this worker runs for the path, or ""."""
+        if not (known := self._media_types):
+            return ""
+        pool, method = worker.rpartition("-")[0], path.rpartition("/")[2]
+        return known.get((pool, method)) or known.get((pool, ""), "")
 
     def has(self, path: str) -> bool:
         """Return True if some pool serves this path."""

@@ -14,7 +14,7 @@ from typing import Any, Protocol
 from balancer.client.call import BEGIN_STREAM, PackedRequest
 from balancer.client.connection.asyncio_connection import AsyncCall, LoopConnection
 from balancer.client.streams import CHUNK, StreamStep, StreamSteps
-from balancer.web.gateway.http_response import DRAINING, draining
+from balancer.web.gateway.http_response import DRAINING, draining, without_exception_text
 from balancer.web.http_exchange import ExchangeConnection
 from balancer.web.inline_task import Wakeup
 from balancer.wire.reply import Reply
@@ -48,7 +48,10 @@ class ConnectionPoolLimits(Protocol):
 class ConnectionPool:
     """Connections to one cluster, which are opened when they are needed."""
 
-    def __init__(self, address: str, limits: ConnectionPoolLimits) -> None:
+    def __init__(
+        self, address: str, limits: ConnectionPoolLimits, *, hides_errors: bool = False
+    ) -> None:
+        self._hides_errors = hides_errors
         self._address = address
         self.limits = limits
         self._open_requests: dict[LoopConnection, int] = {}
@@ -67,7 +70,7 @@ class ConnectionPool:
             raise
         finally:
             self.give_back(connection)
-        return self.draining_if_stopped(call.reply())
+        return self.for_client(call.reply())
 
     def stream(self, request: PackedRequest, client: ExchangeConnection) -> "GatewayStream":
         """Send a request whose result may come in chunks. The caller must close the stream."""
@@ -84,9 +87,12 @@ class ConnectionPool:
         for connection in self._open_requests:
             connection.close()
 
-    def draining_if_stopped(self, reply: Reply) -> Reply:
-        """Return ``reply``, or the gateway's own 503 ``draining`` in its place if the request did
-        not run because the cluster is stopping."""
+    def for_client(self, reply: Reply, stream_name: str = "") -> Reply:
+        """Return the reply as an HTTP client gets it: without an exception's text if errors are
+        hidden, and as the gateway's own 503 ``draining`` if the request did not run because the
+        cluster is stopping. ``stream_name`` is the id that the log has for the reply's stream."""
+        if self._hides_errors:
+            reply = without_exception_text(reply, reply.request or stream_name)
         is_lost = self.is_closed and reply.reason == "connection_lost"
         is_stopped = is_lost or reply.reason == "draining"
         if not is_stopped or reply.may_have_run:
@@ -131,6 +137,8 @@ class GatewayStream:
         self._steps = StreamSteps(request, first.id)
         self._call: AsyncCall | None = first
         """The call for the next reply; None after the last one, or if the pool is closed."""
+        self._name = ""
+        """The request's id in the log. Only the first reply has it."""
         self._client = client
         self._is_waiting = False
         self._timer: asyncio.TimerHandle | None = None
@@ -151,6 +159,7 @@ class GatewayStream:
         self._steps.record(reply)
         if self._steps.is_over:
             self._call = None  # frees the request and the reply, which may be large
+        self._name = self._name or reply.request
         if reply.status == CHUNK:
             if allows_silence is not None and allows_silence(reply.body):
                 self._steps.allow_silence(self._pool.limits.deadline_max_s)
@@ -159,7 +168,7 @@ class GatewayStream:
                 self._keep_open(self._client.delivered_bytes)
         if reply.status < 300:
             return reply
-        return self._steps.explained(self._pool.draining_if_stopped(reply))
+        return self._steps.explained(self._pool.for_client(reply, self._name))
 
     def close(self, *, is_delivered: bool = False) -> None:
         """Close the stream, and tell the balancer to end it if it has not ended there. After an

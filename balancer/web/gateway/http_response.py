@@ -3,6 +3,7 @@
 import base64
 import json
 import math
+import re
 import reprlib
 from dataclasses import replace
 from typing import Any
@@ -19,6 +20,7 @@ NOT_JSON = (TypeError, ValueError, RecursionError)
 USE_AN_APP = "for queries or URL-encoded forms, serve a web application with --app"
 DRAINING = Reply(503, error=STOPPING, reason="draining", retry_after_ms=1000)
 _JSON = {b"content-type": b"application/json"}
+_CHARSET = re.compile(r'; *charset="?([^";]*)', re.IGNORECASE)
 RETRY_SOON = {b"retry-after": b"1"}
 
 
@@ -56,20 +58,39 @@ def json_response(value: Any, status: int = 200, headers: RawHeaders | None = No
     return Response(status, encode_json(value) + b"\n", _JSON | (headers or {}))
 
 
-def to_response(reply: Reply) -> Response:
-    """Convert a reply of the cluster, a result or an error, into an HTTP response."""
+def to_response(reply: Reply, media_type: str = "") -> Response:
+    """Convert a reply of the cluster, a result or an error, into an HTTP response.
+    ``media_type`` is that option of the function's ``@task``."""
     headers = reply_headers(reply)
     if reply.status != 200:
         # An error with a request id comes from the balancer, which has counted it already.
         if not reply.request:
             own_errors.count(reply.status)
-        return json_response(error_fields(reply), reply.status, headers)
+        return json_response(error_fields(reply), reply.http_status or reply.status, headers)
     if isinstance(reply.body, bytes):
-        return Response(200, reply.body, {b"content-type": b"application/octet-stream", **headers})
+        content_type = media_type.encode() or b"application/octet-stream"
+        return Response(200, reply.body, {b"content-type": content_type, **headers})
+    if media_type and isinstance(reply.body, str):
+        return _text_response(reply, media_type)
+    if "+json" in media_type:
+        headers[b"content-type"] = media_type.encode()
     try:
         return json_response(reply.body, 200, headers)
     except NOT_JSON as error:
         return to_response(not_json_reply(reply, error))
+
+
+def _text_response(reply: Reply, media_type: str) -> Response:
+    """Return a text result in the charset that its media type names, or else in UTF-8."""
+    named = _CHARSET.search(media_type)
+    try:
+        body = reply.body.encode(named[1] if named else "utf-8")
+    except (LookupError, UnicodeError):
+        error = f"the handler's text cannot be written as {media_type}: use UTF-8, or return bytes"
+        return Refusal(500, error, "handler_error", may_have_run=True).response()
+    if not named and media_type.lower().startswith("text/"):
+        media_type += "; charset=utf-8"  # or some clients would read it as Latin-1
+    return to_response(replace(reply, body=body), media_type)
 
 
 def not_json_reply(reply: Reply, error: Exception) -> Reply:
@@ -113,6 +134,21 @@ def repeat_request_id(request: RawHeaders, response: RawHeaders) -> None:
     header. Do nothing if the caller has sent neither."""
     if request_id := request.get(b"x-request-id") or request.get(b"idempotency-key"):
         response[b"x-request-id"] = request_id
+
+
+def without_exception_text(reply: Reply, request: str) -> Reply:
+    """Return the reply with the request's id in place of an error text that may quote an exception.
+
+    The text of a ``BadRequest`` is meant for the client, and stays. That of a ``Retry`` is hidden,
+    because handlers often pass it the error of another service.
+    """
+    if reply.reason == "handler_error":
+        what = "the handler failed"
+    elif reply.reason == "exhausted" and any(one.why == "retry" for one in reply.tried):
+        what = "the handler asked for a later attempt"
+    else:
+        return reply
+    return replace(reply, error=f"{what}: see request {request} in the log", request=request)
 
 
 def error_fields(reply: Reply) -> dict[str, object]:

@@ -26,7 +26,7 @@ async def serve(
 ) -> None:
     """Serve HTTP until the launcher sends the command to stop, or is gone."""
     paths = ClusterPaths(configuration["cluster"])
-    clients = ConnectionPool(configuration["bind"], paths)
+    clients = ConnectionPool(configuration["bind"], paths, hides_errors=access.hides_errors)
     if not configuration["checks_host"]:
         access.hosts = None
     paths.is_draining = configuration["is_draining"]

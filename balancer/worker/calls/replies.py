@@ -8,6 +8,7 @@ import time
 from types import CoroutineType, GeneratorType
 from typing import Any
 
+from balancer.errors.handler import http_status_of
 from balancer.text.printable_text import printable_line
 from balancer.values import registry
 from balancer.values.payloads import pack_typed
@@ -107,7 +108,8 @@ def reply_to_error(task: Task, error: BaseException, logged: set[str] | None = N
     if isinstance(error, Retry):
         return worker_messages.encode_retry(describe(error), error.after)
     if is_bad_request(error):
-        reply = worker_messages.encode_error(400, message_of(error) or describe(error))
+        text = message_of(error) or describe(error)
+        reply = worker_messages.encode_bad_request(text, http_status_of(error))
         return worker_messages.mark_as_not_entered(reply) if take_mark(error) else reply
     text = describe(error)
     error_type, stack = _class_and_traceback(error)

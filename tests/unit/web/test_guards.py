@@ -49,7 +49,7 @@ def test_a_request_from_another_origin_gets_a_403(
         asked = {**headers, "Authorization": f"Bearer {TOKEN}"}
         answer = dashboard.request(method, path, asked)
         assert answer.status == 403
-        assert method == "HEAD" or answer.text == "requests from other web pages are not allowed\n"
+        assert method == "HEAD" or "add the page's host to --allowed-hosts" in answer.text
     assert cluster.asked_for("kill") == []
 
 
@@ -72,6 +72,11 @@ def test_our_own_page_behind_a_proxy_that_adds_tls_may_read_and_act(dashboard: D
         ("https://proxy.example", "same-site", 403),
         ("https://proxy.example", "", 403),
         ("http://proxy.example", "same-origin", 403),
+        ("http://dash.example.org", "same-origin", 200),
+        ("http://DASH.example.org:5173", "same-origin", 200),
+        ("http://dash.example.org.proxy.example", "same-origin", 403),
+        ("http://dash.example.org", "same-site", 403),
+        ("http://dash.example.org", "", 403),
     ],
 )
 def test_a_proxy_may_replace_the_host_name(dashboard, origin, site, status):

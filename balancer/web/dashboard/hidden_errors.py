@@ -1,0 +1,33 @@
+"""With ``--hide-errors``, remove the texts that may quote an exception from a status or an event.
+
+Many texts can: those about a failed start, a refused reload or a replaced worker, for example. So a
+text is hidden unless it is known to be harmless.
+"""
+
+from balancer.control.channel import Message
+
+SEE_LOG = "see the log"
+_HARMLESS_EVENTS = {"ready", "try_failed", "failed_over", "hedged", "malformed", "stack"}
+"""The events whose texts stay. ``malformed`` has the text of a ``BadRequest``, and ``stack`` only
+files, line numbers and names of functions."""
+_TEXTS_OF_WORKER = ("why", "last_death")
+
+
+def status_without_errors(status: Message) -> Message:
+    """Return the status without the explanations of why workers are down or have died."""
+    workers = [
+        worker | {field: SEE_LOG for field in _TEXTS_OF_WORKER if worker.get(field)}
+        for worker in status["workers"]
+    ]
+    return status | {"workers": workers}
+
+
+def event_without_errors(event: Message) -> Message:
+    """Return the event with a text that only says what has happened, and to which request."""
+    if event.get("event") in _HARMLESS_EVENTS:
+        return event
+    facts = [event.get("event"), event.get("reason")]
+    facts += [f"{name} {event[name]}" for name in ("worker", "pid", "request") if event.get(name)]
+    text = ", ".join(dict.fromkeys(filter(None, facts)))
+    kept = {field: value for field, value in event.items() if field != "why"}
+    return kept | {"text": f"{text}: {SEE_LOG}"}
