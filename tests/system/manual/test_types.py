@@ -1,0 +1,53 @@
+"""Type checkers accept the manual's client programs: mypy, and pyright if it is on the PATH."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.manual.pages import PAGES
+from tests.support.processes import PROJECT
+
+CHECKERS = {"mypy": [sys.executable, "-m", "mypy"]}
+if shutil.which("pyright"):
+    CHECKERS["pyright"] = ["pyright", "--pythonpath", sys.executable]
+
+# Some programs import a package that the tests do not install, or another file of their page.
+SETTINGS = """\
+[tool.mypy]
+check_untyped_defs = true
+follow_imports = "silent"
+ignore_missing_imports = true
+
+[tool.pyright]
+reportMissingImports = false
+"""
+# This fails too if a checker does not find the package, and so takes everything for Any.
+WITH_CLUSTER = """\
+from typing import assert_type
+from balancer import Cluster
+
+with Cluster("math:sqrt") as cluster:
+    assert_type(cluster, Cluster)
+    assert_type(cluster.name, str)
+"""
+
+
+@pytest.mark.parametrize("checker", CHECKERS)
+def test_the_client_programs_have_no_type_errors(checker, tmp_path):
+    programs = {
+        f"{page.path.stem.replace('-', '_')}_{place}_{number}.py": block.text
+        for place, page in enumerate(PAGES)
+        for number, block in enumerate(page.blocks)
+        if block.language == "python" and re.search(r"(Client|Cluster|Executor)\(", block.text)
+    }
+    assert programs
+    for name, text in {**programs, "typed.py": WITH_CLUSTER, "pyproject.toml": SETTINGS}.items():
+        (tmp_path / name).write_text(text, encoding="utf-8")
+    environment = os.environ | {"PYTHONPATH": str(PROJECT)}
+    command = [*CHECKERS[checker], "."]
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -1,0 +1,33 @@
+"""The OpenAPI document has what generators of clients need."""
+
+from balancer.web.gateway.openapi import Description, Operation, openapi
+
+NUMBER = {"type": "number"}
+
+
+def posts(handler, paths=("/",)):
+    document = openapi("test", (Operation(path, "pool", handler) for path in paths), False)
+    return [one["post"] for one in document["paths"].values()]
+
+
+def published(schema):
+    [post] = posts(Description(request=schema, answer=schema))
+    assert post["requestBody"]["content"] == post["responses"]["200"]["content"]
+    return post["requestBody"]["content"]["application/json"]["schema"]
+
+
+def test_ids_differ_in_every_naming_style_and_a_function_keeps_its_name():
+    paths = ["/", "/call", "/a-b", "/a_b", "/ab", "/files/*"]
+    ids = [post["operationId"] for post in posts(Description(), paths)]
+    assert ids == ["call_2", "call", "a_b_3", "a_b", "ab_2", "files_text"]
+
+
+def test_titles_are_dropped_but_not_a_field_or_an_example_of_that_name():
+    plain = {"properties": {"title": NUMBER}, "examples": [{"title": 1}]}
+    titled = plain | {"title": "Book", "properties": {"title": NUMBER | {"title": "Title"}}}
+    assert published({"prefixItems": [titled, titled]}) == {"prefixItems": [plain, plain]}
+
+
+def test_an_array_has_items_at_any_depth():
+    schema = published({"anyOf": [{"additionalProperties": {"type": "array"}}]})
+    assert schema == {"anyOf": [{"additionalProperties": {"type": "array", "items": {}}}]}
