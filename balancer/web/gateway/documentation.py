@@ -16,7 +16,7 @@ from balancer.web.gateway.openapi import Operation, openapi, operations, request
 from balancer.web.gateway.request_schemas import Schema, field_of, file_fields, part_of
 from balancer.web.http_exchange import HttpExchange, Response, text_response
 
-STYLE = (Path(__file__).parent / "overview.css").read_bytes()
+STYLE = (Path(__file__).parent / "static" / "overview.css").read_bytes()
 _TOKEN_HEADER = {"Authorization": "Required: 'Bearer' and a token of the cluster's token file."}
 _EXAMPLES = {
     "string": "text",
