@@ -15,6 +15,7 @@ from balancer.client.error_replies import LOST, lost_reply
 from balancer.process import running_request
 from balancer.text.printable_text import quoted
 from balancer.text.units import SECONDS_MAX, checked_seconds
+from balancer.values.argument_list import ArgumentList, marked
 from balancer.values.payloads import pack_value, unpack_typed
 from balancer.values.unsendable import Unsendable
 from balancer.wire import client_request, encoding
@@ -173,7 +174,8 @@ class PackedRequest:
         if priority is not None and (type(priority) is not int or priority not in PRIORITIES):
             raise ValueError(f"priority must be 0 (served first), 1 or 2, not {quoted(priority)}")
         try:
-            packed = pack_value(payload)
+            is_several = type(payload) is ArgumentList
+            packed = marked(pack_value([*payload])) if is_several else pack_value(payload)
         except Unsendable as error:
             text = f"payload cannot be packed as msgpack: {error}"
             raise error.kind(text) from error.__cause__

@@ -6,6 +6,7 @@ from types import MethodType
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, overload
 
 from balancer.client.call import FunctionName
+from balancer.values.argument_list import ArgumentList
 
 Owner = TypeVar("Owner")
 P = ParamSpec("P")
@@ -13,7 +14,7 @@ R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 
 
-def _as_payload(name: str, arguments: tuple[Any, ...]) -> list[Any]:
+def _as_payload(name: str, arguments: tuple[Any, ...]) -> ArgumentList:
     """Return the positional arguments of a call of the method ``name`` as one list, which is the
     payload. Raise TypeError if they show a wrong use of the method."""
     is_map = name.partition(".")[0] == "map"
@@ -33,7 +34,7 @@ def _as_payload(name: str, arguments: tuple[Any, ...]) -> list[Any]:
             f"{name}() takes keywords only as options of the call: pass the function's arguments "
             "by position or a dict of them, or None as an empty payload"
         )
-    return [*arguments]
+    return ArgumentList(arguments)
 
 
 class Method(Protocol[P, R_co]):

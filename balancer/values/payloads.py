@@ -3,6 +3,7 @@
 from typing import Any
 
 from balancer.values import registry
+from balancer.values.argument_list import PLAIN_HEAD
 from balancer.values.registry import NOT_PLAIN
 from balancer.wire import typed_payload
 from balancer.wire.encoding import Blob, WireError, decode_payload
@@ -43,6 +44,8 @@ def unpack_value(payload: Blob) -> Any:
     try:
         return decode_payload(payload)
     except WireError:
+        if type(payload) is bytes and payload.startswith(PLAIN_HEAD):
+            return decode_payload(payload[len(PLAIN_HEAD) :])
         types, plain = typed_payload.split(payload)
         if types is None:
             raise

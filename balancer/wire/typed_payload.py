@@ -15,7 +15,7 @@ MARK = 0xC1
 cannot be mistaken for a plain one."""
 TYPES_KEY = b"\xa5types"
 _HEAD = bytes((MARK,)) + TYPES_KEY + b"\xc6"
-_TYPES_AT = len(_HEAD) + 4
+TYPES_AT = len(_HEAD) + 4
 _BODY_KEY = b"\xa4body"
 
 
@@ -36,11 +36,11 @@ def split(payload: Blob) -> tuple[bytes | None, Blob]:
     view = view_of(payload)
     if view[: len(_HEAD)] != _HEAD:
         return None, payload
-    types_end = _TYPES_AT + int.from_bytes(view[len(_HEAD) : _TYPES_AT], "big")
+    types_end = TYPES_AT + int.from_bytes(view[len(_HEAD) : TYPES_AT], "big")
     value_at = types_end + len(_BODY_KEY)
     if view[types_end:value_at] != _BODY_KEY or value_at == len(view):
         return None, payload
-    return bytes(view[_TYPES_AT:types_end]), bytes(view[value_at:])
+    return bytes(view[TYPES_AT:types_end]), bytes(view[value_at:])
 
 
 def decode_task_header(header: Blob, bytes_max: int) -> dict[str, Any]:

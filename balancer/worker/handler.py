@@ -26,6 +26,7 @@ from balancer.text.printable_text import printable_line
 from balancer.wire.request_names import caller_id_in
 from balancer.worker.loading.call_arguments import (
     batch_validator,
+    counts_to_spread,
     mention_options,
     taking_requests,
 )
@@ -279,6 +280,9 @@ class Handler:
         self.limits = limits
         self.unpacks = False
         """True if the items of a request are the arguments of the user's function."""
+        self.argument_counts = range(0)
+        """The lengths at which ``call`` must get the several arguments of a client's call as an
+        ``ArgumentList``. At any other length it gets a plain list."""
         self.validate_in_batch: Callable[[Any], Any] | None = None
         """For a ``batch()`` with ``@task(validate=True)``: a function that converts one request or
         raises BadRequest. Otherwise None."""
@@ -364,7 +368,8 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
     call = target.batch if is_batch_handler else target
     limits = (limits_of(call) if keeps_limits else None) or NO_LIMITS
     parameters = None if is_batch_handler else parameters_of(call)
-    adapted = call if is_batch_handler else taking_requests(call, parameters)
+    counts = range(0) if is_batch_handler or parameters else counts_to_spread(call)
+    adapted = call if is_batch_handler else taking_requests(call, parameters, spreads=bool(counts))
     run = _awaited(call, through=adapted)
     handler = Handler(
         _limited(run, limits),
@@ -375,6 +380,7 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
         limits=limits,
     )
     mention_options(call, gets_whole_request=parameters is None and not is_batch_handler)
+    handler.argument_counts = counts
     handler.unpacks = parameters is not None
     handler.validate_in_batch = batch_validator(call) if is_batch_handler else None
     if handler.uses_event_loop:

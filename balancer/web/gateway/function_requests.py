@@ -10,21 +10,19 @@ from balancer.text import ignored_settings
 from balancer.values.payloads import pack_value
 from balancer.values.unsendable import Unsendable
 from balancer.web.access import WarningLog
+from balancer.web.gateway.arguments.path_signatures import PathSignatures
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from balancer.web.gateway.documentation import Documentation
-from balancer.web.gateway.form_payload import payload_of
 from balancer.web.gateway.http_request import (
     asked_timeout_s,
+    read_body,
     read_caller,
     read_options,
-    read_payload,
 )
 from balancer.web.gateway.http_response import Refusal, repeat_request_id, to_response
-from balancer.web.gateway.openapi import form_schema
 from balancer.web.gateway.request_body import BodyMemory, log_if_too_large
 from balancer.web.gateway.streamed_response import accepted_format, send_stream
-from balancer.web.gateway.upload import Form
 from balancer.web.http_exchange import HttpExchange, Response
 from balancer.wire.reply import Reply
 
@@ -44,6 +42,7 @@ class FunctionRequests:
         self._documentation = documentation
         self._log = log
         self._memory = BodyMemory(paths)
+        self._signatures = PathSignatures(paths)
         self._reported_max_s: float | None = None
 
     async def answer(self, exchange: HttpExchange) -> Response | None:
@@ -77,10 +76,15 @@ class FunctionRequests:
         timeout_s = options.pop("timeout_s", None) or paths.deadline_s
         if not paths.has(path):
             timeout_s = await paths.wait_for(path, timeout_s)
-        payload = await read_payload(exchange, self._memory)
-        if type(payload) is Form:
+        body = await read_body(exchange, self._memory)
+        signature = self._signatures.at(path)
+        if signature is None:
             timeout_s = await paths.wait_for_description(path, timeout_s)
-            payload = payload_of(payload, form_schema(paths, path))
+            signature = self._signatures.at(path)
+            assert signature is not None
+        content_type, query = headers.get(b"content-type", b""), exchange.request["query_string"]
+        payload = await signature.payload_of(body, content_type, query)
+        del body
         packed = _pack(payload, path[1:], timeout_s, options)
         del payload  # it may be large, so do not keep it in memory during the call
         if options or paths.passes_traces:

@@ -1,4 +1,4 @@
-"""Read an HTTP request for a function: its options from the headers, and its payload."""
+"""Read an HTTP request for a function: its options from the headers, and its body."""
 
 import asyncio
 import gzip
@@ -15,15 +15,15 @@ from balancer.text.printable_text import quoted
 from balancer.text.units import parse_duration_s
 from balancer.web.gateway.http_response import USE_AN_APP, Refusal
 from balancer.web.gateway.request_body import BodyMemory
-from balancer.web.gateway.upload import read_form
 from balancer.web.http_exchange import HttpExchange, RawHeaders
 from balancer.wire.request_names import CALLER_ID_CHARACTERS_MAX
 from balancer.wire.trace_context import parent_in
 
 BINARY = "application/octet-stream"
 FORM = "multipart/form-data"
+URL_ENCODED = "application/x-www-form-urlencoded"
 _BYTES_TYPES = re.compile(rf"{BINARY}|application/pdf|(image|audio|video)/(?!.*json).*")
-_JSON_TYPES = re.compile(r"|.*json.*|text/plain|application/x-www-form-urlencoded")
+_JSON_TYPES = re.compile(rf"|.*json.*|text/plain|{URL_ENCODED}")
 """The content types whose body is expected to be JSON. They include no type at all, and the types
 that curl, urllib and fetch() send if the caller names none."""
 _QUALITY = re.compile(rb";\s*q\s*=\s*([01](?:\.\d*)?|\.\d+)")
@@ -51,12 +51,12 @@ _OPTION_HEADERS = frozenset(name.lower().encode() for name in HEADERS)
 def read_qualities(accept: bytes) -> dict[str, float]:
     """Return the media types of an Accept header with their weights. 0 means not acceptable."""
     return {
-        _media_type(entry): float(found[1]) if (found := _QUALITY.search(entry)) else 1.0
+        media_type_in(entry): float(found[1]) if (found := _QUALITY.search(entry)) else 1.0
         for entry in accept.lower().split(b",")
     }
 
 
-def _media_type(value: bytes) -> str:
+def media_type_in(value: bytes) -> str:
     return value.partition(b";")[0].strip().lower().decode("latin-1")
 
 
@@ -131,34 +131,37 @@ def _choice(headers: RawHeaders, name: str, choices: dict[str, Any]) -> Any:
     return choices[text.lower()]
 
 
-async def read_payload(exchange: HttpExchange, memory: BodyMemory) -> Any:
-    """Read and decode the request's body: a JSON value, bytes or a Form. Raise Refusal if it is too
-    large or invalid."""
+async def read_body(exchange: HttpExchange, memory: BodyMemory) -> bytearray:
+    """Read and decompress the request's body. Raise Refusal if it is too large or damaged."""
     headers = exchange.headers
     is_gzip = not headers.keys().isdisjoint(_CODING_HEADERS) and _is_gzip(headers)
     body = await memory.read(exchange)
     if is_gzip:
         body = await _unpacked(body, partial(memory.reserve, exchange))
-    content_type = headers.get(b"content-type", b"")
+    return body
+
+
+def decode_body(body: bytearray, content_type: bytes) -> Any:
+    """Return a body as a JSON value or as bytes. Raise Refusal if it is neither, as for a form."""
     # Clients send JSON under all kinds of content types. So try JSON first, unless the type clearly
     # stands for binary data.
     try:
         return bytes(body) if _is_for_bytes(content_type) else decode_json(body)
     except Refusal as refusal:
-        if _media_type(content_type) != FORM:
-            return _as_file(body, content_type, refusal)
-    return await read_form(body, content_type)
+        if media_type_in(content_type) == FORM:
+            raise
+        return _as_file(body, content_type, refusal)
 
 
 @lru_cache(maxsize=32)
 def _is_for_bytes(content_type: bytes) -> bool:
-    return bool(_BYTES_TYPES.fullmatch(_media_type(content_type)))
+    return bool(_BYTES_TYPES.fullmatch(media_type_in(content_type)))
 
 
 def _as_file(body: bytearray, content_type: bytes, not_json: Refusal) -> bytes:
     """Return a body that is not valid JSON as plain bytes. Raise Refusal if its content type is one
     under which JSON is expected."""
-    media_type = _media_type(content_type)
+    media_type = media_type_in(content_type)
     if not _JSON_TYPES.fullmatch(media_type):
         return bytes(body)
     if not body or "json" in media_type:

@@ -7,7 +7,7 @@ several, and shows how to send the access token.
 """
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -55,6 +55,8 @@ class Description(NamedTuple):
     form: Schema = ANY_VALUE
     """The schema of the function's parameters as an object, if a form can fill them by name
     although ``request`` does not describe an object."""
+    signature: Mapping[str, Any] = {}
+    """How the function takes its arguments: the fields of a ``Signature``, without the schema."""
 
 
 class Operation(NamedTuple):
@@ -73,12 +75,9 @@ def operations(paths: ClusterPaths) -> Iterator[Operation]:
         yield Operation(path, ", ".join(pool.name for pool in pools), _described(pools[0], path))
 
 
-def form_schema(paths: ClusterPaths, path: str) -> Schema:
-    """Return the schema of the value that a form sent to this path must provide. Return ANY_VALUE
-    if the path has several handlers with different schemas."""
-    handlers = [_described(one, path) for one in paths.serving(path) if one.descriptions]
-    schemas = [handler.form or handler.request for handler in handlers]
-    return schemas[0] if schemas and all(one == schemas[0] for one in schemas) else ANY_VALUE
+def descriptions_at(paths: ClusterPaths, path: str) -> list[Description]:
+    """Return the descriptions of the handlers that serve a path, as far as they are known."""
+    return [_described(one, path) for one in paths.serving(path) if one.descriptions]
 
 
 def _described(pool: ReportedPool, path: str) -> Description:

@@ -13,6 +13,7 @@ import time
 from functools import partial
 
 from balancer.values import registry
+from balancer.values.argument_list import PLAIN_HEAD, ArgumentList
 from balancer.values.registry import NOT_PLAIN
 from balancer.wire.binary_task import (
     BEGINS_STREAM,
@@ -27,6 +28,7 @@ from balancer.wire.binary_task import (
     unpack_head,
 )
 from balancer.wire.encoding import LARGE_BYTES, unpack
+from balancer.wire.typed_payload import MARK
 from balancer.wire.unix_stream_frames import pack_one
 from balancer.worker.calls.replies import (
     TEXTS,
@@ -63,7 +65,9 @@ def answer_single(
     ):
         return None
     try:
-        request = unpack(message[payload_at:], strict_map_key=False)
+        has_arguments = message[payload_at] == MARK and message.startswith(PLAIN_HEAD, payload_at)
+        value_at = payload_at + len(PLAIN_HEAD) if has_arguments else payload_at
+        request = unpack(message[value_at:], strict_map_key=False)
     except Exception:
         return None
     now = time.monotonic()
@@ -73,6 +77,8 @@ def answer_single(
     # Call the handler.
     chosen = handler.for_route(route_in(message, payload_at)) if flags & HAS_ROUTE else handler
     call = chosen.call
+    if has_arguments and type(request) is list and len(request) in chosen.argument_counts:
+        request = ArgumentList(request)
     if flags & BEGINS_STREAM:
         if chosen.begin_stream is None or handler.stream is not None:
             return None

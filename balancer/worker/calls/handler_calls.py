@@ -146,12 +146,12 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
 
 
 def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
-    try:
-        request, now = request_of(task)
-    except TaskRefused as refused:
-        return refused.reply
     if task.route is not None:
         handler = handler.for_route(task.route)
+    try:
+        request, now = request_of(task, handler.argument_counts)
+    except TaskRefused as refused:
+        return refused.reply
     try:
         result = handler.handle(request, partial(current_for, task, now))
     except BaseException as error:

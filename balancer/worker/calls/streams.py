@@ -144,7 +144,7 @@ def _begin(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes] | N
     if chosen.begin_stream is None:
         return None
     try:
-        request, now = request_of(task)
+        request, now = request_of(task, chosen.argument_counts)
     except TaskRefused as refused:
         return refused.reply
     current_request.make_current = partial(current_for, task, now)

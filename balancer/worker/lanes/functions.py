@@ -97,7 +97,7 @@ class AsyncCall:
     async def _last_reply(self) -> list[bytes] | None:
         task = self._lane.task
         assert self._handler.call_async is not None
-        result = self._handler.call_async(request_of(task)[0])
+        result = self._handler.call_async(request_of(task, self._handler.argument_counts)[0])
         if isawaitable(result):
             result = await result
         if isinstance(result, AsyncGeneratorType) and self._handler.begin_stream is not None:

@@ -72,6 +72,11 @@ class _Undefined(metaclass=_UndefinedMeta):
     """A placeholder in annotations for a name that is imported only under ``TYPE_CHECKING``."""
 
 
+def is_unknown(hint: Any) -> bool:
+    """Return True for what ``resolve`` makes of an annotation that it cannot evaluate."""
+    return hint is None or hint is _Undefined
+
+
 def is_model(kind: type) -> bool:
     """Return True for a pydantic model."""
     return isinstance(getattr(kind, "model_fields", None), dict)

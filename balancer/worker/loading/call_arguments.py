@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from balancer.errors.handler import BadRequest
+from balancer.values.argument_list import ArgumentList
 from balancer.worker.before_call import mark_before_call
 from balancer.worker.loading.handler_import import is_plain
 from balancer.worker.task import validate_option_of
@@ -21,11 +22,15 @@ if TYPE_CHECKING:
 
 
 def taking_requests(
-    call: Callable[..., Any], parameters: "Parameters | None"
+    call: Callable[..., Any], parameters: "Parameters | None", *, spreads: bool = False
 ) -> Callable[[Any], Any]:
     """Return a function that takes one request and calls ``call`` with the right arguments. If
     ``parameters`` is given, the items of the request fill them. With ``@task(validate=True)``, the
-    arguments are validated first."""
+    arguments are validated first. With ``spreads``, an ``ArgumentList`` is passed by position."""
+    if spreads:
+        with_one = taking_requests(call, parameters)
+        with_all = _validating(call, unpacks=True) if validate_option_of(call) else call
+        return lambda given: with_all(*given) if type(given) is ArgumentList else with_one(given)
     checked = _validating(call, parameters is not None) if validate_option_of(call) else call
     if parameters is not None:
         return _unpacking(checked, parameters)
@@ -34,6 +39,15 @@ def taking_requests(
         return checked
     by_name = _unpacking(_validating(call, unpacks=True), named)
     return lambda request: by_name(request) if type(request) is dict else checked(request)
+
+
+def counts_to_spread(call: Callable[..., Any]) -> range:
+    """Return ``argument_counts`` of ``signatures.py``, without its import for a plain function."""
+    if is_plain(call):
+        return range(0)
+    from balancer.worker.loading.signatures import argument_counts
+
+    return argument_counts(call)
 
 
 def named_parameters(call: Callable[..., Any]) -> "Parameters | None":

@@ -25,6 +25,7 @@ from balancer.worker.loading.handler_import import (
 from balancer.worker.loading.parameters import KEEP_UNDEFINED_NAMES, Parameters
 from balancer.worker.loading.return_statements import yields
 from balancer.worker.loading.schemas import Json, Schemas
+from balancer.worker.loading.signatures import describe_batch_signature, describe_signature
 from balancer.worker.task import validate_option_of
 
 BYTES_MAX = 200_000
@@ -54,6 +55,7 @@ def _describe_all(target: Any) -> dict[str, Json]:
     if takes_batches(target):
         described = _describe_call(_method(target, "batch"))
         described.pop("form", None)
+        described["signature"] = describe_batch_signature(_method(target, "batch"))
         described |= {part: described[part].get("items", {}) for part in ("request", "answer")}
     else:
         is_function = inspect.isroutine(unwrap(target))
@@ -88,26 +90,24 @@ def _describe_call(call: Any) -> Json:
     text = inspect.getdoc(function if isinstance(call, partial) else call) or ""
     has_chunks, parameters = yields(call), parameters_of(call)
     takes = _argument_schema(request, call) if request and not parameters else {}
+    form = {} if parameters else _form_description(call)
     return {
         "text": "" if text == type.__call__.__doc__ else text,
         "request": _parameters_schema(parameters, call) if parameters else takes,
         "answer": _ANSWERS.array_of(get_args(answer)) if has_chunks else _ANSWERS.of(answer),
         "has_chunks": has_chunks,
-        **({} if parameters else _form_description(call)),
+        "signature": describe_signature(call, unpacks_maps=bool(form)),
+        **form,
     }
 
 
 def _form_description(call: Any) -> Json:
     """Return the schema of the HTML form for a function that gets a map unpacked by name, but any
-    other request whole. Return an empty dict for every other function.
-
-    The first parameter is listed as required, so that a form with only a file always passes that
-    file as the first argument.
-    """
+    other request whole. Return an empty dict for every other function."""
     named = named_parameters(call)
     if named is None:
         return {}
-    return {"form": _parameters_schema(named, call) | {"required": [*named.named][:1]}}
+    return {"form": _parameters_schema(named, call)}
 
 
 def _parameters_schema(parameters: Parameters, call: Any) -> Json:

@@ -8,7 +8,8 @@ A function that can be called with one argument gets the whole request, unless i
 ``@task(unpack=True)``. With ``validate=True``, a map may still be unpacked (``named_parameters`` in
 ``call_arguments.py``). If a function that gets every request whole has further, optional
 parameters, the worker logs a hint about ``unpack=True`` when it starts. There is no hint with
-``unpack=False``, or if the first parameter is named ``request`` or ``payload``.
+``unpack=False``, or if the first parameter is named ``request`` or ``payload``. Such a function
+may still get the several arguments of a call one by one (``signatures.py``).
 
 ``inspect`` is slow to import, so a worker does not use this module to call a plain function with a
 single parameter.
@@ -32,7 +33,7 @@ KEEP_UNDEFINED_NAMES: dict[str, Any] = (
 """Options for ``inspect.signature``. Since Python 3.14 it evaluates annotations, and fails on a
 name that is not defined. The value 3, annotationlib.Format.FORWARDREF, keeps such names
 unevaluated."""
-_NAMES_OF_A_WHOLE_REQUEST = ("request", "payload")
+NAMES_OF_A_WHOLE_REQUEST = ("request", "payload")
 _LAYERS_MAX = 100
 """The most wrappers that are followed around one function. The limit ends the search if an object
 wraps itself."""
@@ -114,7 +115,7 @@ def hint_about_unpacking(call: Any) -> str:
     request whole but has further parameters. Otherwise return ""."""
     signature = signature_of(call, trusts_decorators=True)
     names = [*Parameters(signature).named] if signature else []
-    if len(names) < 2 or names[0] in _NAMES_OF_A_WHOLE_REQUEST:
+    if len(names) < 2 or names[0] in NAMES_OF_A_WHOLE_REQUEST:
         return ""
     if unpack_option_of(call) is not None:
         return ""
@@ -137,6 +138,12 @@ def signature_of(call: Any, *, trusts_decorators: bool = False) -> Signature | N
         return inspect.signature(receiver, follow_wrapped=False, **KEEP_UNDEFINED_NAMES)
     except (ValueError, TypeError):  # a function that is written in C may have no signature
         return None
+
+
+def is_behind_decorator(call: Any) -> bool:
+    """Return True if a decorator around the function may change its arguments."""
+    receiver = _receiver(call, False, _LAYERS_MAX)
+    return hasattr(receiver.func if type(receiver) is partial else receiver, "__wrapped__")
 
 
 def _receiver(call: Any, trusts_decorators: bool, layers: int) -> Any:

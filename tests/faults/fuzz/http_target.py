@@ -2,13 +2,12 @@
 
 from types import SimpleNamespace
 
-from balancer.web.gateway.form_payload import payload_of
+from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.function_requests import _pack
-from balancer.web.gateway.http_request import read_options, read_payload
+from balancer.web.gateway.http_request import read_body, read_options
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.gateway.streamed_response import accepted_format
-from balancer.web.gateway.upload import Form
 from balancer.web.guards import Guard, _read_token
 from balancer.web.http_exchange import HttpExchange
 from balancer.web.request_parser import _with_repeated
@@ -65,9 +64,8 @@ async def _read_request(exchange, sent):
     try:
         options = read_options(exchange.headers, max_s=300.0)
         timeout_s = options.pop("timeout_s", None) or 30.0
-        payload = await read_payload(exchange, memory)
-        if isinstance(payload, Form):
-            payload = payload_of(payload, {})
+        body, kind = await read_body(exchange, memory), exchange.headers.get(b"content-type", b"")
+        payload = await Signature().payload_of(body, kind, b"")
         packed = _pack(payload, "", timeout_s, options)
         assert 0 < packed.timeout_s <= 300, options
     except Refusal as refusal:

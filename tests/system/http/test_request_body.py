@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from balancer.web.connection_limits import LimitedProtocol
-from balancer.web.gateway.http_request import BINARY, read_payload
+from balancer.web.gateway.http_request import BINARY, decode_body, read_body
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.http_exchange import HttpExchange, Response, ServerState
@@ -41,7 +41,8 @@ async def payloads_of(reads: Sequence[bytes]) -> list[Any]:
 
     async def application(exchange: HttpExchange) -> Response:
         try:
-            found.append(await read_payload(exchange, memory))
+            body = await read_body(exchange, memory)
+            found.append(decode_body(body, exchange.headers.get(b"content-type", b"")))
         except Refusal as refusal:
             found.append(refusal)
         finally:

@@ -96,7 +96,8 @@ def module(request, monkeypatch):
 
 
 def described(attribute, method=""):
-    return Description(**json.loads(describe_handler(f"described:{attribute}"))[method])
+    found = json.loads(describe_handler(f"described:{attribute}"))[method]
+    return Description(**found)._replace(signature={})
 
 
 @pytest.mark.parametrize(

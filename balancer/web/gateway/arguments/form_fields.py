@@ -1,5 +1,4 @@
-"""Turn a multipart form into the payload for a function: the bytes of a file that is the form's
-only part, or a map from the name of each part to its value.
+"""Turn the parts of a form or a query into a map from each name to its value.
 
 A form cannot express that a single part is a list with one item, or that a text is JSON. So the
 JSON schema of the function's argument decides that. Without a schema, only a name that occurs
@@ -9,7 +8,9 @@ several times becomes a list.
 """
 
 import re
+from collections.abc import Callable, Mapping
 from typing import Any
+from urllib.parse import unquote_to_bytes
 
 from balancer.text.printable_text import quoted
 from balancer.web.gateway.http_request import decode_json
@@ -18,50 +19,50 @@ from balancer.web.gateway.request_schemas import (
     Schema,
     choices_of,
     field_of,
-    file_fields,
     is_file,
     is_list,
     part_of,
-    sole_choice,
 )
-from balancer.web.gateway.upload import Form, Part, damaged
+from balancer.web.gateway.upload import PARTS_MAX, Part, damaged
 
 _CHARSETS = re.compile(r"utf-?(8|16(be|le)?)|(us-)?ascii|iso-8859-\d\d?|windows-125\d", re.I)
 """The character sets that a text in a form may have. Python knows more codecs, but some of them are
 not character sets and take quadratic time, which a client could abuse."""
-_SEND_A_FILE = "send one file alone, as with curl -F file=@FILE"
+_FIRST_FIELD = re.compile(rb'[^\s=&{\["\'][^=&]{0,1000}=')
+_BOOLEANS = dict.fromkeys(("true", "on", "yes", "1", "t", "y"), True)
+_BOOLEANS |= dict.fromkeys(("false", "off", "no", "0", "f", "n"), False)
+"""The words that pydantic takes for a ``bool``, too."""
+ESCAPES_MAX = 1_000_000
+"""The most percent escapes in a form. Decoding them holds up all other requests."""
 
 
-def payload_of(form: Form, request: Schema) -> Any:
-    """Return the payload that this form gives a function whose argument has the schema ``request``.
-    Raise Refusal if the form does not fit the function."""
-    whole, parts = sole_choice(request), form.parts
-    if len(parts) == 1 and _has_file(parts[0]) and not _fills_request(parts[0], whole):
-        return parts[0].content
-    if all(one.get("type", "object") != "object" for one in choices_of(request)):
-        found = "several parts" if len(parts) > 1 else "no file"
-        fix = f"{_SEND_A_FILE}, or JSON; to fill its parameters by name, write @task(unpack=True)"
-        raise Refusal(400, f"the form has {found}, but the function takes one value: {fix}")
-    fields = _fields(parts, whole)
-    if not fields and "properties" not in whole:
-        raise Refusal(400, f"the form has no file and no field: {_SEND_A_FILE}")
-    return fields
+def is_url_encoded(body: bytearray) -> bool:
+    """Return True if a body begins like a URL-encoded form, and not like JSON."""
+    return bool(_FIRST_FIELD.match(body))
 
 
-def _has_file(part: Part) -> bool:
+def url_encoded_parts(text: bytes | bytearray) -> list[Part]:
+    """Return the fields of a query or a URL-encoded form. Raise Refusal if it is too large."""
+    if text.count(b"&") >= PARTS_MAX or text.count(b"%") > ESCAPES_MAX:
+        limit = f"{PARTS_MAX} fields and {ESCAPES_MAX} percent escapes"
+        raise Refusal(400, f"a form or a query may have {limit}: send JSON")
+    fields = filter(None, bytes(text).replace(b"+", b" ").split(b"&"))
+    return [
+        Part(name.decode(errors="replace"), None, "text/plain", "utf-8", value)
+        for name, _, value in (map(unquote_to_bytes, one.partition(b"=")) for one in fields)
+    ]
+
+
+def has_file(part: Part) -> bool:
     if part.filename is None:
         # Some clients send binary data with its content type, but without a file name.
         return not part.media_type.startswith("text/")
     return bool(part.filename or part.content)
 
 
-def _fills_request(part: Part, whole: Schema) -> bool:
-    """Return True if the function's argument has a file field with the name of this part, and
-    requires no other field."""
-    return part.name in file_fields(whole) and {*whole.get("required", ())} <= {part.name}
-
-
-def _fields(parts: list[Part], whole: Schema) -> dict[str, Any]:
+def fields_of(parts: list[Part], whole: Schema, text_types: Mapping[str, str]) -> dict[str, Any]:
+    """Return the values of the parts by name. The texts of the names in ``text_types`` are
+    converted. Raise Refusal if a part cannot be read."""
     values: dict[str, list[Any]] = {}
     for part in parts:
         if part.name is None:
@@ -69,10 +70,39 @@ def _fields(parts: list[Part], whole: Schema) -> dict[str, Any]:
         choices = choices_of(part_of(field_of(whole, part.name)))
         if not _is_left_empty(part, choices):
             values.setdefault(part.name, []).append(_value(part, choices))
+    for name, kind in text_types.items():
+        if name in values:
+            if len(values[name]) > 1 and not is_list(field_of(whole, name)):
+                raise Refusal(400, f"{name}: it takes one value, but got {len(values[name])}")
+            values[name] = [_converted(name, one, kind) for one in values[name]]
     return {
         name: items if len(items) > 1 or is_list(field_of(whole, name)) else items[0]
         for name, items in values.items()
     }
+
+
+def _integer(text: str) -> int:
+    number = int(text)
+    if not -(2**63) <= number < 2**64:  # msgpack has no larger ones
+        raise ValueError
+    return number
+
+
+_CONVERSIONS: dict[str, tuple[Callable[[str], Any], str]] = {
+    "int": (_integer, "a whole number of up to 64 bits"),
+    "float": (float, "a number"),
+    "bool": (lambda text: _BOOLEANS[text.strip().lower()], "true or false"),
+}
+
+
+def _converted(name: str, value: str | bytes, kind: str) -> Any:
+    # Some libraries send every part as a file, as requests does with ``files={"width": "5"}``.
+    text = value if isinstance(value, str) else value.decode(errors="replace")
+    convert, expected = _CONVERSIONS[kind]
+    try:
+        return convert(text)
+    except (KeyError, ValueError):
+        raise Refusal(400, f"{name}: {quoted(text)} is not {expected}") from None
 
 
 def _is_left_empty(part: Part, choices: list[Schema]) -> bool:
@@ -90,7 +120,7 @@ def _allows_empty_text(schema: Schema) -> bool:
 
 
 def _is_bytes(part: Part) -> bool:
-    return _has_file(part) and (part.filename is not None or "json" not in part.media_type)
+    return has_file(part) and (part.filename is not None or "json" not in part.media_type)
 
 
 def _value(part: Part, choices: list[Schema]) -> Any:

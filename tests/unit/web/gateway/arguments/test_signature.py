@@ -1,0 +1,90 @@
+"""The signature of a function decides what a body, a form and a query give it."""
+
+import pytest
+
+from balancer.web.gateway.arguments.form_fields import ESCAPES_MAX
+from tests.support.web.direct_requests import Served, returning_arguments
+
+VALIDATE, UNPACK = "validate=True", "unpack=True"
+EMBED = "image: bytes | None = None, audio: bytes | None = None"
+THUMB = "picture: bytes, width: int = 128"
+
+
+def check(answer, expected):
+    """Compare with a list of arguments, or with a part of the text of a 400."""
+    if isinstance(expected, str):
+        assert answer.startswith("400: ")
+        assert expected in answer
+    else:
+        assert answer == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("parameters", "options", "parts", "expected"),
+    [
+        (EMBED, VALIDATE, [("audio", b"a")], [None, b"a"]),
+        (EMBED, VALIDATE, [("file", b"a")], [b"a", None]),
+        (EMBED, "", [("audio", b"a")], UNPACK),
+        ("image=None, audio=None", UNPACK, [("audio", b"a")], [None, b"a"]),
+        ("files: list[bytes]", "", [("files", b"a")], [[b"a"]]),
+        ("files: list[bytes]", "", [("file", b"a")], [[b"a"]]),
+        ("files: list[bytes]", UNPACK, [("file", b"a")], [[b"a"]]),
+        ("files: list[bytes]", VALIDATE, [("files", b"a"), ("files", b"b")], [[b"a", b"b"]]),
+        ("count: int", "", [("count", "5")], [5]),
+        ("count: int", "", [("count", "")], "'count'"),
+        ("job, size: int = 1", "", [("size", "5")], [{"size": "5"}, 1]),
+        ("a: int | str, b", "", [("a", "07"), ("b", "1")], ["07", "1"]),
+        ("a: int, b: bool", "", [("a", b"7"), ("b", b"false")], [7, False]),
+        ("a: int", UNPACK, [("a", "1"), ("a", "2")], "a: it takes one value"),
+        ("a: int", UNPACK, [("a", "9" * 30)], "a: '999"),
+    ],
+)
+def test_a_part_fills_the_parameter_of_its_name(parameters, options, parts, expected):
+    check(returning_arguments(parameters, options).multipart(parts), expected)
+
+
+@pytest.mark.parametrize(
+    ("parameters", "options", "body", "query", "expected"),
+    [
+        ("data: bytes", "", b'"a"', "", [b'"a"']),
+        ("data: 'bytes'", "", b"data=1", "", [b"data=1"]),
+        ("data: bytes", "", b"", "", [b""]),
+        ("data: bytes", VALIDATE, b'"a"', "", [b"a"]),
+        ("data: bytes", VALIDATE, b"[1]", "", [b"[1]"]),
+        ("data: bytes | str", "", b'"a"', "", ["a"]),
+        (THUMB, VALIDATE, b"a=b", "width=5", [b"a=b", 5]),
+        (THUMB, VALIDATE, b"picture=a&width=6", "width=5", [b"a", 6]),
+        (THUMB, VALIDATE, b'{"picture": "a"}', "width=5", [b"a", 5]),
+        (THUMB, VALIDATE, b'{"a": 1}', "", [b'{"a": 1}', 128]),
+        (THUMB, "", b"a", "width=5", UNPACK),
+        (THUMB, "validate=True, unpack=False", b"a", "width=5", UNPACK),
+        ("items: list[int], n: int = 1", VALIDATE, b"[1, 2]", "n=5", [[1, 2], 5]),
+        ("count: int", "", b"", "count=5", [5]),
+        ("count: int", "", b"", "other=5", "the body is empty"),
+        ("request", "", b"1", "request=2&%ff=%ff", [1]),
+        ("request", "", b"a=1", "", "not valid JSON"),
+        ("**options", UNPACK, b"{'a': 'b=c'}", "", "not valid JSON"),
+        ("a, b, **options", "", b"[1, 2]", "c=3", [1, 2, {}]),
+        ("a, b: int, /", "", b"1", "b=2", [1, 2]),
+        ("a, *more, b=0", UNPACK, b"[1, 2]", "b=3", "cannot set 'b'"),
+        ("a, b", "", b"[1, 2, 3]", "b=3", "too many arguments"),
+    ],
+)
+def test_a_body_as_curl_sends_it_and_a_query(parameters, options, body, query, expected):
+    check(returning_arguments(parameters, options).post(body, query=query), expected)
+
+
+def test_a_url_encoded_form_is_bounded():
+    for body in b"a=1&" * 1001, b"a=" + b"%" * (ESCAPES_MAX + 1):
+        check(returning_arguments("a, b").post(body), "send JSON")
+
+
+def test_a_batch_of_bytes_gets_the_body():
+    source = "class f:\n def batch(self, files: list[bytes]): return files"
+    assert Served(source).post(b"12") == b"12"
+
+
+def test_a_decorator_that_makes_the_bytes_still_gets_json():
+    source = "def inner(data: bytes): return data\n"
+    source += "@functools.wraps(inner)\ndef f(data): return inner(bytes.fromhex(data))"
+    assert Served(source).json("ff") == b"\xff"
