@@ -48,6 +48,7 @@ class FunctionRequests:
     async def answer(self, exchange: HttpExchange) -> Response | None:
         """Answer a request. Return the response for the caller to send, or None if a streamed
         response has already been sent."""
+        own_status = None
         try:
             if exchange.method != "POST":
                 response = self._documentation.respond(exchange)
@@ -56,12 +57,14 @@ class FunctionRequests:
             elif reply.reason == "no_route":
                 raise self._paths.not_found(exchange.path)
             else:
-                response = to_response(reply)
+                response = to_response(reply, self._paths.media_type(exchange.path, reply.worker))
+                own_status = reply.http_status
         except Refusal as refusal:
             response = refusal.response()
         finally:
             self._memory.release(exchange)
-        log_if_too_large(self._log, response.status, self._paths.max_body_bytes)
+        if own_status is None:  # a function's own 413 is not about max_body
+            log_if_too_large(self._log, response.status, self._paths.max_body_bytes)
         repeat_request_id(exchange.headers, response.headers)
         return response
 

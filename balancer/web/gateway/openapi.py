@@ -52,6 +52,8 @@ class Description(NamedTuple):
     answer: Schema = ANY_VALUE
     has_chunks: bool = False
     """True if the handler uses ``yield``. The answer is then a list."""
+    media_type: str = ""
+    """That option of the function's ``@task``."""
     form: Schema = ANY_VALUE
     """The schema of the function's parameters as an object, if a form can fill them by name
     although ``request`` does not describe an object."""
@@ -136,6 +138,8 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
     handler, text = operation.handler, operation.handler.text
     takes = request_content(handler)
     gives = _content(handler.answer) | (_CHUNKS if handler.has_chunks else {})
+    if handler.media_type:
+        gives = {handler.media_type: {"schema": _body_schema(handler)}}
     errors = {
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
         for status, meaning in sorted(meanings.items())
@@ -154,6 +158,14 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
             **errors,
         },
     }
+
+
+def _body_schema(handler: Description) -> Schema:
+    """Return the schema of the answer of a function that has a ``media_type``."""
+    if "json" in handler.media_type:
+        return ANY_VALUE if handler.answer.get("type") == "string" else handler.answer
+    is_text = handler.media_type.startswith("text/")
+    return {"type": "string"} if is_text else {"type": "string", "format": "binary"}
 
 
 def request_content(handler: Description) -> dict[str, Any]:

@@ -26,7 +26,7 @@ from balancer.worker.loading.parameters import KEEP_UNDEFINED_NAMES, Parameters
 from balancer.worker.loading.return_statements import yields
 from balancer.worker.loading.schemas import Json, Schemas
 from balancer.worker.loading.signatures import describe_batch_signature, describe_signature
-from balancer.worker.task import validate_option_of
+from balancer.worker.task import media_type_of, validate_option_of
 
 BYTES_MAX = 200_000
 """The largest description. It is sent to the launcher in the report that the worker is ready, and
@@ -37,15 +37,21 @@ _REQUESTS, _ANSWERS = Schemas(is_answer=False), Schemas(is_answer=True)
 def describe_handler(spec: str) -> str:
     """Return a handler's docstrings and JSON schemas for the HTTP gateway's API description. The
     JSON object has an entry for each method that serves a route, and one named "" for the handler.
-    Above BYTES_MAX, only the first line of each docstring is kept, or else nothing."""
+    Above BYTES_MAX, only a summary of each entry is kept, or else nothing."""
     module, _, path = spec.partition(":")
     found: dict[str, Json] = {}
     # Describing runs user code, and an error there must not keep the worker from starting.
     with suppress(Exception):
         found = _describe_all(attrgetter(path)(sys.modules[module]))
-    summaries = {name: {"text": one["text"].partition("\n")[0]} for name, one in found.items()}
+    summaries = {name: _summary(one) for name, one in found.items()}
     texts = map(json.dumps, (found, summaries, {}))
     return next(text for text in texts if len(json.dumps(text)) <= BYTES_MAX)
+
+
+def _summary(described: Json) -> Json:
+    """Return the first line of a function's docstring, and its media type if it has one."""
+    kept = {"media_type": described["media_type"]} if "media_type" in described else {}
+    return {"text": described["text"].partition("\n")[0], **kept}
 
 
 def _describe_all(target: Any) -> dict[str, Json]:
@@ -89,6 +95,7 @@ def _describe_call(call: Any) -> Json:
         answer = resolve(signature.return_annotation, names_of(call))
     text = inspect.getdoc(function if isinstance(call, partial) else call) or ""
     has_chunks, parameters = yields(call), parameters_of(call)
+    media_type = None if has_chunks else media_type_of(call)
     takes = _argument_schema(request, call) if request and not parameters else {}
     form = {} if parameters else _form_description(call)
     return {
@@ -96,6 +103,7 @@ def _describe_call(call: Any) -> Json:
         "request": _parameters_schema(parameters, call) if parameters else takes,
         "answer": _ANSWERS.array_of(get_args(answer)) if has_chunks else _ANSWERS.of(answer),
         "has_chunks": has_chunks,
+        **({"media_type": media_type} if media_type else {}),
         "signature": describe_signature(call, unpacks_maps=bool(form)),
         **form,
     }
