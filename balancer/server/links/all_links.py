@@ -83,6 +83,9 @@ class Links:
         """Returns the tracing data to send with a new worker's first ping, if there is any."""
         self.open: dict[WorkerId, Link] = {}
         """The open links, by the id of their worker process."""
+        self._leaving: set[Link] = set()
+        """The links of released workers that have yet to disconnect. Only their monitors are
+        read."""
         self.endpoints = Endpoints(self.dial, self._is_linked, selector, emit, after)
         self._pools_keeping_empty: set[str] = set()
         self._context = context
@@ -142,6 +145,8 @@ class Links:
         for link in needs_check:
             if self._is_open(link):
                 yield from self._check_link(link)
+            elif link in self._leaving and link.loss_cause is not None:
+                self._close_leaving(link)
 
     def _check_link(self, link: Link) -> Iterator[Event]:
         for event in link.read():
@@ -355,8 +360,29 @@ class Links:
         if link is not None and link.restarts_at_release:
             link.send_order(Order(must_restart=True))
             self.needs_check[link] = None
+        elif isinstance(link, LaneLink) and link.target.is_ours:
+            self._await_disconnect(link)
         elif link is not None:
             self._close(link)
+
+    def _await_disconnect(self, link: LaneLink) -> None:
+        """Stop using a link, but leave its socket open until the worker has disconnected.
+
+        The launcher is about to stop the worker, which then sends a last notice and disconnects.
+        If both reach a socket that is being closed, and a heartbeat is due, libzmq 4.3.5 aborts the
+        process with "Assertion failed: !_io_error".
+        """
+        del self.open[link.worker]
+        _, replies = link.filenos()
+        self._selector.unregister(replies)
+        self._leaving.add(link)
+        self.needs_check[link] = None
+
+    def _close_leaving(self, link: Link) -> None:
+        self._leaving.remove(link)
+        monitor, _ = link.filenos()
+        self._selector.unregister(monitor)
+        link.close()
 
     def _close(self, link: Link) -> None:
         del self.open[link.worker]
@@ -370,3 +396,5 @@ class Links:
         self.endpoints.clear()
         for link in list(self.open.values()):
             self._close(link)
+        for link in list(self._leaving):
+            self._close_leaving(link)

@@ -7,12 +7,16 @@ from balancer.core.events import (
     Event,
     Forward,
     Outcome,
+    Released,
     ReplyArrived,
+    WorkerConnected,
     WorkerId,
     WorkerLost,
+    WorkerReady,
     WorkerReply,
 )
 from balancer.server.links.all_links import EXIT_GRACE_S
+from balancer.server.links.worker_socket import Target
 from tests.support.fakes.worker_peers import Peer
 from tests.support.processes import descriptors
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -154,3 +158,21 @@ def test_the_exit_of_an_old_process_does_not_affect_its_successor(
     loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
     clock.now += EXIT_GRACE_S
     loop.assert_idle()
+
+
+def test_a_released_worker_with_lanes_disconnects_before_its_socket_is_closed(loop: Loop) -> None:
+    """In the other order, libzmq may abort the balancer."""
+    worker, links = Peer(), loop.transport.links
+    links.dial(Target(WORKER, worker.address, is_ours=True, has_lanes=True))
+    assert [type(loop.next()), type(loop.next())] == [WorkerConnected, WorkerReady]
+    socket = links.open[WORKER]._socket
+    loop.transport.perform([Released(WORKER)])
+
+    def is_closed() -> bool:
+        assert not list(loop.transport.poll(time.monotonic()))
+        return socket.closed
+
+    was_closed_early = is_closed()
+    worker.close()
+    wait_until(is_closed)
+    assert not was_closed_early
