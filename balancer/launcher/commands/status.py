@@ -332,7 +332,7 @@ def _why_not_up(state: str, figures: WorkerFigures) -> str:
 
 def _next_step(slot: WorkerSlot, now: float) -> str:
     deaths = slot.death_record
-    restart = f"{_ordinal(deaths.restarts)} restart"
+    restart = f"{_ordinal(deaths.restarts)} restart" if deaths.restarts else "restart"
     if slot.restart_at is not None:
         return f"{restart} in {max(0.0, slot.restart_at - now):.1f} s"
     return slot.status_note or f"{restart} under way"

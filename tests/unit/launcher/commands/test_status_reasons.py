@@ -78,6 +78,12 @@ def test_a_dead_worker_shows_the_time_of_its_death_and_its_next_restart(
     assert why_not(dead, "down", {}, NOW) == text
 
 
+def test_a_restart_that_is_not_counted_has_no_number() -> None:
+    recycled = slot()
+    recycled.death_record.restarts = 0
+    assert why_not(recycled, "starting", {}, NOW).endswith("ago, restart under way")
+
+
 def test_a_restarting_worker_shows_its_progress() -> None:
     assert why_not(slot(), "starting", {}, NOW).endswith("2nd restart under way")
     assert why_not(slot(status_note=""), "connecting", {}, NOW).endswith("2nd restart under way")
