@@ -215,7 +215,7 @@ def _worker_supervision(stop_grace_s: float) -> list[str]:
         f"TimeoutStartSec={math.ceil(Config().startup_timeout_s + START_MARGIN_S)}",
         "# Only the main process gets SIGTERM. The worker then finishes its request.",
         "KillMode=mixed",
-        "# Raise this if the cluster's deadline is longer than the default.",
+        "# Set this above your longest job. It does not follow the cluster's --try-timeout.",
         f"TimeoutStopSec={math.ceil(Config().limits.deadline_s + stop_grace_s + STOP_MARGIN_S)}",
         "# With --key, the main process replaces a worker that is killed for lack of memory.",
         "OOMPolicy=continue",

@@ -3,6 +3,7 @@
 import os
 from collections.abc import Mapping, Sequence
 
+from balancer.text.slow_requests import fix_for_long_jobs
 from balancer.wire.reply import Reply
 
 LOST = "The connection to the balancer was lost."
@@ -31,9 +32,16 @@ def cancelled_reply(may_have_run: bool) -> Reply:
     return Reply(499, error=text, reason="cancelled", may_have_run=may_have_run)
 
 
-def timed_out_reply(may_have_run: bool, timeout_s: float) -> Reply:
+def timed_out_reply(may_have_run: bool, timeout_s: float, has_own_timeout: bool) -> Reply:
     """Return the reply to a call that timed out while a balancer was connected."""
-    text = f"Error 504: Deadline exceeded. No answer within {timeout_s:g} s."
+    # A client does not know how its cluster was started, so it gives both spellings.
+    fix = fix_for_long_jobs("the cluster's try_timeout (--try-timeout)")
+    if has_own_timeout:
+        fix += ", and give the call a longer timeout, or none"
+    text = (
+        f"Error 504: Deadline exceeded. No answer within {timeout_s:g} s. "
+        f"If requests need this long, {fix}."
+    )
     return Reply(504, error=text, reason="deadline", may_have_run=may_have_run)
 
 

@@ -35,6 +35,7 @@ from balancer.client.call import (
     HELLO_ID,
     REFUSAL_BYTES,
     Call,
+    DefaultTimeout,
     Owner,
     PackedRequest,
     StreamBinding,
@@ -441,7 +442,8 @@ class Connection(OfOneProcess, Generic[Owner]):
         if call.refusal is not None and not call.is_sent:
             return call.refusal
         if call.is_sent or (self._dealer is not None and self._dealer.is_ready):
-            return timed_out_reply(call.may_have_run, call.timeout_s)
+            has_own_timeout = type(call.request.timeout_s) is not DefaultTimeout
+            return timed_out_reply(call.may_have_run, call.timeout_s, has_own_timeout)
         return unreachable_reply(call.may_have_run, [self.dialer.address], self.dialer.refusals)
 
     # --- connecting -----------------------------------------------------------------------------

@@ -65,10 +65,9 @@ def with_neighbours(message: LogMessage, count: int) -> LogMessage:
     return replace(message, text=text, fields={**message.fields, "neighbours": count})
 
 
-def streams_ended(slot: str) -> LogMessage:
+def streams_ended(slot: str, fix: str) -> LogMessage:
     text = (
-        f"an old process of {slot} is to stop, so its streams are ended; "
-        "a longer --deadline gives them more time"
+        f"an old process of {slot} is to stop, so its streams are ended; if they must finish, {fix}"
     )
     return LogMessage("warning", text, {"event": "streams_ended", "worker": slot})
 

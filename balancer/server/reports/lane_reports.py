@@ -45,6 +45,7 @@ class LaneReports:
         activities: Activities,
         attempts: OpenAttempts,
         counters: Counters,
+        fix_for_long_jobs: Callable[[str], str],
     ) -> None:
         self._find_worker = find_worker
         self._names = names
@@ -52,6 +53,7 @@ class LaneReports:
         self._activities = activities
         self._attempts = attempts
         self._counters = counters
+        self._fix_for_long_jobs = fix_for_long_jobs
         self._stream_notes = LogThrottle()
 
     def record(
@@ -83,7 +85,8 @@ class LaneReports:
         if lane in self._streams:
             self._attempts.add_ended_stream(self._streams[lane].first.request)
         if self._stream_notes.allows(f"ended in {lane.slot} {lane.incarnation}", now):
-            return [concurrency_messages.streams_ended(lane.slot)]
+            fix = self._fix_for_long_jobs(lane.slot)
+            return [concurrency_messages.streams_ended(lane.slot, fix)]
         return []
 
     def _count_busy_lane(self, lane: WorkerId, started_at: float, now: float) -> None:

@@ -109,12 +109,13 @@ class Monitoring:
             activities=self._activities,
             attempts=self._attempts,
             counters=self._counters,
+            fix_for_long_jobs=lambda slot: self.log.fix_for_long_jobs(slot),
         )
         self.ignored_routes = IgnoredRoutes()
         self._ignored_limits = IgnoredLimits()
         self._idle_endpoints = IdleEndpoints()
         self.inner_calls = InnerCalls(self._streams.id_of)
-        self.log = ActionLog(
+        self.log: ActionLog = ActionLog(
             request_name=request_name,
             names=self.names,
             method_and_path=method_and_path,

@@ -49,6 +49,16 @@ def test_the_call_ends_after_the_longer_of_both_times(deadline_ms, timeout_s):
         assert link.next_deadline() == call.ends_at
         link.advance(now + timeout_s + 1)
         assert f"No answer within {timeout_s:g} s" in call.reply().error
+        assert call.reply().error.endswith("(--try-timeout) above your longest job.")
+
+
+def test_a_call_that_passes_its_own_timeout_is_told_to_raise_that_too():
+    now = monotonic()
+    with balancing(silence) as up, closing(Connection(up.address, now)) as link:
+        call = link.submit(PackedRequest.pack(1, timeout_s=30, once=False), None, now)
+        wait_until(lambda: link.advance(now) or call.is_sent)
+        link.advance(now + 31)
+        assert "longest job, and give the call a longer timeout" in call.reply().error
 
 
 def test_every_kind_of_call_uses_the_deadline_of_the_cluster_by_default():

@@ -162,6 +162,7 @@ def test_a_process_that_is_to_stop_keeps_its_streams_for_one_deadline(leaving: e
     for stream in streams[1:]:
         pool.tell(ev.ChunkAsked(pool.arrival(), str(stream)))
     assert pool.status()["totals"]["by_reason"] == {"stream_over": 10}
-    assert [line.split(";")[0] for line in pool.lines] == [
-        "an old process of a-1 is to stop, so its streams are ended"
+    assert pool.lines == [
+        "an old process of a-1 is to stop, so its streams are ended; "
+        "if they must finish, set --try-timeout above your longest job"
     ]
