@@ -51,12 +51,12 @@ def explain_empty_result(worker: str) -> str:
     )
 
 
-def explain_last_attempt(request: Request) -> str:
+def explain_last_attempt(request: Request, core: CoreState) -> str:
     """Return the hint for a request that has no worker left to try, or an empty string."""
     history = request.history
     if request.placement.is_final and not request.arrival.once:
         return f"{history.tried[-1].worker} was cut off and may still run it: not sent to another"
-    too_slow = explain_timeout(request)
+    too_slow = explain_timeout(request, core)
     if request.placement.is_final:
         return "; ".join(filter(None, ["marked once: not sent to another worker", too_slow]))
     if history.returned_nothing:
@@ -67,21 +67,21 @@ def explain_last_attempt(request: Request) -> str:
     return f"{died[-1]} died while it had the request" if died else ""
 
 
-def explain_timeout(request: Request) -> str:
+def explain_timeout(request: Request, core: CoreState) -> str:
     """Return the hint for a request whose last attempt has passed ``try_timeout``, or an empty
     string."""
     tried = request.history.tried
     if not tried or tried[-1].why is not AttemptFailure.TIMEOUT or request.history.overrun:
         return ""
-    return f"it took {tried[-1].worker} longer than try_timeout: {_fix_for_timeout(request)}"
+    return f"it took {tried[-1].worker} longer than try_timeout: {_fix_for_timeout(request, core)}"
 
 
-def _fix_for_timeout(request: Request) -> str:
+def _fix_for_timeout(request: Request, core: CoreState) -> str:
     """Return the advice for the ``try_timeout`` that held for the request's last attempt."""
     if request.arrival.try_timeout_s is not None:
         return "set the call's try_timeout above your longest job"
     slot = request.history.tried[-1].worker
-    found = (pool.settings for pool in request.placement.pools if slot in pool.workers)
+    found = (pool.settings for pool in core.pools if slot in pool.workers)
     return next(found, PoolSettings()).fix_for_long_jobs
 
 
@@ -94,7 +94,7 @@ def explain_missed_deadline(request: Request, core: CoreState) -> str:
     help. Return an empty string if there is no such hint."""
     if request.history.tried and request.history.tried[-1].why is AttemptFailure.TIMEOUT:
         limits = core.limits
-        hint = f"a worker was busy with it: {_fix_for_timeout(request)}"
+        hint = f"a worker was busy with it: {_fix_for_timeout(request, core)}"
         if request.timeout_s >= limits.deadline_max_s - 0.001:
             longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
             return f"{hint}; no call gets more time than {longest}"

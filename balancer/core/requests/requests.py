@@ -202,7 +202,7 @@ class Requests:
         if history.done is not None:
             self.answer(request, history.done.worker, _NIL, history.done.started_at)
         elif request.runs.attempts:
-            self.refuse(request, Reason.EXHAUSTED, now, explain_last_attempt(request))
+            self.refuse(request, Reason.EXHAUSTED, now, explain_last_attempt(request, self._core))
         elif not request.placement.pools and not self.routes.are_all_equal:
             self.refuse(request, Reason.NO_ROUTE, now, self.routes.explain(request.arrival.route))
         else:
@@ -224,7 +224,7 @@ class Requests:
         if reason is Reason.DRAINING:
             detail = STOP_TIMED_OUT
         elif reason in (Reason.POISONED, Reason.RETRY_BUDGET):
-            detail = detail or explain_timeout(request)
+            detail = detail or explain_timeout(request, self._core)
         if reason is Reason.DEADLINE:
             detail = explain_missed_deadline(request, self._core)
         elif request.history.overrun is not None:

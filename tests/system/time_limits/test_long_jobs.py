@@ -6,6 +6,7 @@ from contextlib import closing
 
 import pytest
 
+from balancer import Client, Unavailable
 from balancer.core.default_limits import UNSEEN_GRACE_S
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
@@ -83,3 +84,15 @@ def test_a_crash_costs_only_its_own_call_where_workers_start_slowly(gate):
         time.sleep(UNSEEN_GRACE_S + 0.1)
         gate.open()
         assert Counter(client.reply(number).reason for number in numbers) == {"": 20, "poisoned": 1}
+
+
+def test_a_slow_step_of_a_stream_names_the_flag(tmp_path):
+    source = f"import time\ndef steps(_):\n    yield 1\n    time.sleep({NEVER_S})\n"
+    (tmp_path / "jobs.py").write_text(source)
+    options = ("-w", "1", "--try-timeout", "1s")
+    with (
+        Cluster("jobs:steps", *options, cwd=tmp_path) as cluster,
+        Client(cluster.address) as client,
+        pytest.raises(Unavailable, match="set --try-timeout above your longest job"),
+    ):
+        list(client.stream(""))
