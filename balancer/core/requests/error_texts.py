@@ -94,7 +94,10 @@ def explain_missed_deadline(request: Request, core: CoreState) -> str:
     help. Return an empty string if there is no such hint."""
     if request.history.tried and request.history.tried[-1].why is AttemptFailure.TIMEOUT:
         limits = core.limits
-        hint = f"a worker was busy with it: {_fix_for_timeout(request, core)}"
+        if request.history.overrun is not None:
+            hint = request.history.overrun.explain()
+        else:
+            hint = f"a worker was busy with it: {_fix_for_timeout(request, core)}"
         if request.timeout_s >= limits.deadline_max_s - 0.001:
             longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
             return f"{hint}; no call gets more time than {longest}"

@@ -123,3 +123,12 @@ def test_a_supervisor_is_told_when_a_local_worker_would_be_killed(overtime, rema
     story = remote_story(None, overtime=overtime)
     story.at(START, request(1))
     assert story.actions[0].remaining_s == remaining_s
+
+
+def test_a_missed_deadline_names_the_limit_of_the_task_that_has_used_up_the_time():
+    story = story_with(2.0, deadline_s=3.0, try_timeout_s=2.5)
+    story.at(START, request(1, route="img/slow"))
+    story.at(START + 2)
+    story.at(START + 2.1, *comes_up("a#2", slow=2.0))
+    assert any("1 <- 504" in line for line in story.at(START + 3))
+    assert story.refusal().detail.startswith("it took a longer than @task(try_timeout=2)")
