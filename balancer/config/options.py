@@ -89,6 +89,7 @@ class Settings:
     """The absolute path of the token file for the dashboard and the HTTP gateway."""
     allowed_hosts: str | None = None
     """Additional host names that the dashboard and the HTTP gateway accept, separated by commas."""
+    hide_errors: bool = False
     reload: bool = False
     req_rep_only: bool = False
     preload: bool = False
@@ -286,6 +287,11 @@ GROUPS: dict[str, tuple[Option, ...]] = {
             "allowed_hosts",
             or_off(HOSTS),
             "host names that a proxy sends to dashboard and http, separated by commas",
+        ),
+        Option(
+            "hide_errors",
+            SWITCH,
+            "dashboard and http show a request's id in place of an exception's text",
         ),
     ),
     "logs": (

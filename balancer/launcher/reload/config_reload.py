@@ -29,7 +29,7 @@ FILES_SHOWN_MAX = 3
 _FIXED_OPTIONS = (
     *("name", "bind", "key", "on", "max_body", "log_format", "ipc_access", "runtime_dir", "reload"),
     *("http", "dashboard", "dashboard_admin", "allowed_hosts", "tls_cert", "tls_key", "token"),
-    *("app", "retry_post", "trusted_proxies", "allow_plain_http", "otel"),
+    *("app", "retry_post", "trusted_proxies", "allow_plain_http", "hide_errors", "otel"),
 )
 _FIELDS = {"max_body": "limits.max_body_bytes", "ipc_access": "ipc_mode"}
 """The attribute of ``Config`` for each option in _FIXED_OPTIONS whose attribute has another

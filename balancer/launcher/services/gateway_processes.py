@@ -78,6 +78,7 @@ class WebProcess(SupervisedProcess[Message, Message]):
             "hosts": config.allowed_hosts.split(",") if config.allowed_hosts else [],
             "tls": [config.tls_cert, config.tls_key] if config.tls_cert else None,
             "token_file": config.token,
+            "hide_errors": config.hide_errors,
         }
         self.send({"op": "configure", **access, **self.configuration()})
 

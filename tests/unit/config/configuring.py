@@ -38,6 +38,7 @@ def file_refusal(tmp_path: Path, text: str) -> str:
 
 APP_EXAMPLES = {
     "app": ("shop.wsgi", "shop.wsgi:application"),
+    "hide_errors": ("true", True),
     "retry_post": ("true", True),
     "trusted_proxies": ("10.0.0.0/8, ::1", "10.0.0.0/8,::1/128"),
 }
