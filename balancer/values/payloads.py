@@ -41,11 +41,11 @@ def pack_typed(value: Any) -> bytes:
 
 def unpack_value(payload: Blob) -> Any:
     """Deserialise a payload, with or without a description of its types, or raise WireError."""
+    if type(payload) is bytes and payload.startswith(PLAIN_HEAD):
+        return decode_payload(payload[len(PLAIN_HEAD) :])  # much quicker than the general reader
     try:
         return decode_payload(payload)
     except WireError:
-        if type(payload) is bytes and payload.startswith(PLAIN_HEAD):
-            return decode_payload(payload[len(PLAIN_HEAD) :])
         types, plain = typed_payload.split(payload)
         if types is None:
             raise

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 
 from balancer.text.printable_text import quoted
 from balancer.text.units import parse_duration_s
-from balancer.web.gateway.http_response import USE_AN_APP, Refusal
+from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_body import BodyMemory
 from balancer.web.http_exchange import HttpExchange, RawHeaders
 from balancer.wire.request_names import CALLER_ID_CHARACTERS_MAX
@@ -166,14 +166,16 @@ def _as_file(body: bytearray, content_type: bytes, not_json: Refusal) -> bytes:
         return bytes(body)
     if not body or "json" in media_type:
         raise not_json
-    fix = f"send a file with its own Content-Type or {BINARY}; {USE_AN_APP}"
+    fix = f"send a file with its own Content-Type or {BINARY}"
+    if media_type == URL_ENCODED:
+        fix += "; a URL-encoded form needs several required parameters, or @task(unpack=True)"
     raise Refusal(400, f"{not_json}; {fix}") from None
 
 
 def decode_json(body: bytes | bytearray, what: str = "the body") -> Any:
     """Return the JSON value of a body, or of a part of it. Raise Refusal if it has none."""
     if not body:
-        raise Refusal(400, f"{what} is empty: send a JSON value, for example null; {USE_AN_APP}")
+        raise Refusal(400, f"{what} is empty: send a JSON value, for example null")
     try:
         return _DECODER.decode(body.decode(_encoding_of(bytes(body[:4])), "surrogatepass"))
     except RecursionError:

@@ -40,7 +40,7 @@ def test_json_may_have_a_wrong_type(kind):
         (form((FILE, b"a")), "multipart/form-data", "no valid boundary"),
         (form((FILE * 200, b"a")), FORM, "no headers that end within"),
         (form((FILE + b"Content-Transfer-Encoding: base64\r\n", b"YQ==")), FORM, "as they are"),
-        (b"size=640", "application/x-www-form-urlencoded", "not valid JSON: .* --app"),
+        (b"size=640", "application/x-www-form-urlencoded", "not valid JSON: .*unpack=True"),
         (b"\xff\xd8\xff", "", "not valid JSON: .* application/octet-stream"),
         (b"{", "application/ld+json", "not valid JSON"),
     ],
