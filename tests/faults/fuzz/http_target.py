@@ -50,7 +50,8 @@ def http(dice):
         return part
 
     exchange.receive = receive
-    sent = [Guard(SimpleNamespace(hosts={"localhost"}, tokens=None)).refusal(exchange)]
+    access = SimpleNamespace(hosts={"localhost"}, proxy_hosts=frozenset(), tokens=None)
+    sent = [Guard(access).refusal(exchange)]
     if sent == [None]:
         list(_read_request(exchange, sent).__await__())
     assert sent[-1] is None or 400 <= sent[-1].status < 500, sent
