@@ -12,7 +12,7 @@ from urllib.parse import quote
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.http_request import BINARY, FORM, HEADERS, read_qualities
 from balancer.web.gateway.http_response import USE_AN_APP, Refusal, json_response
-from balancer.web.gateway.openapi import Operation, openapi, operations, request_content
+from balancer.web.gateway.openapi import Operation, openapi, operations, query_text, request_content
 from balancer.web.gateway.request_schemas import Schema, field_of, file_fields, part_of
 from balancer.web.http_exchange import HttpExchange, Response, text_response
 
@@ -114,9 +114,11 @@ def _form_example(whole: Schema) -> str:
 
 def _text(operation: Operation) -> str:
     """Return the docstring of the handler, followed by the description of its request, if the
-    schema has one: the list of parameters, or the docstring of a pydantic model."""
+    schema has one: the list of parameters, or the docstring of a pydantic model. The last line
+    says what a query can set."""
     handler = operation.handler
-    return "\n".join(filter(None, (handler.text, handler.request.get("description"))))
+    request = handler.to_signature().schema.get("description")
+    return "\n".join(filter(None, (handler.text, request, query_text(handler))))
 
 
 def _indented(operation: Operation) -> str:

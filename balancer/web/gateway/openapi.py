@@ -6,12 +6,11 @@ value. Like the overview page at ``/``, the document lists the parameters of a f
 several, and shows how to send the access token.
 """
 
-import json
-from collections.abc import Iterator, Mapping
-from functools import lru_cache
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from balancer.web.gateway.cluster_paths import ClusterPaths, ReportedPool
+from balancer.web.gateway.arguments.description import Description, description_in
+from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.generator_support import operation_ids, portable
 from balancer.web.gateway.http_request import BINARY, FORM, HEADERS
 from balancer.web.gateway.request_schemas import (
@@ -42,25 +41,6 @@ _ERRORS = {
 _TOKEN_ERRORS = {"401": "The token is missing, wrong or old."}
 
 
-class Description(NamedTuple):
-    """The documentation of one handler function, as a worker reports it for the OpenAPI
-    document."""
-
-    text: str = ""
-    """The docstring; empty if there is none."""
-    request: Schema = ANY_VALUE
-    answer: Schema = ANY_VALUE
-    has_chunks: bool = False
-    """True if the handler uses ``yield``. The answer is then a list."""
-    media_type: str = ""
-    """That option of the function's ``@task``."""
-    form: Schema = ANY_VALUE
-    """The schema of the function's parameters as an object, if a form can fill them by name
-    although ``request`` does not describe an object."""
-    signature: Mapping[str, Any] = {}
-    """How the function takes its arguments: the fields of a ``Signature``, without the schema."""
-
-
 class Operation(NamedTuple):
     """One path of the HTTP gateway, with the description of its handler."""
 
@@ -74,20 +54,9 @@ class Operation(NamedTuple):
 def operations(paths: ClusterPaths) -> Iterator[Operation]:
     """Yield every URL path with the description of the first handler that gets its requests."""
     for path, pools in paths.all().items():
-        yield Operation(path, ", ".join(pool.name for pool in pools), _described(pools[0], path))
-
-
-def descriptions_at(paths: ClusterPaths, path: str) -> list[Description]:
-    """Return the descriptions of the handlers that serve a path, as far as they are known."""
-    return [_described(one, path) for one in paths.serving(path) if one.descriptions]
-
-
-def _described(pool: ReportedPool, path: str) -> Description:
-    by_method = _decoded(pool.descriptions or "{}")
-    return Description(**by_method.get(path.rpartition("/")[2], by_method.get("", {})))
-
-
-_decoded = lru_cache(maxsize=32)(json.loads)
+        yield Operation(
+            path, ", ".join(pool.name for pool in pools), description_in(pools[0], path)
+        )
 
 
 def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dict[str, Any]:
@@ -139,7 +108,7 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
     takes = request_content(handler)
     gives = _content(handler.answer) | (_CHUNKS if handler.has_chunks else {})
     if handler.media_type:
-        gives = {handler.media_type: {"schema": _body_schema(handler)}}
+        gives = {handler.media_type: {"schema": portable(_body_schema(handler))}}
     errors = {
         status: {"description": meaning, "content": _json({"$ref": "#/components/schemas/Error"})}
         for status, meaning in sorted(meanings.items())
@@ -152,7 +121,7 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
         **described,
         "tags": [operation.pools],
         "parameters": parameters,
-        "requestBody": {"required": True, "content": takes},
+        "requestBody": {"description": query_text(handler), "required": True, "content": takes},
         "responses": {
             "200": {"description": "The handler's answer.", "content": gives},
             **errors,
@@ -175,10 +144,21 @@ def request_content(handler: Description) -> dict[str, Any]:
     The gateway accepts more. But generated clients mix up several types: OpenAPI Generator takes
     the arguments of the first one, and sends them as JSON.
     """
-    schema = handler.form or handler.request
-    if file_fields(whole := sole_choice(schema)):
-        return {FORM: _form(whole)}
+    signature = handler.to_signature()
+    if form := signature.form_with_files():
+        return {FORM: _form(form)}
+    schema = signature.schema
     return {BINARY: {"schema": _FILE}} if any(map(is_file, choices_of(schema))) else _json(schema)
+
+
+def query_text(handler: Description) -> str:
+    """Return a sentence on the parameters that a query can set, or "" if there are none.
+
+    They are not listed as OpenAPI parameters. A generated client would have each of them twice, and
+    the default that it sends in the body would win over the query.
+    """
+    names = ", ".join(handler.to_signature().query_names())
+    return names and f"A query can set what the body leaves open: {names}."
 
 
 def _form(whole: Schema) -> dict[str, Any]:

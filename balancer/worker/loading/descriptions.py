@@ -115,7 +115,8 @@ def _form_description(call: Any) -> Json:
     named = named_parameters(call)
     if named is None:
         return {}
-    return {"form": _parameters_schema(named, call)}
+    text = f"Parameters, by name: {named}."
+    return {"form": _parameters_schema(named, call) | {"description": text}}
 
 
 def _parameters_schema(parameters: Parameters, call: Any) -> Json:

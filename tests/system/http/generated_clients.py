@@ -50,6 +50,9 @@ def test_openapi_generator(api, generate):
     assert client.total({"numbers": [1, 2], "start": 4}) == 7
     assert client.shout(["a"]) == ["A"]
     assert client.pad({"text": "a", "side": "left"}) == " a"
+    assert client.sizes([file]) == [6]
+    assert client.sizes([file, file]) == [6, 6]
+    assert client.draw("PNG") == PNG[:4]
     assert client.upto(2) == [0, 1]
     assert client.echo({"a": [1]}) == {"a": [1]}
 
@@ -61,10 +64,11 @@ def test_openapi_python_client(api, generate):
     def file():
         return import_module("made.types").File(BytesIO(PNG), "a.png")
 
-    def call(name, body, **query):
+    def call(name, body, function="sync"):
         url, options = f"http://{api.host}", {"trust_env": False}
         with import_module("made").Client(url, httpx_args=options) as client:
-            return import_module(f"made.api.api.{name}").sync(client=client, body=body, **query)
+            module = import_module(f"made.api.api.{name}")
+            return getattr(module, function)(client=client, body=body)
 
     assert call("size", file()) == [6, 0x89]
     assert call("reverse", file()).payload.read() == PNG[::-1]
@@ -79,5 +83,7 @@ def test_openapi_python_client(api, generate):
     assert call("total", models.TotalBody([1, 2], 4)) == 7
     assert call("shout", ["a"]) == ["A"]
     assert call("pad", models.PadBody.from_dict({"text": "a", "side": "left"})) == " a"
+    assert call("sizes", models.SizesBody([file()])) == [6]
+    assert call("draw", "PNG", "sync_detailed").content == PNG[:4]
     assert call("upto", 2) == [0, 1]
     assert call("echo", {"a": [1]}) == {"a": [1]}

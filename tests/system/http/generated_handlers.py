@@ -65,3 +65,10 @@ class Api:
 
     def echo(self, request):
         return request
+
+    def sizes(self, files: list[bytes]) -> list[int]:
+        return [*map(len, files)]
+
+    @task(media_type="image/png")
+    def draw(self, text: str) -> bytes:
+        return b"\x89" + text.encode()

@@ -2,9 +2,9 @@
 
 from functools import lru_cache
 
+from balancer.web.gateway.arguments.description import descriptions_at
 from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.cluster_paths import ClusterPaths
-from balancer.web.gateway.openapi import descriptions_at
 
 
 class PathSignatures:
@@ -26,10 +26,7 @@ class PathSignatures:
         pools = self._paths.serving(path)
         if pools and not any(pool.is_ready for pool in pools):
             return None
-        found = [
-            Signature(one.form or one.request, **one.signature)
-            for one in descriptions_at(self._paths, path)
-        ]
+        found = [one.to_signature() for one in descriptions_at(self._paths, path)]
         # Any of several handlers may get the request, so use only what they agree on.
         if not found or any(one.schema != found[0].schema for one in found):
             return Signature()

@@ -88,6 +88,21 @@ class Signature:
             return not self.required or any(name in value for name in self.names)
         return self.validates and type(value) is str
 
+    # --- what the documents show ------------------------------------------------------------------
+
+    def form_with_files(self) -> Schema | None:
+        """Return the schema of the form that carries the function's files. Return None if it takes
+        no file, or if one file is its whole request."""
+        whole = sole_choice(self.schema)
+        if self.names and is_list(whole):
+            whole = {**self._parameters(), "required": self.names[:1]}
+        return whole if file_fields(whole) else None
+
+    def query_names(self) -> list[str]:
+        """Return the parameters, other than files, that a query can add to a body."""
+        files = file_fields(self.schema)
+        return [name for name in self.names if self.by_name and name not in files]
+
     # --- forms ------------------------------------------------------------------------------------
 
     def _from_form(self, parts: list[Part]) -> Any:
