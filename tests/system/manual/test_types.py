@@ -48,6 +48,7 @@ def test_the_client_programs_have_no_type_errors(checker, tmp_path):
     for name, text in {**programs, "typed.py": WITH_CLUSTER, "pyproject.toml": SETTINGS}.items():
         (tmp_path / name).write_text(text, encoding="utf-8")
     environment = os.environ | {"PYTHONPATH": str(PROJECT)}
+    environment["PYRIGHT_PYTHON_IGNORE_WARNINGS"] = "1"  # or it asks online for a newer version
     command = [*CHECKERS[checker], "."]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
