@@ -171,6 +171,7 @@ class HttpProcess(WebProcess):
         return {
             "pools": pools,
             "has_only_local_workers": is_local,
+            "queue_timeout_s": config.limits.queue_timeout_s,
             "deadline_s": config.limits.deadline_s,
             "deadline_max_s": config.limits.deadline_max_s,
             "keeps_slow_workers": any(

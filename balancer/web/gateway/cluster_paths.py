@@ -59,6 +59,7 @@ class ClusterPaths:
         }
         self.deadline_s: float = cluster["deadline_s"]
         self.deadline_max_s: float = cluster["deadline_max_s"]
+        self._queue_timeout_s: float | None = cluster.get("queue_timeout_s")
         self.keeps_slow_workers: bool = cluster.get("keeps_slow_workers", False)
         self.passes_traces: bool = cluster.get("otel", False)
         self.stream_idle_s: float = cluster["stream_idle_s"]
@@ -105,21 +106,31 @@ class ClusterPaths:
     async def wait_for_description(self, path: str, timeout_s: float) -> float:
         """Wait until a pool that serves this path has started its first worker, because only a
         worker can describe the handler. Return what is left of ``timeout_s``. Raise Refusal if the
-        time runs out or the cluster stops."""
+        time or ``queue_timeout`` runs out, or the cluster stops."""
         clock = asyncio.get_running_loop().time
         ends_at = clock() + timeout_s
-        while (pools := self.serving(path)) and not any(pool.is_ready for pool in pools):
+        waits_until = ends_at
+        if self._queue_timeout_s is not None:
+            waits_until = min(ends_at, clock() + self._queue_timeout_s)
+        while (pools := self.serving(path)) and not self.ready_for(path):
             self.refuse_if_draining()
-            if not await is_set_before(self._has_changed, ends_at):
+            if not await is_set_before(self._has_changed, waits_until):
                 raise self._still_starting([pool.name for pool in pools], "try again later")
         return max(ends_at - clock(), TIMEOUT_MIN_S)
 
     def serving(self, path: str) -> list[ReportedPool]:
         """Return the pools whose routes match this path most closely."""
-        ranks = [closeness(pool.routes, path[1:] or None) for pool in self.pools]
+        return self._closest(self.pools, path)
+
+    def ready_for(self, path: str) -> list[ReportedPool]:
+        """Return the same among the ready pools. They get the requests while others start."""
+        return self._closest([pool for pool in self.pools if pool.is_ready], path)
+
+    def _closest(self, pools: list[ReportedPool], path: str) -> list[ReportedPool]:
+        ranks = [closeness(pool.routes, path[1:] or None) for pool in pools]
         if not any(ranks):
-            return self.all().get(path, [])
-        return [pool for pool, rank in zip(self.pools, ranks, strict=True) if rank == max(ranks)]
+            return [pool for pool in self.all().get(path, []) if pool in pools]
+        return [pool for pool, rank in zip(pools, ranks, strict=True) if rank == max(ranks)]
 
     def media_type(self, path: str, worker: str) -> str:
         """Return the ``media_type`` of the function that this worker runs for the path, or ""."""

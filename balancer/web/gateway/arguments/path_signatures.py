@@ -2,7 +2,7 @@
 
 from functools import lru_cache
 
-from balancer.web.gateway.arguments.description import descriptions_at
+from balancer.web.gateway.arguments.description import description_in
 from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.cluster_paths import ClusterPaths
 
@@ -23,10 +23,10 @@ class PathSignatures:
         return self._cached(path)
 
     def _find(self, path: str) -> Signature | None:
-        pools = self._paths.serving(path)
-        if pools and not any(pool.is_ready for pool in pools):
+        pools = self._paths.ready_for(path)
+        if not pools and self._paths.serving(path):
             return None
-        found = [one.to_signature() for one in descriptions_at(self._paths, path)]
+        found = [description_in(one, path).to_signature() for one in pools if one.descriptions]
         # Any of several handlers may get the request, so use only what they agree on.
         if not found or any(one.schema != found[0].schema for one in found):
             return Signature()
