@@ -11,7 +11,7 @@ ADDRESSES = ["tcp://127.0.0.1:1", "tcp://127.0.0.1:2"]
 def test_each_error_has_its_status_and_reason_and_says_whether_the_call_may_have_run(may_have_run):
     replies = [
         error_replies.cancelled_reply(may_have_run),
-        error_replies.timed_out_reply(may_have_run, 1.5),
+        error_replies.timed_out_reply(may_have_run, 1.5, has_own_timeout=True),
         error_replies.too_large_reply(may_have_run, 11, 10),
         error_replies.lost_reply(may_have_run, error_replies.LOST),
     ]

@@ -155,7 +155,7 @@ def test_an_accepted_socket_has_nodelay_and_keepalive() -> None:
             options = [
                 accepted.getsockopt(socket.IPPROTO_TCP, getattr(socket, name)) for name in names
             ]
-            assert options == [15, 5, 3]
+            assert options == [15, 5, 10]
 
 
 def test_clients_that_reset_before_the_accept_do_not_block_the_next_one() -> None:
