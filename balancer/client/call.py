@@ -15,7 +15,7 @@ from balancer.client.error_replies import LOST, lost_reply
 from balancer.process import running_request
 from balancer.text.printable_text import quoted
 from balancer.text.units import SECONDS_MAX, checked_seconds
-from balancer.values.argument_list import ArgumentList, marked
+from balancer.values.argument_list import ArgumentList
 from balancer.values.payloads import pack_value, unpack_typed
 from balancer.values.unsendable import Unsendable
 from balancer.wire import client_request, encoding
@@ -26,9 +26,10 @@ GRACE_S = 0.05
 ID_BYTES = 16
 PRIORITIES = (0, 1, 2)
 DEFAULT_PRIORITY = 1
-WELCOME_BYTES = 64 * 1024
+WELCOME_BYTES = encoding.LARGE_BYTES
 """A payload above this size is sent only after the welcome has told the balancer's ``max_body``.
-Sending such a payload takes long anyway, so the wait for the welcome adds little."""
+Sending such a payload takes long anyway, so the wait for the welcome adds little. Every raw payload
+is above this size, and the welcome also tells whether the balancer reads it."""
 
 LOSSES_MAX = 3
 """A call fails when this many connections have been lost while it was in flight."""
@@ -175,7 +176,7 @@ class PackedRequest:
             raise ValueError(f"priority must be 0 (served first), 1 or 2, not {quoted(priority)}")
         try:
             is_several = type(payload) is ArgumentList
-            packed = marked(pack_value([*payload])) if is_several else pack_value(payload)
+            packed = pack_value([*payload] if is_several else payload, True, is_several)
         except Unsendable as error:
             text = f"payload cannot be packed as msgpack: {error}"
             raise error.kind(text) from error.__cause__
@@ -280,6 +281,7 @@ class Call(Generic[Owner]):
             request.outer,
             request.item_of,
             type(request.route) is FunctionName,
+            request.wants_types,
         )
         if request.request_id is None and (extra is None or extra is BEGIN_STREAM):
             header = _repeated_header(options, extra is not None)
@@ -333,9 +335,8 @@ class Call(Generic[Owner]):
 
 
 def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: Any) -> bytes:
-    timeout_ms, try_timeout_s, once, exclusive, priority, route, key, outer, item_of, by_name = (
-        options
-    )
+    timeout_ms, try_timeout_s, once, exclusive, priority, route, key, outer, item_of = options[:-2]
+    by_name, raw = options[-2:]
     return client_request.encode_header(
         timeout_ms=timeout_ms,
         try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
@@ -348,6 +349,7 @@ def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: An
         outer=outer,
         item_of=item_of,
         by_name=by_name or None,
+        raw=raw or None,
         **extra,
     )
 

@@ -151,6 +151,7 @@ class LocalHandlers:
                 payload,
                 route=request.route,
                 keeps_empty=keeps_empty,
+                raw=True,
             )
             found = self._ask(task, handler)
             if not isinstance(found, RetryLater):

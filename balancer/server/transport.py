@@ -57,6 +57,7 @@ from balancer.wire import client_request
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
 
 _CALLER_ID = attrgetter("caller_id")
+_RAW = attrgetter("raw")
 STALL_S = 0.02
 """How late a timer must be for the balancer to conclude that its own process was paused, for
 example by SIGSTOP or on an overloaded machine. It then handles the input that has arrived during
@@ -155,7 +156,7 @@ class Transport:
         self._performers: dict[type[Action], Callable[[Any], None]] = {
             Forward: self._forward,
             ForwardBatch: self._forward_batch,
-            Hedge: lambda action: self._forward(action.forward),
+            Hedge: lambda action: self._forward(action.forward, is_hedge=True),
             Continue: self._ask_next,
             CloseStream: self.links.close_stream,
             Answer: self.frontend.answer,
@@ -342,7 +343,7 @@ class Transport:
         begins with the id of this balancer process, so a later process does not reuse it."""
         return f"{self._boot}-{request}{self.frontend.recent.name_suffix(request)}"
 
-    def _forward(self, action: Forward) -> None:
+    def _forward(self, action: Forward, is_hedge: bool = False) -> None:
         """Send a request to the worker that the core has chosen.
 
         The request is sent immediately, because the worker is idle until it arrives. Other work,
@@ -363,7 +364,7 @@ class Transport:
                 route = None
             lost = self._lost_attempts
             trace = None if lost is None else lost.trace_for(action.request, route)
-            self.links.forward(action, name, payload, route, trace)
+            self.links.forward(action, name, payload, route, trace, header.raw, is_hedge)
 
     def _forward_batch(self, action: ForwardBatch) -> None:
         """Send several requests to one worker immediately, in one message."""
@@ -382,7 +383,8 @@ class Transport:
             routes = [one if one and len(one) <= ROUTE_CHARACTERS_MAX else None for one in routes]
         lost = self._lost_attempts
         traces = () if lost is None else lost.traces_for(action.forwards, routes)
-        self.links.forward_batch(action, names, payloads, routes if has_routes else (), traces)
+        raw = [*map(_RAW, headers)] if any(map(_RAW, headers)) else ()
+        self.links.forward_batch(action, names, payloads, routes if has_routes else (), traces, raw)
 
     def _ask_next(self, action: Continue) -> None:
         """Ask a worker that streams its result for the next chunk."""

@@ -9,9 +9,9 @@ from typing import Any
 from balancer.wire import typed_payload
 from balancer.wire.encoding import Blob
 
-_MARK = b"\x93\xa6object\xa5*args"
+ARGUMENTS_MARK = b"\x93\xa6object\xa5*args"
 """The description ``["object", "*args", description]`` as msgpack, without its last item."""
-PLAIN_HEAD = typed_payload.head_for(_MARK + b"\xc0")
+PLAIN_HEAD = typed_payload.head_for(ARGUMENTS_MARK + b"\xc0")
 """What stands before the list if plain msgpack can represent all arguments."""
 
 
@@ -19,15 +19,9 @@ class ArgumentList(list[Any]):
     """The arguments of a call such as ``call.scale(5, 3)``, as opposed to one that is a list."""
 
 
-def marked(packed_list: bytes) -> bytes:
-    """Return the payload of a list with the mark."""
-    if packed_list[0] != typed_payload.MARK:
-        return PLAIN_HEAD + packed_list
-    types, plain = typed_payload.split(packed_list)
-    assert types is not None
-    return typed_payload.head_for(_MARK + types) + typed_payload.view_of(plain)
-
-
 def is_marked(payload: Blob) -> bool:
     """Return True if a payload with types has the mark."""
-    return typed_payload.view_of(payload)[typed_payload.TYPES_AT :][: len(_MARK)] == _MARK
+    return (
+        typed_payload.view_of(payload)[typed_payload.TYPES_AT :][: len(ARGUMENTS_MARK)]
+        == ARGUMENTS_MARK
+    )

@@ -20,6 +20,7 @@ import numpy
 
 from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import decode_payload
+from balancer.wire.raw_arrays import RawArray
 from balancer.wire.worker_messages import Packer
 
 DIMENSIONS_MAX = 31
@@ -66,6 +67,18 @@ def write_array(array: Any) -> tuple[bytes | bytearray, list[Any]]:
         return Packer().pack(array.tolist()), description
     except (TypeError, ValueError):
         raise Unsendable("an array of text that is not UTF-8; send bytes", ValueError) from None
+
+
+def memory_of(array: Any) -> memoryview:
+    """Return the bytes of an array in C order. They are copied only if they have another order."""
+    return numpy.ascontiguousarray(array).reshape(-1).view("u1").data
+
+
+def from_memory(raw: RawArray) -> Any:
+    """Return a writable and aligned array that has its own copy of the memory."""
+    array = numpy.empty(raw.shape, raw.dtype)
+    memory_of(array)[:] = raw.memory
+    return array
 
 
 def _text_options(dtype: Any) -> dict[str, Any]:

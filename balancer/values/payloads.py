@@ -1,17 +1,23 @@
 """Pack and unpack requests and results. Plain values need only msgpack."""
 
+from collections.abc import Mapping
 from typing import Any
 
 from balancer.values import registry
-from balancer.values.argument_list import PLAIN_HEAD
+from balancer.values.argument_list import ARGUMENTS_MARK, PLAIN_HEAD
 from balancer.values.registry import NOT_PLAIN
-from balancer.wire import typed_payload
-from balancer.wire.encoding import Blob, WireError, decode_payload
+from balancer.wire.encoding import LARGE_BYTES, Blob, WireError, decode_payload
+from balancer.wire.raw_arrays import RawArray, is_raw, unpack_raw
+from balancer.wire.typed_payload import split, view_of
+from balancer.wire.worker_messages import encode_bytes
 
 
-def pack_value(value: Any) -> bytes:
+def pack_value(value: Any, raw: bool = False, is_several: bool = False) -> bytes:
     """Serialise a value: as plain msgpack if possible, else with a description of its types. Raise
-    Unsendable if neither works."""
+    Unsendable if neither works. With ``raw``, large arrays are written as their memory.
+    ``is_several`` marks a list as the several arguments of a call."""
+    if type(value) is bytes and LARGE_BYTES <= len(value) < 1 << 32:
+        return encode_bytes([value])  # the packer would copy it twice
     try:
         packed: bytes = registry.new_packer().pack(value)
     except NOT_PLAIN:
@@ -20,8 +26,8 @@ def pack_value(value: Any) -> bytes:
             # during the first attempt.
             raise
     else:
-        return packed
-    return pack_typed(value)
+        return PLAIN_HEAD + packed if is_several else packed
+    return pack_typed(value, raw, ARGUMENTS_MARK if is_several else b"")
 
 
 def _is_plain(value: Any) -> bool:
@@ -32,33 +38,38 @@ def _is_plain(value: Any) -> bool:
     return True
 
 
-def pack_typed(value: Any) -> bytes:
+def pack_typed(value: Any, raw: bool = False, mark: bytes = b"") -> bytes:
     """Serialise a value that plain msgpack has refused, with a description of its types."""
     from balancer.values.writer import write_payload
 
-    return write_payload(value)
+    return write_payload(value, raw, mark)
 
 
 def unpack_value(payload: Blob) -> Any:
     """Deserialise a payload, with or without a description of its types, or raise WireError."""
-    if type(payload) is bytes and payload.startswith(PLAIN_HEAD):
-        return decode_payload(payload[len(PLAIN_HEAD) :])  # much quicker than the general reader
+    start = payload if type(payload) is bytes else bytes(view_of(payload)[: len(PLAIN_HEAD)])
+    if start.startswith(PLAIN_HEAD):  # this is much quicker than the general reader
+        return decode_payload(view_of(payload)[len(PLAIN_HEAD) :])
     try:
         return decode_payload(payload)
     except WireError:
-        types, plain = typed_payload.split(payload)
+        if is_raw(payload):
+            return unpack_typed(*unpack_raw(payload))
+        types, plain = split(payload)
         if types is None:
             raise
     return unpack_typed(types, plain)
 
 
-def unpack_typed(types: bytes, plain: Blob | memoryview) -> Any:
+def unpack_typed(
+    types: bytes, plain: Blob | memoryview, arrays: Mapping[int, RawArray] | None = None
+) -> Any:
     """Deserialise a value from its type description and its plain msgpack, or raise WireError."""
     from balancer.values.reader import read_value
 
-    return read_value(types, typed_payload.view_of(plain))
+    return read_value(types, view_of(plain), arrays)
 
 
 def plain_form(value: Any) -> Any:
     """Return the value as a msgpack-only client would get it. Raise Unsendable or WireError."""
-    return decode_payload(typed_payload.split(pack_value(value))[1])
+    return decode_payload(split(pack_value(value))[1])

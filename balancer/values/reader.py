@@ -6,7 +6,7 @@ table or from the registry, and is never imported.
 """
 
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from enum import Enum
 from itertools import chain, repeat
 from typing import Any
@@ -14,6 +14,7 @@ from typing import Any
 from balancer.values import registry, standard_types
 from balancer.values.writer import DEPTH_MAX
 from balancer.wire.encoding import UnpackError, WireError, decode_payload, to_key, unpacker_of
+from balancer.wire.raw_arrays import RawArray
 from balancer.wire.value_paths import at_place
 
 ARRAY_BYTES_LEAST = 256 * 1024 * 1024
@@ -25,14 +26,18 @@ PROBLEM_CHARS_MAX = 300
 _INVALID = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RecursionError)
 
 
-def read_value(types: bytes, plain: memoryview) -> Any:
+def read_value(
+    types: bytes, plain: memoryview, arrays: Mapping[int, RawArray] | None = None
+) -> Any:
     """Rebuild a value from its type description and its plain msgpack. Raise WireError, with the
-    place, if they do not match."""
-    reader = _Reader(plain)
+    place, if they do not match. ``arrays`` are those of a raw payload."""
+    reader = _Reader(plain, {**(arrays or {})})
     try:
         value = reader.read(decode_payload(types), 0)
         if reader.unpacker.tell() != len(plain):
             raise WireError("not msgpack: more than one value")
+        if reader.arrays:
+            raise ValueError("an array has no type")
     except (*_INVALID, UnpackError) as error:
         problem = str(error)[:PROBLEM_CHARS_MAX].encode(errors="replace").decode()
         if not isinstance(error, WireError):
@@ -42,7 +47,9 @@ def read_value(types: bytes, plain: memoryview) -> Any:
 
 
 class _Reader:
-    def __init__(self, plain: memoryview) -> None:
+    def __init__(self, plain: memoryview, arrays: dict[int, RawArray]) -> None:
+        self.arrays = arrays
+        """The arrays that came as memory and are not read yet, by their offset in ``plain``."""
         self.unpacker = unpacker_of(plain)
         self.steps: list[Any] = []
         """The keys and indexes that lead to the part being read, for error messages."""
@@ -67,6 +74,8 @@ class _Reader:
             return self._collect(name, self._read_items(description[1:], depth + 1))
         if name == "object":
             return self._read_object(details[0], details[1], depth + 1)
+        if name == "ndarray" and self.unpacker.tell() in self.arrays:
+            return self._read_raw_array(*details)
         if name in ("ndarray", "ndarray_with_missing", "numpy_scalar"):
             return self._read_array(name == "numpy_scalar", *details)
         if name == "object_array":
@@ -119,6 +128,17 @@ class _Reader:
             return entry.decode(form) if entry.decode else _from_default_form(entry.cls, form)
         except (Exception, SystemExit) as error:
             raise WireError(f"decoding a {name} raised {type(error).__name__}: {error}") from error
+
+    def _read_raw_array(self, dtype: Any, shape: Any) -> Any:
+        raw = self.arrays.pop(self.unpacker.tell())
+        self.unpacker.skip()
+        if (dtype, shape) != (raw.dtype, raw.shape):
+            raise ValueError("its memory has another dtype or shape")
+        try:
+            from balancer.values.arrays import from_memory
+        except ImportError:
+            return decode_payload(memoryview(raw.to_plain()))  # NumPy is not installed
+        return from_memory(raw)
 
     def _read_array(self, is_scalar: bool, dtype: Any, shape: Any, options: Any = None) -> Any:
         try:

@@ -34,6 +34,8 @@ from balancer.values import registry, standard_types
 from balancer.values.models import sendable_dump
 from balancer.values.registry import NOT_PLAIN
 from balancer.values.unsendable import Unsendable, refusal_of
+from balancer.wire.encoding import LARGE_BYTES
+from balancer.wire.raw_arrays import MEMORY_BYTES_MAX, RawArray, RawPayload, may_be_raw
 from balancer.wire.typed_payload import head_for
 from balancer.wire.worker_messages import Packer
 
@@ -45,21 +47,31 @@ Description = list[Any] | None
 """The name of a type and its details. None stands for a plain value."""
 
 
-def write_payload(value: Any) -> bytes:
-    """Serialise a value, with a type description if any part needs one. Raise Unsendable."""
-    writer = _Writer()
+def write_payload(value: Any, raw: bool = False, mark: bytes = b"") -> bytes:
+    """Serialise a value, with a type description if any part needs one. Raise Unsendable. With
+    ``raw``, large arrays are written as their memory. ``mark`` is put before the description."""
+    writer = _Writer(raw)
     try:
         types = writer.write(value, 0)
     except RecursionError:
         problem = "it is nested too deeply, or contains itself; send a flat list"
         raise Unsendable(problem, ValueError) from None
-    head = b"" if types is None else head_for(Packer().pack(types))
+    packed_types = mark + Packer().pack(types)
+    if writer.arrays:
+        return RawPayload(packed_types, memoryview(writer.packed), writer.arrays).pack()
+    head = head_for(packed_types) if types or mark else b""
     return b"".join((head, writer.packed))
 
 
 class _Writer:
-    def __init__(self) -> None:
+    def __init__(self, raw: bool = False) -> None:
         self.packed = bytearray()
+        self.arrays: dict[int, RawArray] = {}
+        """The arrays to send as memory, by the offset of the nil that stands for each."""
+        self._raw_bytes_left = MEMORY_BYTES_MAX if raw else 0
+        self._is_in_encoded = False
+        """True within the result of a user's encoding function. Its next call may fill the same
+        array again, so the memory is copied at once."""
         self._packer = Packer()
         self._pack_exact = Packer(strict_types=True).pack
         self._pack_whole = registry.new_packer().pack
@@ -145,6 +157,7 @@ class _Writer:
             except Exception:
                 raise error from error.__cause__
         del self.packed[size_bytes:]
+        self.arrays = {at: array for at, array in self.arrays.items() if at < size_bytes}
         self._open = opened
         return self.write(form, depth)
 
@@ -190,8 +203,10 @@ class _Writer:
         # The reader may rebuild the object from this form, and then needs the tuples and enums in
         # it with their types. So use the strict packer, which does not pack them as plain values.
         outer, self._pack_whole = self._pack_whole, self._pack_exact
+        was_in_encoded = self._is_in_encoded
+        self._is_in_encoded |= entry.encode is not None
         description = self.write(form, depth)
-        self._pack_whole = outer
+        self._pack_whole, self._is_in_encoded = outer, was_in_encoded
         return ["object", entry.name, description]
 
     def _write_numpy(self, value: Any, is_scalar: bool, depth: int) -> Description:
@@ -202,8 +217,16 @@ class _Writer:
                 return self.write(item, depth)
         if value.dtype.kind == "O" and not hasattr(value, "mask"):
             return ["object_array", list(value.shape), self.write(value.tolist(), depth)]
-        from balancer.values.arrays import write_array
+        from balancer.values.arrays import memory_of, write_array
 
+        if LARGE_BYTES <= value.nbytes <= self._raw_bytes_left and not hasattr(value, "mask"):
+            dtype, shape = value.dtype.str, list(value.shape)
+            if may_be_raw(dtype, shape):
+                memory = memory_of(value.copy() if self._is_in_encoded else value)
+                self.arrays[len(self.packed)] = RawArray(dtype, shape, memory)
+                self._raw_bytes_left -= len(memory)
+                self.packed += self._packer.pack(None)
+                return ["ndarray", dtype, shape]
         packed, description = write_array(value)
         self.packed += packed
         return description

@@ -18,7 +18,7 @@ from balancer.wire.trace_context import Trace
 FIXED = b"\xc1"
 """The first byte of a binary header. No msgpack value begins with this byte, so a worker can tell
 the two kinds of header apart."""
-WANTS_TIME, KEEPS_EMPTY, BEGINS_STREAM, HAS_ROUTE = 1, 2, 4, 8
+WANTS_TIME, KEEPS_EMPTY, BEGINS_STREAM, HAS_ROUTE, RAW = 1, 2, 4, 8, 16
 """The flags in a binary header. With HAS_ROUTE, the request's id is followed by a NUL byte and its
 route."""
 BEGIN = "begin"
@@ -60,6 +60,8 @@ class Task(NamedTuple):
     trace: Trace | None = None
     """The caller's trace context, and any attempts that other workers never answered, for which
     this worker is to record the spans."""
+    raw: bool = False
+    """True if the answer may have arrays as their memory."""
 
 
 def pack_task(id: str, attempt: int, remaining_s: float, expires_at: float, flags: int) -> bytes:
@@ -87,6 +89,7 @@ def unpack_task(frames: Sequence[Blob]) -> Task | None:
         route=route if flags & HAS_ROUTE else None,
         stream=BEGIN if flags & BEGINS_STREAM else None,
         keeps_empty=flags & KEEPS_EMPTY != 0,
+        raw=flags & RAW != 0,
     )
 
 
@@ -160,13 +163,13 @@ def unpack_tasks(header: bytes, payloads: Sequence[Blob]) -> list[Task]:
     if len(header) < names_at or len(ids) != len(payloads):
         raise WireError(f"a fixed header that is not of {len(payloads)} tasks")
     entries: Iterable[tuple[int, float, float]] = _ENTRY.iter_unpack(header[_HEAD_BYTES:names_at])
-    keeps = header[1] & KEEPS_EMPTY != 0
+    keeps, raw = header[1] & KEEPS_EMPTY != 0, header[1] & RAW != 0
     # ``tuple.__new__`` skips the Python code in ``Task(...)``. That saves half a microsecond for
     # each request, which counts in a batch, where a request costs little else.
     return [
         tuple.__new__(
             Task,
-            (payload, id, attempt, left_s, end, False, False, None, None, 0, keeps, False, None),
+            (data, id, attempt, left_s, end, False, False, None, None, 0, keeps, False, None, raw),
         )
-        for payload, id, (attempt, left_s, end) in zip(payloads, ids, entries, strict=True)
+        for data, id, (attempt, left_s, end) in zip(payloads, ids, entries, strict=True)
     ]

@@ -53,6 +53,8 @@ class Header:
     share one turn in the queue. An empty name means that the item belongs to no such group."""
     by_name: bool = False
     """True if the client means ``route`` as the name of a function, as in ``client.call.NAME``."""
+    raw: bool = False
+    """True if the answer may have arrays as their memory."""
 
 
 @record
@@ -116,7 +118,7 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
 _TOO_MANY_FRAMES = "too many frames: send a payload, or a header and a payload"
 _HEADER_KEYS = {
     *("v", "timeout_ms", "try_timeout_ms", "once", "route", "key", "priority", "id", "caller_id"),
-    *("exclusive", "traceparent", "tracestate", "outer", "item_of", "by_name"),
+    *("exclusive", "traceparent", "tracestate", "outer", "item_of", "by_name", "raw"),
 }
 
 
@@ -178,6 +180,7 @@ def _decode_header(fields: Mapping[str, Any]) -> Header:
         outer=_outer(fields),
         item_of=_item_of(fields),
         by_name=fields.get("by_name") is True,
+        raw=fields.get("raw") is True,
     )
 
 

@@ -1,11 +1,12 @@
 """The balancer's reply, as clients receive, copy and pickle it."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from balancer.wire.client_request import ClientRequestId
 from balancer.wire.encoding import WireError, decode_map_except, decode_payload, decode_result
+from balancer.wire.raw_arrays import RAW_KEY, RawArray, unpack_raw_start
 from balancer.wire.typed_payload import TYPES_KEY
 
 
@@ -68,9 +69,9 @@ _USUAL_FIELDS = {"status", "body", "worker", "attempts"}
 _TEXTS = ("error", "reason", "error_type", "traceback")
 
 
-ReadTyped = Callable[[bytes, memoryview], Any]
+ReadTyped = Callable[[bytes, memoryview, Mapping[int, RawArray]], Any]
 """A function that decodes a result together with its Python types. It gets the packed description
-of the types and the packed body, and raises WireError if they are invalid."""
+of the types, the packed body and its raw arrays, and raises WireError if they are invalid."""
 
 
 def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
@@ -80,7 +81,7 @@ def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
     worker's result in it is invalid, return a 502 reply that names the worker. ``read_typed``
     restores the Python types of the result; without it, the result is a plain msgpack value.
     """
-    if frame[1:_FIRST_KEY_END] == TYPES_KEY:
+    if frame[1:_FIRST_KEY_END] in _TYPED_KEYS:
         fields = _decode_body_apart(frame, read_typed)
     else:
         try:
@@ -108,12 +109,19 @@ def decode_reply(frame: bytes, read_typed: ReadTyped | None = None) -> Reply:
 
 
 def _decode_body_apart(frame: bytes, read_typed: ReadTyped | None) -> dict[str, Any]:
-    fields = decode_map_except("body", frame)
-    types, body = fields.pop("types", None), fields.pop("body", None)
+    if frame[1:_FIRST_KEY_END] == RAW_KEY:
+        (types, body, arrays), rest = unpack_raw_start(memoryview(frame))
+        # The first byte of a map counts its entries, of which the payload has taken two.
+        fields = decode_map_except("body", bytes(((frame[0] - 2) % 256,)) + rest)
+    else:
+        fields, arrays = decode_map_except("body", frame), {}
+        types, body = fields.pop("types", None), fields.pop("body", None)
     if body is None:
         raise WireError("not a reply of a balancer")
     try:
-        fields["body"] = read_typed(types, body) if read_typed and types else decode_result(body)
+        fields["body"] = (
+            read_typed(types, body, arrays) if read_typed and types else decode_result(body)
+        )
     except WireError as error:
         if fields.get("status") not in (200, 206) or type(fields.get("worker", "")) is not str:
             raise
@@ -123,6 +131,7 @@ def _decode_body_apart(frame: bytes, read_typed: ReadTyped | None) -> dict[str, 
 
 
 _FIRST_KEY_END = 1 + len(TYPES_KEY)
+_TYPED_KEYS = (TYPES_KEY, RAW_KEY)
 _GARBLED = "Error 502: Bad Gateway."
 
 
@@ -139,6 +148,8 @@ class Welcome:
     is_ready: bool = True
     deadline_max_s: float = 0.0
     """The longest time for any request. 0 if the balancer has sent none."""
+    reads_raw: bool = False
+    """True if a request may have arrays as their memory."""
 
 
 def read_welcome(frame: bytes) -> Welcome:
@@ -157,4 +168,5 @@ def read_welcome(frame: bytes) -> Welcome:
         deadline_ms / 1000 if type(deadline_ms) is int else 0.0,
         body.get("ready") is not False,
         deadline_max_ms / 1000 if type(deadline_max_ms) is int else 0.0,
+        body.get("raw") is True,
     )

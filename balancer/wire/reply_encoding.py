@@ -47,7 +47,9 @@ def encode_answer(
         fields = {"status": reply.status, "error": reply.error, "reason": reason}
         # A 500 means that the handler has run, and has raised an exception.
         fields["may_have_run"] = reply.status == 500
-        if isinstance(reply, HandlerRaised):
+        if reply.status == 413:
+            fields |= {"reason": Reason.TOO_LARGE.value, "may_have_run": attempts > 1}
+        elif isinstance(reply, HandlerRaised):
             fields |= {"error_type": reply.error_type, "traceback": reply.traceback}
         elif isinstance(reply, BadRequestReply) and reply.http_status != 400:
             fields["http_status"] = reply.http_status
@@ -156,8 +158,8 @@ def encode_welcome(
     """Encode what the balancer tells a client that connects: the id of this run of the cluster, the
     size limit for requests, the total time for calls without a timeout, whether the cluster is
     ready, and the longest time for any call. ``items`` says that this balancer knows the header
-    field ``item_of``."""
-    body: dict[str, Any] = {"life": cluster_run_id, "items": True}
+    field ``item_of``, and ``raw`` that it takes arrays as their memory."""
+    body: dict[str, Any] = {"life": cluster_run_id, "items": True, "raw": True}
     if not is_ready:
         body["ready"] = False
     if max_body_bytes is not None:

@@ -29,7 +29,7 @@ def head_for(types: bytes) -> bytes:
     return b"".join((_HEAD, len(types).to_bytes(4, "big"), types, _BODY_KEY))
 
 
-def split(payload: Blob) -> tuple[bytes | None, Blob]:
+def split(payload: Blob) -> tuple[bytes | None, Blob | memoryview]:
     """Split a payload into its description of Python types (or None) and its plain msgpack."""
     if isinstance(payload, bytes) and not payload.startswith(_HEAD):
         return None, payload
@@ -40,7 +40,7 @@ def split(payload: Blob) -> tuple[bytes | None, Blob]:
     value_at = types_end + len(_BODY_KEY)
     if view[types_end:value_at] != _BODY_KEY or value_at == len(view):
         return None, payload
-    return bytes(view[TYPES_AT:types_end]), bytes(view[value_at:])
+    return bytes(view[TYPES_AT:types_end]), view[value_at:]
 
 
 def decode_task_header(header: Blob, bytes_max: int) -> dict[str, Any]:

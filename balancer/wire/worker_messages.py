@@ -14,6 +14,7 @@ from balancer.wire.binary_task import (
     BEGIN,
     FIXED,
     KEEPS_EMPTY,
+    RAW,
     Task,
     pack_task,
     pack_tasks,
@@ -33,8 +34,8 @@ from balancer.wire.typed_payload import decode_task_header, join, split
 LONE_FRAMES_MAX = 2
 """A message with more frames than a header and a payload is a batch."""
 PING = [msgpack.packb({"op": "ping"}), b""]
-PONG_EACH = [msgpack.packb({"batch": "each"})]
-PONG_WHOLE = [msgpack.packb({"batch": "whole"})]
+PONG_EACH = [msgpack.packb({"batch": "each", "raw": True})]
+PONG_WHOLE = [msgpack.packb({"batch": "whole", "raw": True})]
 """The replies to a ping from a worker that takes batches. PONG_EACH says that its handler is called
 for each request, PONG_WHOLE that it is called once for the whole batch."""
 PONG_ALONE = [msgpack.packb({})]
@@ -96,17 +97,19 @@ def encode_task(
     keeps_empty: bool = False,
     trace: Trace | None = None,
     is_deadline: bool = False,
+    raw: bool = False,
 ) -> list[Any]:
     """Encode one request for a worker.
 
     Pass ``expires_at`` only for the cluster's local workers, which share the balancer's clock. They
     get the faster binary header, unless the request is streamed, or has a route, a trace or earlier
     attempts that were ``declined``. ``is_deadline`` tells a remote worker that the whole request is
-    over after ``remaining_s``, not only this attempt.
+    over after ``remaining_s``, not only this attempt. ``raw`` allows arrays as memory in the
+    answer, and is only for a worker that reads them.
     """
     is_streamed = type(payload) is StreamedPayload
     if expires_at is not None and route is None and not (declined or is_streamed or trace):
-        flags = int(wants_time) | KEEPS_EMPTY * keeps_empty
+        flags = int(wants_time) | KEEPS_EMPTY * keeps_empty | RAW * raw
         return [pack_task(id, attempt, remaining_s, expires_at, flags), payload]
     header: dict[str, Any] = {"id": id, "attempt": attempt}
     header["remaining_ms"] = int(remaining_s * 1000)
@@ -122,11 +125,13 @@ def encode_task(
         header["trace"] = trace
     if is_deadline:
         header["is_deadline"] = True
+    if raw:
+        header["raw"] = True
     if is_streamed:
         header["stream"] = BEGIN
     elif wants_time:
         header["tell"] = True
-    if expires_at is None:
+    if expires_at is None and not raw:
         # This is not one of the cluster's local workers, and it may know only plain msgpack. So
         # move the payload's Python types into the header, where it can ignore them.
         types, plain = split(payload)
@@ -162,11 +167,12 @@ def encode_batch(
     keeps_empty: bool = False,
     traces: Sequence[Trace | None] = (),
     is_deadline: bool = False,
+    raw: Sequence[bool] = (),
 ) -> list[Any]:
     """Encode two or more requests as one message to a worker. Each header has the first four
-    arguments of ``encode_task``; all or none have an ``expires_at``. ``routes``, ``declined``
-    and ``traces`` are empty if no request needs them."""
-    if headers[0][3] is not None and not (routes or declined or traces):
+    arguments of ``encode_task``; all or none have an ``expires_at``. ``routes``, ``declined``,
+    ``traces`` and ``raw`` are empty if no request needs them."""
+    if headers[0][3] is not None and not (routes or declined or traces or raw):
         ids = [header[0] for header in headers]
         numbers = [header[1:] for header in headers]
         return [pack_tasks(ids, numbers, KEEPS_EMPTY * keeps_empty), *payloads]
@@ -183,13 +189,15 @@ def encode_batch(
         fields["on_empty"] = "answer"
     if is_deadline:
         fields["is_deadline"] = True
+    if raw:
+        fields["raw"] = raw
     if traces:
         # Together with very long routes, the traces may not fit into the header. Then leave them
         # out, because delivering the requests matters more.
         with_traces = {**fields, "traces": traces}
         if len(_pack_header(with_traces)) <= batch_header_bytes_max(len(headers)):
             fields = with_traces
-    if headers[0][3] is None:
+    if headers[0][3] is None and not raw:
         parts = [split(payload) for payload in payloads]
         if any(part[0] is not None for part in parts):
             fields = {"types": [part[0] for part in parts], **fields}
@@ -227,6 +235,7 @@ def decode_task(frames: Sequence[Blob]) -> Task:
         get("declined") or 0,
         get("on_empty") == "answer",
         get("trace"),
+        get("raw") is True,
     )
 
 
@@ -243,11 +252,12 @@ def decode_batch(frames: Sequence[Blob]) -> list[Task]:
     routes = _for_each(fields.get("routes", [None] * count), count)
     declined = _for_each(fields.get("declined", [0] * count), count)
     traces = _for_each(fields.get("traces", [None] * count), count)
+    raw = _for_each(fields.get("raw", [False] * count), count)
     if "types" in fields:
         payloads = list(map(join, _for_each(fields["types"], count), payloads))
     keeps_empty = fields.get("on_empty") == "answer"
-    each = zip(entries, payloads, routes, declined, traces, strict=True)
-    return [_read_entry(*parts, keeps_empty) for parts in each]
+    each = zip(entries, payloads, routes, declined, traces, raw, strict=True)
+    return [_read_entry(keeps_empty, *parts) for parts in each]
 
 
 def _for_each(entries: Any, count: int) -> list[Any]:
@@ -257,7 +267,7 @@ def _for_each(entries: Any, count: int) -> list[Any]:
 
 
 def _read_entry(
-    entry: Any, payload: Blob, route: Any, declined: Any, trace: Any, keeps_empty: bool
+    keeps_empty: bool, entry: Any, payload: Blob, route: Any, declined: Any, trace: Any, raw: Any
 ) -> Task:
     if type(entry) is not list or len(entry) != 4:
         raise WireError("a batch entry must be an array of 4")
@@ -272,6 +282,7 @@ def _read_entry(
         declined=declined,
         keeps_empty=keeps_empty,
         trace=trace,
+        raw=raw is True,
     )
 
 
@@ -288,6 +299,7 @@ def _task(
     declined: Any = 0,
     keeps_empty: bool = False,
     trace: Any = None,
+    raw: bool = False,
 ) -> Task:
     """Validate the header fields of a request to a worker, and return it as a Task. The checks are
     inline, because a call for each would cost more than the decoding."""
@@ -318,6 +330,7 @@ def _task(
         keeps_empty,
         False,
         trace if type(trace) is dict else None,
+        raw,
     )
 
 

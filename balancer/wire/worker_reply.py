@@ -22,6 +22,7 @@ from balancer.core.events import (
 from balancer.core.fast_dataclass import record
 from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import Blob, WireError, decode_map, read_field
+from balancer.wire.raw_arrays import is_raw, unpack_raw
 from balancer.wire.size_limits import EXCEPTION_BYTES_MAX, batch_header_bytes_max
 from balancer.wire.typed_payload import split, view_of
 from balancer.wire.worker_messages import BACKGROUND_WORK_CHARACTERS_MAX, RETRY_STATUS
@@ -55,6 +56,11 @@ def decode_pong(worker: WorkerId, frames: Sequence[Blob]) -> WorkerReady:
     valid_s = {name: s for name, s in timeouts_s.items() if isinstance(s, float) and s > 0}
     retries = {name: n for name, n in _map_in(fields, "retries").items() if type(n) is int}
     return WorkerReady(worker, batching, valid_s or None, task_retries=retries or None)
+
+
+def reads_raw(pong: Sequence[Blob]) -> bool:
+    """Return True if a worker's reply to a ping says that it reads arrays as their memory."""
+    return _pong_fields(pong).get("raw") is True
 
 
 def _map_in(fields: Mapping[str, Any], key: str) -> dict[Any, Any]:
@@ -194,10 +200,10 @@ def _read_value(blob: Blob, is_trusted: bool) -> WorkerReply:
     if not blob:
         return _EMPTY
     value = blob if isinstance(blob, bytes) else blob.buffer
-    if is_trusted or _is_msgpack(value):
+    if is_trusted:
         return WorkerReply(Outcome.ANSWER, 200, value)
-    types, plain = split(blob)
-    if types is not None and _is_msgpack(view_of(plain)):
+    plain = unpack_raw(blob).plain if is_raw(blob) else split(blob)[1]
+    if _is_msgpack(view_of(plain)):
         return WorkerReply(Outcome.ANSWER, 200, value)
     raise WireError("not msgpack")
 

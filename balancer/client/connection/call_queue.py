@@ -18,6 +18,7 @@ from balancer.client.call import (
 from balancer.client.connection.dealer import Dealer
 from balancer.client.error_replies import LOST, lost_reply, too_large_reply
 from balancer.text import ignored_settings
+from balancer.wire.raw_arrays import is_raw, unpack_raw
 from balancer.wire.reply import Reply, Welcome
 
 HELLO_INTERVAL_S = 1.0
@@ -109,6 +110,8 @@ class CallQueue(Generic[Owner]):
             return
         cluster_run_id, max_body = self.welcome.cluster_run_id, self.welcome.max_body
         for call in list(self.awaiting_welcome.values()):
+            if not self.welcome.reads_raw and is_raw(call.request.payload):
+                call.request.payload = unpack_raw(call.request.payload).to_typed()
             if max_body is not None and len(call.request.payload) > max_body:
                 yield call, too_large_reply(call.may_have_run, len(call.request.payload), max_body)
             elif call.request.once and call.may_have_run and call.cluster_run_id != cluster_run_id:

@@ -8,21 +8,27 @@ import selectors
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import compress
+from typing import Any
 
 import zmq
 
 from balancer.core.events import (
     AskIdle,
+    BatchReplied,
     Cancel,
     CloseStream,
     Event,
     Forward,
     ForwardBatch,
     Kill,
+    Outcome,
     Released,
+    ReplyArrived,
     RequestId,
     WorkerId,
     WorkerLost,
+    WorkerReply,
 )
 from balancer.core.pools.pool import Worker
 from balancer.server.links.endpoint_reconnect import Endpoints
@@ -30,6 +36,7 @@ from balancer.server.links.keyed_link import KeyedLink
 from balancer.server.links.lane_link import LaneLink
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
+from balancer.server.links.plain_requests import plain_or_refusal
 from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_heartbeat import allowed_silence_s
@@ -172,11 +179,27 @@ class Links:
     # --- requests ---------------------------------------------------------------------------------
 
     def forward(
-        self, action: Forward, name: str, payload: Blob, route: str | None, trace: Trace | None
+        self,
+        action: Forward,
+        name: str,
+        payload: Blob,
+        route: str | None,
+        trace: Trace | None,
+        raw: bool = False,
+        is_hedge: bool = False,
     ) -> None:
-        """Send a client's request to the chosen worker, under the request id ``name``."""
+        """Send a client's request to the chosen worker, under the request id ``name``. ``raw`` is
+        True if the client reads arrays as their memory."""
         link = self.open.get(action.worker) or self._link_of_lane(action.worker)
-        if link is None or not link.send_request(name, action, payload, route, trace):
+        if link is not None and not link.reads_raw:
+            plain = plain_or_refusal(payload, self._max_body_bytes)
+            if isinstance(plain, WorkerReply):
+                # A hedge that cannot be sent must not end a request that another worker runs.
+                reply = WorkerReply(Outcome.EXPIRED) if is_hedge else plain
+                self._emit(ReplyArrived(action.worker, reply))
+                return
+            payload, raw = plain, False
+        if link is None or not link.send_request(name, action, payload, route, trace, raw):
             self._report_undelivered(action.worker, link)
         else:
             link.attempt = action
@@ -188,11 +211,32 @@ class Links:
         payloads: Sequence[Blob],
         routes: Sequence[str | None],
         traces: Sequence[Trace | None],
+        raw: Sequence[bool] = (),
     ) -> None:
         """Send several requests to one worker in one message."""
         link = self.open.get(action.worker)
-        if link is None or not link.send_batch(names, action.forwards, payloads, routes, traces):
+        batch = names, action.forwards, payloads, routes, traces
+        if link is None or not (
+            link.send_batch(*batch, raw) if link.reads_raw else self._send_plain(link, *batch)
+        ):
             self._report_undelivered(action.worker, link)
+
+    def _send_plain(self, link: Link, *batch: Sequence[Any]) -> bool:
+        """Do ``link.send_batch(*batch)`` with the arrays in plain form, and without the requests
+        that cannot be converted."""
+        names, attempts, payloads, routes, traces = batch
+        payloads = [plain_or_refusal(one, self._max_body_bytes) for one in payloads]
+        refusals = [one if isinstance(one, WorkerReply) else None for one in payloads]
+        if all(refusals):
+            self._emit(BatchReplied(link.worker, tuple(payloads)))
+            return True
+        link.refusals = refusals if any(refusals) else ()
+        is_sent = [one is None for one in refusals]
+        rest = [[*compress(one, is_sent)] for one in (names, attempts, payloads, routes, traces)]
+        if sum(is_sent) > 1:
+            return link.send_batch(*rest)
+        single: list[Any] = [one[0] if one else None for one in rest]
+        return link.send_request(*single)
 
     def ask_next(self, action: Forward, name: str) -> None:
         """Ask a worker that streams its result for the next chunk."""

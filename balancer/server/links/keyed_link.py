@@ -114,9 +114,10 @@ class KeyedLink(Link):
         payload: Blob,
         route: str | None = None,
         trace: Trace | None = None,
+        raw: bool = False,
     ) -> bool:
         self._check_key()
-        return super().send_request(name, attempt, payload, route, trace)
+        return super().send_request(name, attempt, payload, route, trace, raw)
 
     def send_batch(
         self,
@@ -125,9 +126,10 @@ class KeyedLink(Link):
         payloads: Sequence[Blob],
         routes: Sequence[str | None] = (),
         traces: Sequence[Trace | None] = (),
+        raw: Sequence[bool] = (),
     ) -> bool:
         self._check_key()
-        return super().send_batch(names, attempts, payloads, routes, traces)
+        return super().send_batch(names, attempts, payloads, routes, traces, raw)
 
     def _check_key(self) -> None:
         if not self._settings.has(self.target.secret):

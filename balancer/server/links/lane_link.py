@@ -43,7 +43,7 @@ from balancer.wire.encoding import Blob
 from balancer.wire.lane_messages import PROCESS, lane_frame, lane_of
 from balancer.wire.supervisor_messages import Answer, Order
 from balancer.wire.trace_context import Trace
-from balancer.wire.worker_reply import decode_pong
+from balancer.wire.worker_reply import decode_pong, reads_raw
 
 PULSE_INTERVAL_S = 0.5
 PULSE_INTERVAL_MIN_S = 0.05
@@ -110,6 +110,7 @@ class LaneLink(Link):
         payload: Blob,
         route: str | None = None,
         trace: Trace | None = None,
+        raw: bool = False,
     ) -> bool:
         """Send a request in its lane, and always return True. If sending fails, the next ``read``
         reports that, in one WorkerLost event for all lanes of the link. If the link's secret was
@@ -121,7 +122,8 @@ class LaneLink(Link):
         else:
             self._attempts[attempt.worker.lane] = attempt
             self._sized.discard(attempt.worker.lane)
-            frames = self._encode_request(name, attempt, payload, route, trace)
+            self._cancelled.discard(attempt.worker.lane)
+            frames = self._encode_request(name, attempt, payload, route, trace, raw)
             self._send_in(attempt.worker, frames)
         return True
 
@@ -246,6 +248,7 @@ class LaneLink(Link):
             return None
         self._is_ready = True
         self._wants_ended = lane_messages.wants_ended(frames)
+        self.reads_raw = reads_raw(frames)
         ready = decode_pong(self.worker, frames)
         return WorkerReady(self.worker, task_timeouts_s=ready.task_timeouts_s, lanes=lanes)
 

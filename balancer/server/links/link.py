@@ -40,14 +40,16 @@ from balancer.core.events import (
     WorkerId,
     WorkerLost,
     WorkerReady,
+    WorkerReply,
 )
 from balancer.net.tcp_liveness import CHECK_INTERVAL_S, LivenessCheck
 from balancer.net.zmq_socket import Part, ZmqSocket, has_message
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.links.loss_causes import LossCause
+from balancer.server.links.plain_requests import with_refusals
 from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import KEEPS_EMPTY, pack_tasks
+from balancer.wire.binary_task import KEEPS_EMPTY, RAW, pack_tasks
 from balancer.wire.encoding import Blob
 from balancer.wire.supervisor_messages import Answer, Order
 from balancer.wire.trace_context import Trace
@@ -58,6 +60,7 @@ from balancer.wire.worker_reply import (
     decode_took_s,
     decode_worker_reply,
     is_marked_as_last,
+    reads_raw,
 )
 
 _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
@@ -89,6 +92,11 @@ class Link:
         """True if the worker's pool treats a result of None or "" as an answer (``--on-empty
         answer``). Otherwise such a result declines the request, unless the handler never returns a
         value."""
+        self.reads_raw = False
+        """True if the worker has said that it reads arrays as their memory."""
+        self.refusals: Sequence[WorkerReply | None] = ()
+        """If a part of the worker's batch could not be converted for it: the reply to each request
+        that was left out, and None for each that was sent."""
         self.attempt: Forward | None = None
         """The latest request that was sent to the worker alone, not in a batch. It is kept because
         the worker may ask whether the client of that request still waits."""
@@ -161,13 +169,20 @@ class Link:
         payload: Blob,
         route: str | None = None,
         trace: Trace | None = None,
+        raw: bool = False,
     ) -> bool:
         """Send one request to the worker, under the id ``name``. Return False if it was certainly
-        not delivered."""
-        return self.send(self._encode_request(name, attempt, payload, route, trace))
+        not delivered. ``raw`` allows arrays as memory in the answer."""
+        return self.send(self._encode_request(name, attempt, payload, route, trace, raw))
 
     def _encode_request(
-        self, name: str, attempt: Forward, payload: Blob, route: str | None, trace: Trace | None
+        self,
+        name: str,
+        attempt: Forward,
+        payload: Blob,
+        route: str | None,
+        trace: Trace | None,
+        raw: bool,
     ) -> list[Any]:
         return worker_messages.encode_task(
             name,
@@ -181,6 +196,7 @@ class Link:
             self.keeps_empty,
             trace,
             self._is_supervised and attempt.is_until_deadline,
+            raw,
         )
 
     def send_batch(
@@ -190,14 +206,15 @@ class Link:
         payloads: Sequence[Blob],
         routes: Sequence[str | None] = (),
         traces: Sequence[Trace | None] = (),
+        raw: Sequence[bool] = (),
     ) -> bool:
         """Send several requests in one message. ``routes`` and ``traces`` have an item for each
         request, or are empty if no request has a route or a trace. Return False if the message was
-        certainly not delivered."""
+        certainly not delivered. ``raw`` likewise tells which answers may have arrays as memory."""
         has_declined = any(map(_DECLINED, attempts))
-        if self._is_ours and not (routes or has_declined or traces):
+        if self._is_ours and all(raw) and not (routes or has_declined or traces):
             # This is the usual case, and it is encoded without a Python loop over the requests.
-            flags = KEEPS_EMPTY if self.keeps_empty else 0
+            flags = KEEPS_EMPTY * self.keeps_empty | RAW * bool(raw)
             frames = [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
         else:
             headers = [
@@ -212,7 +229,7 @@ class Link:
             declined = [*map(_DECLINED, attempts)] if has_declined else []
             is_deadline = self._is_supervised and all(one.is_until_deadline for one in attempts)
             frames = worker_messages.encode_batch(
-                headers, payloads, routes, declined, self.keeps_empty, traces, is_deadline
+                headers, payloads, routes, declined, self.keeps_empty, traces, is_deadline, raw
             )
         return self.send(frames, len(payloads))
 
@@ -320,6 +337,7 @@ class Link:
                 return self._on_idle_answer(frames)
             self._is_pinging = False
             if len(frames[-1]):
+                self.reads_raw = reads_raw(frames)
                 return decode_pong(self.worker, frames)
             self._lose(LossCause.EMPTY_PONG)
             return None
@@ -327,8 +345,13 @@ class Link:
             replies, took_s = decode_batch_reply(
                 frames, expected, self._max_body_bytes, self._is_ours
             )
-            return BatchReplied(self.worker, replies, took_s)
-        return self._reply_event(self.worker, frames)
+        elif self.refusals:
+            replies = (decode_worker_reply(frames, self._max_body_bytes, self._is_ours),)
+        else:
+            return self._reply_event(self.worker, frames)
+        if self.refusals:
+            replies, took_s, self.refusals = with_refusals(replies, self.refusals), None, ()
+        return BatchReplied(self.worker, replies, took_s)
 
     def _reply_event(self, worker: WorkerId, frames: Sequence[Part]) -> Event:
         """Decode the reply to a single request into an event. ``worker`` is the worker, or the lane

@@ -16,7 +16,7 @@ from balancer.net.zmq_socket import has_message
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
-from balancer.wire.binary_task import BEGINS_STREAM, KEEPS_EMPTY, pack_message
+from balancer.wire.binary_task import BEGINS_STREAM, KEEPS_EMPTY, RAW, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
 from balancer.wire.trace_context import Trace
 from balancer.wire.unix_stream_frames import frame_of
@@ -63,6 +63,7 @@ class StreamLink(Link):
         payload: Blob,
         route: str | None = None,
         trace: Trace | None = None,
+        raw: bool = False,
     ) -> bool:
         stream = self._stream
         if (
@@ -74,11 +75,13 @@ class StreamLink(Link):
             or self._expected_replies
             or self.loss_cause is not None
         ):
-            return super().send_request(name, attempt, payload, route, trace)
+            return super().send_request(name, attempt, payload, route, trace, raw)
         self._is_streaming = True
         flags = int(attempt.wants_time) if type(payload) is bytes else BEGINS_STREAM
         if self.keeps_empty:
             flags |= KEEPS_EMPTY
+        if raw:
+            flags |= RAW
         message = pack_message(
             name, attempt.attempt, attempt.remaining_s, attempt.expires_at, flags, payload, route
         )
@@ -109,7 +112,7 @@ class StreamLink(Link):
                 # This is the usual case, which skips the general decoder: a successful reply to one
                 # request, in a single frame, has arrived in one piece.
                 value = frame_of(chunk)
-                if value and len(value) <= self._max_body_bytes:
+                if value and len(value) <= self._max_body_bytes and not self.refusals:
                     self._expected_replies = 0
                     self._has_asked = False
                     return ReplyArrived(self.worker, WorkerReply(ANSWER, 200, value))

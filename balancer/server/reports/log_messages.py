@@ -150,8 +150,10 @@ def reason_of(reply: WorkerReply) -> str:
     application's response counts as an error only if its status is 500 or higher."""
     if isinstance(reply, AppReply):
         return APP_ERROR if reply.http_status >= 500 else ""
-    status = reply.status
-    return "" if status < 300 else {500: HANDLER_ERROR}.get(status, Reason.MALFORMED.value)
+    if reply.status < 300:
+        return ""
+    reasons = {500: HANDLER_ERROR, 413: Reason.TOO_LARGE.value}
+    return reasons.get(reply.status, Reason.MALFORMED.value)
 
 
 def shortened(error: str) -> str:

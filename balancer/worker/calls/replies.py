@@ -183,7 +183,7 @@ def pack_result(task: Task, result: Any) -> list[bytes]:
         return encode_value(result, registry.new_packer)
     except NOT_PLAIN:
         pass
-    packed = pack_typed(result)
+    packed = pack_typed(result, task.raw)
     # A plain ZeroMQ client has sent the request, without a balancer. Send it only the plain msgpack
     # value, without the description of its types.
     if task.remaining_s is None:

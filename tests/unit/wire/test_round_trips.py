@@ -71,6 +71,7 @@ def test_a_task_reaches_the_worker(task):
         declined=task.declined,
         keeps_empty=task.keeps_empty,
         trace=task.trace,
+        raw=task.raw,
     )
     assert worker_messages.decode_task(frames) == task
 
@@ -86,6 +87,7 @@ def test_a_batch_reaches_the_worker(batch):
         declined if any(declined) else (),
         batch[0].keeps_empty,
         [task.trace for task in batch] if any(task.trace for task in batch) else (),
+        raw=[task.raw for task in batch] if any(task.raw for task in batch) else (),
     )
     assert worker_messages.decode_batch(frames) == batch
 

@@ -4,7 +4,7 @@ from datetime import date
 
 import pytest
 
-from balancer.values.argument_list import marked
+from balancer.values.argument_list import PLAIN_HEAD
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.wire.worker_messages import encode_batch, encode_task
 from balancer.worker.calls.handler_calls import answer
@@ -64,10 +64,10 @@ def test_a_decorator_must_show_that_it_passes_its_arguments_on(wraps, passed, ex
 
 def test_each_request_of_a_batch_has_its_own_mark():
     pair, handler = pack_value([5, 3]), Served("def f(a, b=2): return a * b").handler
-    frames = encode_batch([("a", 1, 60, None)] * 2, [marked(pair), pair])
+    frames = encode_batch([("a", 1, 60, None)] * 2, [PLAIN_HEAD + pair, pair])
     assert [*map(unpack_value, answer(frames, handler, 1000)[1:])] == [15, [5, 3, 5, 3]]
 
 
 def test_a_worker_at_an_endpoint_gets_the_plain_list():
     pair = pack_value([5, 3])
-    assert encode_task("a", 1, 60, None, marked(pair))[1] == pair
+    assert encode_task("a", 1, 60, None, PLAIN_HEAD + pair)[1] == pair

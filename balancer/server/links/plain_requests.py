@@ -1,0 +1,36 @@
+"""Convert requests for a worker that does not read arrays as memory (see ``raw_arrays.py``)."""
+
+from collections.abc import Sequence
+
+from balancer.core.events import ANSWER, NotEntered, WorkerReply
+from balancer.wire.encoding import Blob, WireError
+from balancer.wire.raw_arrays import is_raw, unpack_raw
+from balancer.wire.worker_messages import StreamedPayload
+
+
+def plain_or_refusal(payload: Blob, max_body_bytes: int) -> Blob | WorkerReply:
+    """Return the payload with its arrays in plain form. If it is invalid, or would be too large,
+    return the reply that the balancer gives in place of the worker."""
+    if not is_raw(payload):
+        return payload
+    try:
+        parts = unpack_raw(payload)
+    except WireError as error:
+        return NotEntered(ANSWER, 400, error=str(error))
+    if (size_bytes := parts.typed_size_bytes()) > max_body_bytes:
+        text = (
+            f"Error 413: Too Large. The worker takes arrays only as lists. In that form, the "
+            f"payload of {size_bytes} bytes is above the limit max_body of {max_body_bytes} bytes. "
+            "Send less, or start the cluster with a higher max_body."
+        )
+        return NotEntered(ANSWER, 413, error=text)
+    typed = parts.to_typed()
+    return StreamedPayload(typed) if type(payload) is StreamedPayload else typed
+
+
+def with_refusals(
+    replies: Sequence[WorkerReply], refusals: Sequence[WorkerReply | None]
+) -> tuple[WorkerReply, ...]:
+    """Return the replies to a whole batch. ``refusals`` has None for each request that was sent."""
+    sent = iter(replies)
+    return tuple([refusal or next(sent) for refusal in refusals])

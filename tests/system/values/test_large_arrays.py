@@ -1,0 +1,93 @@
+"""Large arrays travel as their memory between Python peers, and as lists for all others."""
+
+import sys
+from contextlib import contextmanager
+
+import msgpack
+import numpy
+import pytest
+import zmq
+from numpy.testing import assert_array_equal
+
+from balancer import Client, Cluster
+from balancer.values.payloads import pack_value
+from tests.support.processes import running
+from tests.support.waiting import PATIENCE_S
+
+LIMITS = {"timeout": PATIENCE_S, "try_timeout": PATIENCE_S, "max_body": 500_000}
+PHOTO = numpy.arange(240_000).astype("u1").reshape(200, 400, 3)
+"""It fits into ``max_body`` only as its memory."""
+ICON = PHOTO[:60]
+"""It travels as its memory, but fits in plain form, too."""
+
+
+class Pictures:
+    def echo(self, picture):
+        return picture
+
+    def add(self, picture, number=0):
+        return picture + number
+
+    def frames(self, count):
+        for number in range(count):
+            yield PHOTO + number
+
+
+def decline(request):
+    return request if isinstance(request, str) else None
+
+
+@contextmanager
+def bound(kind, address):
+    with zmq.Context() as context, context.socket(kind) as socket:
+        socket.rcvtimeo, socket.linger = int(PATIENCE_S * 1000), 0
+        socket.bind(address)
+        yield socket
+
+
+def check_calls(client):
+    assert_array_equal(client.call.add(PHOTO, 1), PHOTO + 1, strict=True)
+    assert_array_equal([*client.stream.frames(2)], [PHOTO, PHOTO + 1])
+    assert_array_equal([*client.map.echo([PHOTO] * 30)], [PHOTO] * 30)
+    changed = PHOTO.copy()
+    future = client.submit.echo(changed)
+    changed[:] = 0
+    assert_array_equal(future.result(), PHOTO)
+
+
+@pytest.mark.parametrize("options", [{}, {"concurrency": 2}, {"workers": 0}], ids=str)
+def test_an_array_counts_its_memory_in_every_kind_of_call(options):
+    with Cluster(Pictures, **{"workers": 1, **options}, **LIMITS) as cluster:
+        check_calls(cluster)
+
+
+def test_a_probed_endpoint_gets_memory(tmp_path):
+    address = f"ipc://{tmp_path}/w"
+    command = [sys.executable, "-m", "workers", f"{__name__}:Pictures", "--bind", address]
+    pool = {"name": "own", "endpoints": [address], "routes": ["*"], "probe": True}
+    with running(command), Cluster(pool, **LIMITS) as cluster:
+        check_calls(cluster)
+
+
+def test_after_a_failover_a_plain_worker_gets_lists_if_they_fit(tmp_path):
+    address = f"ipc://{tmp_path}/w"
+    plain = {"name": "plain", "endpoints": [address]}
+    with (
+        bound(zmq.REP, address) as worker,
+        Cluster([decline, plain], workers=1, **LIMITS) as cluster,
+    ):
+        reply = cluster.submit(PHOTO).exception().reply
+        assert (reply.status, reply.reason) == (413, "too_large")
+        future = cluster.submit(ICON)
+        worker.send(worker.recv_multipart()[1])
+        assert future.result() == ICON.tolist()
+
+
+def test_an_earlier_balancer_gets_the_plain_form(tmp_path):
+    address = f"ipc://{tmp_path}/b"
+    with bound(zmq.REP, address) as balancer, Client(address, timeout=PATIENCE_S) as client:
+        future = client.submit(ICON)
+        for body in {"life": "run"}, "done":
+            payload = balancer.recv_multipart()[-1]
+            balancer.send(msgpack.packb({"status": 200, "body": body}))
+        assert (payload, future.result()) == (pack_value(ICON), "done")
