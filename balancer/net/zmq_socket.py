@@ -16,11 +16,13 @@ from typing import Any
 
 import zmq
 from zmq.backend import Socket, zmq_poll
+from zmq.utils import garbage
 
 from balancer.wire.encoding import LARGE_BYTES
 
 Part = bytes | zmq.Frame
 
+ZERO_COPY_BYTES = 1024 * 1024
 _numbers = count(1)
 
 # The flags as plain integers. pyzmq's flags are enums, and combining them with ``|`` or ``&`` would
@@ -28,6 +30,12 @@ _numbers = count(1)
 _NOBLOCK = int(zmq.NOBLOCK)
 _NOBLOCK_SNDMORE = int(zmq.NOBLOCK | zmq.SNDMORE)
 _POLLIN = int(zmq.POLLIN)
+
+
+def enable_zero_copy() -> None:
+    """Let ``ZmqSocket`` send a last frame of ZERO_COPY_BYTES or more without copying it. This
+    starts pyzmq's thread that frees such frames, while there are still descriptors for it."""
+    zmq.Frame(b"start", copy=False, copy_threshold=0)
 
 
 def has_message(socket: zmq.Socket[bytes]) -> bool:
@@ -53,7 +61,7 @@ class ZmqSocket:
         self._receive_frame: Callable[[], zmq.Frame] = partial(
             MethodType(Socket.recv, socket), _NOBLOCK, False
         )
-        self._send: Callable[[Any, int], None] = MethodType(Socket.send, socket)
+        self._send: Callable[..., None] = MethodType(Socket.send, socket)
         self._poll_items = [(socket, _POLLIN)]
 
     def receive(self, frames_max: int) -> list[Part] | None:
@@ -92,7 +100,7 @@ class ZmqSocket:
         send = self._send
         for part in parts:
             send(part, _NOBLOCK_SNDMORE)
-        send(last, _NOBLOCK)
+        send(last, _NOBLOCK, len(last) < ZERO_COPY_BYTES or not garbage.gc.is_alive())
 
 
 class Monitor:

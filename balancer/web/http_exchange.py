@@ -3,6 +3,7 @@
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import lru_cache
 from http import HTTPStatus
@@ -126,6 +127,7 @@ class HttpExchange:
         self.unsent_head = b""
         """The encoded status line and headers, while they are held back to be sent in one write
         with the start of the body."""
+        self._take_part: Callable[[bytes], None] | None = None
         self._has_body = True
         self._missing_bytes: int | None = None
         self._changed: asyncio.Event | None = None
@@ -170,6 +172,9 @@ class HttpExchange:
     def add_body(self, data: bytes) -> None:
         self.expects_continue = False
         if not self.is_over:
+            if self._take_part is not None and not self.unread:
+                with suppress(Exception):  # ``receive_all`` tries again, and raises in the handler
+                    return self._take_part(data)
             self.unread += data
             if self._changed is not None:
                 self._changed.set()
@@ -196,6 +201,16 @@ class HttpExchange:
         if len(part) > PIECE_BYTES:
             self.connection.resume_reading()
         return part
+
+    async def receive_all(self, take: Callable[[bytes | bytearray], None]) -> None:
+        """Pass each part of the body to ``take`` as it arrives, without a copy and without waking
+        the handler. If ``take`` raises an exception, it must not have kept the part."""
+        self._take_part = take
+        try:
+            while self.unread or not self.is_received:
+                take(await self.receive())
+        finally:
+            self._take_part = None
 
     # --- the response ---------------------------------------------------------------------------
 

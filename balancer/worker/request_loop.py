@@ -96,6 +96,7 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
                 inbox.send(last)
                 return
         inbox.send(reply)
+        message = frames = reply = None  # they may be large, so free them before the next arrives
 
         # Step 4: count the requests, and ask for a replacement if the worker is at a limit.
         if recycle_limits is not None and not (is_ping or recycle_limits.is_strict):

@@ -14,7 +14,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 
 from balancer.net.source_port import bind_source
-from balancer.wire.zmtp.zmtp_client import OPENING, encode_message
+from balancer.wire.zmtp.zmtp_client import OPENING, encode_message, encode_start
 from balancer.wire.zmtp.zmtp_frames import COMMAND, MORE, encode_command
 from balancer.wire.zmtp.zmtp_handshake import GREETING, encode_ready
 
@@ -40,6 +40,8 @@ enough. The later reads are large, because each read gives up the GIL, and getti
 while another thread computes.
 """
 _OUTPUT_BYTES_MAX = 64 * 1024
+_SEND_BUFFER_BYTES = 1024 * 1024
+"""The kernel's buffer for a Unix socket. Unlike that for TCP, it does not grow by itself."""
 _SEND_FLAGS = (getattr(socket, "MSG_NOSIGNAL", 0),)
 
 SocketAddress = tuple[socket.AddressFamily, str | tuple[str, int]]
@@ -130,6 +132,8 @@ class PlainDealer(Dealer):
         """Start to connect. Raise OSError if no descriptor or port is left."""
         super().__init__(address)
         self._input, self._output = bytearray(), bytearray(OPENING)
+        self._large: list[memoryview] = []
+        """What is left of a large message, which is sent before ``_output`` and is not copied."""
         self._has_new_input = False
         self._silent_checks = 0
         family, target = socket_address
@@ -139,6 +143,8 @@ class PlainDealer(Dealer):
             if isinstance(target, tuple):
                 self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 bind_source(self._socket, target[1])
+            else:
+                self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
         except BaseException:
             self.close()
             raise
@@ -152,7 +158,7 @@ class PlainDealer(Dealer):
         return self.is_ready and not self._silent_checks
 
     def has_news(self, *, wants_to_send: bool) -> bool:
-        can_write = (wants_to_send and self.is_ready) or bool(self._output)
+        can_write = (wants_to_send and self.is_ready) or bool(self._output or self._large)
         return self.is_broken or self._has_new_input or (can_write and not self.is_blocked)
 
     def messages(self, *, wants_to_send: bool = False) -> Iterator[Sequence[bytes]]:
@@ -222,29 +228,41 @@ class PlainDealer(Dealer):
             self.is_broken = True  # another version, mechanism or socket type
 
     def send(self, frames: Sequence[bytes]) -> bool:
-        if len(self._output) > _OUTPUT_BYTES_MAX:
+        if self._large or len(self._output) > _OUTPUT_BYTES_MAX:
             self.flush()
-            if self._output:
+            if self.is_blocked:
                 return False
-        self._output += encode_message(frames)
+        if len(frames[-1]) < _OUTPUT_BYTES_MAX:
+            self._output += encode_message(frames)
+        else:
+            parts = [memoryview(self._output + encode_start(frames)), memoryview(frames[-1])]
+            self._large, self._output = parts, bytearray()
         self.is_half_sent = False
         return True
 
     def flush(self) -> None:
-        if not self._output:
+        large = self._large
+        if not (self._output or large):
             # A signal handler may have interrupted the last flush before it cleared this flag.
             self.is_blocked = False
             return
         try:
-            [sent_bytes] = map(self._socket.send, (self._output,), _SEND_FLAGS)
-            del self._output[:sent_bytes]
+            while large:
+                [sent_bytes] = map(self._socket.send, large[:1], _SEND_FLAGS)
+                large[0] = large[0][sent_bytes:]
+                if large[0]:
+                    break
+                del large[0]
+            if self._output and not large:
+                [sent_bytes] = map(self._socket.send, (self._output,), _SEND_FLAGS)
+                del self._output[:sent_bytes]
             # The socket was full and has room again, so the balancer is reading. That counts as a
             # sign of life, because a PING would have to wait behind the rest of the output.
             if self.is_blocked:
                 self._silent_checks = 0
         except OSError as error:
             self._handle_error(error)
-        self.is_blocked = len(self._output) > 0
+        self.is_blocked = bool(self._output or large)
 
     def _handle_error(self, error: OSError) -> None:
         if error.errno is None:  # a signal handler raised it, for example as TimeoutError

@@ -3,6 +3,7 @@ documentation of the functions."""
 
 from contextlib import closing
 from functools import partial
+from io import BytesIO
 from typing import Any
 
 from balancer.client.call import PackedRequest
@@ -21,9 +22,11 @@ from balancer.web.gateway.http_request import (
     read_options,
 )
 from balancer.web.gateway.http_response import Refusal, repeat_request_id, to_response
+from balancer.web.gateway.large_bodies.packing import pack_large
 from balancer.web.gateway.request_body import BodyMemory, log_if_too_large
 from balancer.web.gateway.streamed_response import accepted_format, send_stream
 from balancer.web.http_exchange import HttpExchange, Response
+from balancer.wire.encoding import LARGE_BYTES
 from balancer.wire.reply import Reply
 
 
@@ -87,8 +90,11 @@ class FunctionRequests:
             assert signature is not None
         content_type, query = headers.get(b"content-type", b""), exchange.request["query_string"]
         payload = await signature.payload_of(body, content_type, query)
+        is_large = len(body) >= LARGE_BYTES
+        if is_large and payload is body:
+            payload = BytesIO(body)  # as the only owner of the bytes, it can change them in place
         del body
-        packed = _pack(payload, path[1:], timeout_s, options)
+        packed = _pack(payload, is_large, path[1:], timeout_s, options)
         del payload  # it may be large, so do not keep it in memory during the call
         if options or paths.passes_traces:
             packed.extra = read_caller(headers, with_trace=paths.passes_traces)
@@ -109,11 +115,16 @@ class FunctionRequests:
             self._log.warn("X-Timeout is too long", text)
 
 
-def _pack(payload: Any, route: str, timeout_s: float, options: dict[str, Any]) -> PackedRequest:
+def _pack(
+    payload: Any, is_large: bool, route: str, timeout_s: float, options: dict[str, Any]
+) -> PackedRequest:
     try:
+        packed = pack_large(payload) if is_large else pack_value(payload)
         if not options:  # a shortcut: ``pack`` is only needed to check the options
-            return GatewayRequest(pack_value(payload), timeout_s, route=route or None)
-        return GatewayRequest.pack(payload, timeout_s=timeout_s, route=route or None, **options)
+            return GatewayRequest(packed, timeout_s, route=route or None)
+        request = GatewayRequest.pack(None, timeout_s=timeout_s, route=route or None, **options)
+        request.payload = packed
+        return request
     except Unsendable as error:
         raise Refusal(400, f"payload cannot be packed as msgpack: {error}") from None
     except (TypeError, ValueError, OverflowError) as error:

@@ -131,7 +131,7 @@ def _choice(headers: RawHeaders, name: str, choices: dict[str, Any]) -> Any:
     return choices[text.lower()]
 
 
-async def read_body(exchange: HttpExchange, memory: BodyMemory) -> bytearray:
+async def read_body(exchange: HttpExchange, memory: BodyMemory) -> bytes:
     """Read and decompress the request's body. Raise Refusal if it is too large or damaged."""
     headers = exchange.headers
     is_gzip = not headers.keys().isdisjoint(_CODING_HEADERS) and _is_gzip(headers)
@@ -141,12 +141,12 @@ async def read_body(exchange: HttpExchange, memory: BodyMemory) -> bytearray:
     return body
 
 
-def decode_body(body: bytearray, content_type: bytes) -> Any:
+def decode_body(body: bytes, content_type: bytes) -> Any:
     """Return a body as a JSON value or as bytes. Raise Refusal if it is neither, as for a form."""
     # Clients send JSON under all kinds of content types. So try JSON first, unless the type clearly
     # stands for binary data.
     try:
-        return bytes(body) if _is_for_bytes(content_type) else decode_json(body)
+        return body if _is_for_bytes(content_type) else decode_json(body)
     except Refusal as refusal:
         if media_type_in(content_type) == FORM:
             raise
@@ -158,12 +158,12 @@ def _is_for_bytes(content_type: bytes) -> bool:
     return bool(_BYTES_TYPES.fullmatch(media_type_in(content_type)))
 
 
-def _as_file(body: bytearray, content_type: bytes, not_json: Refusal) -> bytes:
+def _as_file(body: bytes, content_type: bytes, not_json: Refusal) -> bytes:
     """Return a body that is not valid JSON as plain bytes. Raise Refusal if its content type is one
     under which JSON is expected."""
     media_type = media_type_in(content_type)
     if not _JSON_TYPES.fullmatch(media_type):
-        return bytes(body)
+        return body
     if not body or "json" in media_type:
         raise not_json
     fix = f"send a file with its own Content-Type or {BINARY}"
@@ -172,12 +172,12 @@ def _as_file(body: bytearray, content_type: bytes, not_json: Refusal) -> bytes:
     raise Refusal(400, f"{not_json}; {fix}") from None
 
 
-def decode_json(body: bytes | bytearray, what: str = "the body") -> Any:
+def decode_json(body: bytes, what: str = "the body") -> Any:
     """Return the JSON value of a body, or of a part of it. Raise Refusal if it has none."""
     if not body:
         raise Refusal(400, f"{what} is empty: send a JSON value, for example null")
     try:
-        return _DECODER.decode(body.decode(_encoding_of(bytes(body[:4])), "surrogatepass"))
+        return _DECODER.decode(body.decode(_encoding_of(body[:4]), "surrogatepass"))
     except RecursionError:
         raise Refusal(400, f"{what} is nested too deeply") from None
     except ValueError as error:
@@ -198,23 +198,23 @@ def _is_gzip(headers: RawHeaders) -> bool:
     return bool(codings)
 
 
-async def _unpacked(packed: bytearray, reserve: Callable[[int], None]) -> bytearray:
+async def _unpacked(packed: bytes, reserve: Callable[[int], None]) -> bytes:
     """Return the decompressed gzip body.
 
     It is decompressed in steps, and ``reserve`` checks the size limits after each step, so that a
     small body cannot expand to fill the memory. The steps run in a thread, so that other requests
     are served meanwhile.
     """
-    body = bytearray()
+    body = io.BytesIO()
     file = gzip.GzipFile(fileobj=io.BytesIO(packed))
     try:
         while chunk := await asyncio.to_thread(file.read, UNPACK_STEP_BYTES):
-            reserve(len(body) + len(chunk))
-            body += chunk
+            reserve(body.tell() + len(chunk))
+            body.write(chunk)
     except (OSError, EOFError, zlib.error) as error:
         fix = "compress it with gzip, or send no Content-Encoding"
         raise Refusal(400, f"the body is not valid gzip ({error}): {fix}") from None
-    return body
+    return body.getvalue()
 
 
 def _refuse_constant(name: str) -> NoReturn:

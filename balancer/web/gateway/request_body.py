@@ -1,6 +1,7 @@
 """Receive the body of an HTTP request within its limits. A large body for a web application goes
 into a temporary file, and any other body into memory."""
 
+from io import BytesIO
 from typing import Protocol
 
 from balancer.text.units import format_size_bytes
@@ -45,16 +46,21 @@ class BodyMemory:
         self._limits = limits
         self._reserved_bytes: dict[HttpExchange, int] = {}
 
-    async def read(self, exchange: HttpExchange) -> bytearray:
+    async def read(self, exchange: HttpExchange) -> bytes:
         """Receive the request's whole body into memory. Its bytes count as used from their arrival
         until ``release``. Raise Refusal if the body is too large, or if all bodies together are."""
         check_size(int(exchange.headers.get(b"content-length", 0)), self._limits.max_body_bytes)
-        body = await exchange.receive()
-        self.reserve(exchange, len(body))
-        while not exchange.is_received:
-            body += await exchange.receive()
-            self.reserve(exchange, len(body))
-        return body
+        if exchange.is_received:
+            self.reserve(exchange, len(exchange.unread))
+            return bytes(await exchange.receive())
+        body = BytesIO()  # unlike a bytearray, it gives its content as bytes without a copy
+
+        def add(part: bytes | bytearray) -> None:
+            self.reserve(exchange, body.tell() + len(part))
+            body.write(part)
+
+        await exchange.receive_all(add)
+        return body.getvalue()
 
     def reserve(self, exchange: HttpExchange, size_bytes: int) -> None:
         """Count the request's body as having at least ``size_bytes``. Raise Refusal if the body is

@@ -38,7 +38,7 @@ class Form:
     parts: list[Part]
 
 
-async def read_form(body: bytearray, content_type: bytes) -> Form:
+async def read_form(body: bytes, content_type: bytes) -> Form:
     """Return the parts of a form. Raise Refusal if it is malformed or has too many parts."""
     parts: list[Part] = []
     line = b"--" + re.escape(_boundary(content_type)) + rb"(--)?[ \t]*+(?:\r?\n|\Z)"
@@ -68,7 +68,7 @@ def _boundary(content_type: bytes) -> bytes:
     return boundary.encode("latin-1")
 
 
-def _read_part(body: bytearray, start: int, end: int) -> Part:
+def _read_part(body: bytes, start: int, end: int) -> Part:
     # An empty line ends the part's headers. If the part has no content, that line's end may be the
     # line end with which the next boundary begins, so search two bytes beyond ``end``.
     head_end = body.find(b"\r\n\r\n", start - 2, min(end + 2, start + PART_HEAD_BYTES_MAX))
@@ -82,7 +82,7 @@ def _read_part(body: bytearray, start: int, end: int) -> Part:
         filename=_parameter(head, "content-disposition", "filename"),
         media_type=head.get_content_type(),
         charset=_parameter(head, "content-type", "charset") or "utf-8",
-        content=bytes(memoryview(body)[head_end + 4 : end]),
+        content=body[head_end + 4 : end],
     )
 
 

@@ -27,18 +27,23 @@ OPENING = encode_opening(b"")
 
 def encode_message(frames: Sequence[bytes]) -> bytes:
     # A fast path for the usual request: id, empty frame, header and payload. It takes a third of
-    # the time of the loop below.
+    # the time of ``encode_start``.
     if len(frames) == 4 and not frames[1]:
         id, _, header, payload = frames
         if len(id) | len(header) < SMALL_BYTES:
             last = FRAMING.write(0, len(payload))
             return _CALL % (len(id), id, len(header), header, last, payload)
+    return encode_start(frames) + frames[-1]
+
+
+def encode_start(frames: Sequence[bytes]) -> bytes:
+    """Encode a message up to the content of its last frame."""
     parts: list[bytes] = []
     for frame in frames:
         size_bytes = len(frame)
         is_small = size_bytes < SMALL_BYTES
         parts += (_HEADS[size_bytes] if is_small else FRAMING.write(MORE, size_bytes), frame)
-    parts[-2] = FRAMING.write(0, len(frames[-1]))
+    parts[-2:] = [FRAMING.write(0, len(frames[-1]))]
     return b"".join(parts)
 
 

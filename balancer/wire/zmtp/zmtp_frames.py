@@ -9,6 +9,7 @@ frame. The reply must begin with the same envelope.
 """
 
 from collections.abc import Callable, Sequence
+from io import BytesIO
 from typing import NamedTuple
 
 from balancer.wire.client_frames import (
@@ -21,8 +22,6 @@ from balancer.wire.client_frames import (
     count_frames,
 )
 from balancer.wire.encoding import LARGE_BYTES, WireError
-
-_TINY_BYTES = 4096
 
 Message = tuple[list[bytes], bytes]
 """A decoded message: the list of its frames, and its envelope in encoded form, ready to be put
@@ -170,7 +169,6 @@ class Decoder:
     __slots__ = (
         "_announced_bytes_max",
         "_at",
-        "_chunks",
         "_data",
         "_done",
         "_frame_bytes_max",
@@ -178,6 +176,7 @@ class Decoder:
         "_frames_max",
         "_is_kept",
         "_is_last",
+        "_large",
         "_placeholders",
         "commands",
         "framing",
@@ -203,8 +202,8 @@ class Decoder:
         """The received bytes, and the position up to which they have been decoded."""
         self._frames: list[bytes] = []
         """The frames so far of the message that is being received."""
-        self._chunks: list[bytes] = []
-        """The pieces so far of the large frame that is being received."""
+        self._large = BytesIO()
+        """The content so far of the large frame that is being received."""
         self._is_last = self._is_kept = False
         """Whether the large frame is the last of its message, and whether its content is kept."""
         self._placeholders: list[bytes] = []
@@ -315,7 +314,7 @@ class Decoder:
         """Return True while the rest of a frame that is too large is being discarded."""
         return self.missing_bytes > 0 and not self._is_kept
 
-    # --- large frames: their pieces are collected in a list, and joined only once at the end -----
+    # --- large frames: each grows in one buffer, which becomes the frame without a copy ----------
 
     def _begin_large(self, data: bytes, size_bytes: int, flags: int) -> None:
         self.missing_bytes = size_bytes - len(data)
@@ -327,7 +326,7 @@ class Decoder:
             self._placeholders = [TOO_LARGE, TOO_LARGE]
         self._is_kept = len(self._frames) < self._frames_max and not self._placeholders
         if self._is_kept:
-            self._chunks.append(data)
+            self._large.write(data)
 
     def _is_large_envelope_frame(self, flags: int) -> bool:
         return flags == MORE and b"" not in self._frames
@@ -340,20 +339,16 @@ class Decoder:
         """Add received bytes to an incomplete large frame. Return the bytes beyond its end."""
         chunk = data[: self.missing_bytes]
         self.missing_bytes -= len(chunk)
-        if self._is_kept and len(chunk) < _TINY_BYTES and len(self._chunks[-1]) < _TINY_BYTES:
-            # Append a tiny piece to the previous one. If each piece of a few bytes were an object
-            # of its own, they would take 20 times the memory of the frame.
-            self._chunks[-1] += chunk
-        elif self._is_kept:
-            self._chunks.append(chunk)
+        if self._is_kept:
+            self._large.write(chunk)
         if not self.missing_bytes:
             self._end_large()
         return data[len(chunk) :]
 
     def _end_large(self) -> None:
         if self._is_kept:
-            self._frames.append(b"".join(self._chunks))
-            self._chunks.clear()
+            self._frames.append(self._large.getvalue())
+            self._large = BytesIO()
         elif len(self._frames) < self._frames_max:
             self._frames += self._placeholders
         if self._is_last:

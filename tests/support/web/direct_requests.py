@@ -43,7 +43,7 @@ class Served:
         return unpack_value(value)
 
     def post(self, body, kind=URL_ENCODED, query=""):
-        making = self.signature.payload_of(bytearray(body), kind.encode(), query.encode())
+        making = self.signature.payload_of(body, kind.encode(), query.encode())
         try:
             return self._answer(pack_value(asyncio.run(making)))
         except Refusal as refusal:

@@ -36,17 +36,17 @@ ESCAPES_MAX = 1_000_000
 """The most percent escapes in a form. Decoding them holds up all other requests."""
 
 
-def is_url_encoded(body: bytearray) -> bool:
+def is_url_encoded(body: bytes) -> bool:
     """Return True if a body begins like a URL-encoded form, and not like JSON."""
     return bool(_FIRST_FIELD.match(body))
 
 
-def url_encoded_parts(text: bytes | bytearray) -> list[Part]:
+def url_encoded_parts(text: bytes) -> list[Part]:
     """Return the fields of a query or a URL-encoded form. Raise Refusal if it is too large."""
     if text.count(b"&") >= PARTS_MAX or text.count(b"%") > ESCAPES_MAX:
         limit = f"{PARTS_MAX} fields and {ESCAPES_MAX} percent escapes"
         raise Refusal(400, f"a form or a query may have {limit}: send JSON")
-    fields = filter(None, bytes(text).replace(b"+", b" ").split(b"&"))
+    fields = filter(None, text.replace(b"+", b" ").split(b"&"))
     return [
         Part(name.decode(errors="replace"), None, "text/plain", "utf-8", value)
         for name, _, value in (map(unquote_to_bytes, one.partition(b"=")) for one in fields)

@@ -51,7 +51,7 @@ class Signature:
     """True if the request is annotated exactly ``bytes``."""
     validates: bool = False
 
-    async def payload_of(self, body: bytearray, content_type: bytes, query: bytes) -> Any:
+    async def payload_of(self, body: bytes, content_type: bytes, query: bytes) -> Any:
         """Return the payload for a request. Raise Refusal if it does not fit the function."""
         asked = self._query_parts(query) if query and self.names else []
         try:
@@ -63,17 +63,17 @@ class Signature:
             elif media_type == URL_ENCODED and self._is_form(body):
                 payload = self._arguments(url_encoded_parts(body))
             elif self.takes_bytes:
-                payload = bytes(body)
+                payload = body
             elif asked and not body:
                 return self._from_named(asked)
             else:
                 raise
         else:
             if self.takes_bytes and type(payload) is not bytes and not self._is_validated(payload):
-                payload = bytes(body)
+                payload = body
         return self._with_query(payload, asked) if asked and self.by_name else payload
 
-    def _is_form(self, body: bytearray) -> bool:
+    def _is_form(self, body: bytes) -> bool:
         """Return True if a body is the URL-encoded form that its type says. curl sends files and
         mistyped JSON under that type, too."""
         if not self.by_name or not is_url_encoded(body):

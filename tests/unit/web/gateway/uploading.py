@@ -12,7 +12,7 @@ PICTURE = b"\xff\xd8" + bytes(range(256))
 
 
 def payload_of(body, content_type):
-    return asyncio.run(Signature().payload_of(bytearray(body), content_type.encode(), b""))
+    return asyncio.run(Signature().payload_of(body, content_type.encode(), b""))
 
 
 def form(*parts):

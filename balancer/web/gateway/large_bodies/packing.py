@@ -1,0 +1,26 @@
+"""Pack a large request for a function. ``pack_value`` would copy it twice."""
+
+from io import BytesIO
+from typing import Any, cast
+
+import msgpack
+
+from balancer.values.payloads import pack_value
+from balancer.values.registry import NOT_PLAIN
+
+
+def pack_large(payload: Any) -> bytes:
+    """Pack a value with one copy, or the bytes of a ``BytesIO`` in its own memory."""
+    if isinstance(payload, BytesIO):
+        head = b"\xc6" + payload.seek(0, 2).to_bytes(4, "big")  # msgpack's "bin 32"
+        payload.write(head)  # makes room
+        with payload.getbuffer() as view:
+            view[len(head) :] = view[: -len(head)]
+            view[: len(head)] = head
+        return payload.getvalue()
+    packer = msgpack.Packer(autoreset=False)
+    try:
+        packer.pack(payload)
+    except NOT_PLAIN:
+        return pack_value(payload)
+    return cast(bytes, packer.getbuffer())  # a connection needs only its size and its buffer

@@ -1,0 +1,141 @@
+"""Measure arrays beside bytes and ProcessPoolExecutor, and uploads beside mosec and FastAPI.
+
+Each contestant has 2 workers and one caller. The contestants take turns. A time is the median of
+the rounds, and a ratio is the median of the rounds' ratios. Processor time is that of the caller
+and of all processes of the contestant. Growth is the peak of a process's resident memory above what
+it had before its first large request, as a multiple of the payload.
+
+The arrays are sent back, with the default limits. This needs Linux, NumPy and the extra ``bench``.
+uvicorn uses uvloop if that is installed. mosec refuses bodies above 10 MiB.
+"""
+
+import argparse
+import os
+import tempfile
+import time
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import closing
+from functools import partial
+from http.client import HTTPConnection
+from pathlib import Path
+from statistics import median
+
+import numpy as np
+import psutil
+
+from balancer import Cluster
+from tests.support.web.gateway import gateway
+from tests.support.web.servers import other_server
+from tests.tools.benchmarks.large_payloads.handlers import echo
+
+HERE = "tests.tools.benchmarks.large_payloads"
+WORKERS = 2
+TURN_BYTES = 50_000_000
+ARRAYS = {
+    "tensor": ((3, 224, 224), "float32"),
+    "embeddings": ((2000, 768), "float32"),
+    "video frame": ((1080, 1920, 3), "uint8"),
+    "photo": ((2000, 2000, 3), "uint8"),
+}
+
+
+def descendants():
+    return {process.pid for process in psutil.Process().children(recursive=True)}
+
+
+def processor_s(pids):
+    # This is the clock id of clock_getcpuclockid(3), which Python lacks. /proc has only 10 ms.
+    return time.process_time() + sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
+def memory_bytes(pid, field):
+    return 1024 * int(Path(f"/proc/{pid}/status").read_text().split(f"{field}:")[1].split()[0])
+
+
+def take_turn(call, pids, count):
+    """Return the time and the processor time of one call, in seconds."""
+    used_s, began_at = processor_s(pids), time.perf_counter()
+    for _ in range(count):
+        call()
+    return (time.perf_counter() - began_at) / count, (processor_s(pids) - used_s) / count
+
+
+def compare(title, contestants, size_bytes, rounds):
+    """Print each contestant's times, and how many times as long the first one takes."""
+    count = max(1, TURN_BYTES // size_bytes)
+    turns = [[take_turn(*one, count) for one in contestants.values()] for _ in range(1 + rounds)]
+    del turns[0]  # it warms up
+    print(f"{title}, {size_bytes / 1e6:.1f} MB")
+    for kind, label in enumerate(("time", "processor time")):
+        cells = []
+        for place, name in enumerate(contestants):
+            ms = 1000 * median(turn[place][kind] for turn in turns)
+            ratio = median(turn[0][kind] / turn[place][kind] for turn in turns)
+            cells.append(f"{name} {ms:.1f} ms" + (f" (ratio {ratio:.2f})" if place else ""))
+        print(f"  {label:16}{', '.join(cells)}", flush=True)
+
+
+def arrays(rounds):
+    with ProcessPoolExecutor(WORKERS) as pool:
+
+        def in_pool(array):
+            return pool.submit(echo, array).result()
+
+        list(pool.map(time.sleep, [0.1] * WORKERS))
+        pool_pids = descendants()
+        with Cluster(echo, workers=WORKERS) as cluster:
+            pids = descendants() - pool_pids
+            for title, (shape, dtype) in ARRAYS.items():
+                array = np.random.default_rng(0).uniform(0, 256, shape).astype(dtype)
+                assert np.array_equal(cluster.call(array), array)
+                contestants = {
+                    "array": (partial(cluster.call, array), pids),
+                    "bytes": (partial(cluster.call, array.tobytes()), pids),
+                    "ProcessPoolExecutor": (partial(in_pool, array), pool_pids),
+                }
+                compare(title, contestants, array.nbytes, rounds)
+
+
+def post(port, body):
+    with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+        connection.request("POST", "/inference", body, {"Content-Type": "application/octet-stream"})
+        response = connection.getresponse()
+        answer = response.read()
+    assert response.status == 200, answer
+    assert (len(answer) if body[0] else int(answer)) == len(body)
+
+
+def compare_uploads(name, other, size_bytes, rounds):
+    arguments = f"{HERE}.handlers:inference -w {WORKERS} --max-body 100MiB".split()
+    with other as theirs, tempfile.TemporaryDirectory() as folder:
+        post(theirs.port, b"\0")
+        their_pids = descendants()
+        with gateway(*arguments, workers=WORKERS, bind=f"ipc://{folder}/front") as ours:
+            post(ours.port, b"\0")
+            pids = descendants() - their_pids
+            before = {pid: memory_bytes(pid, "VmRSS") for pid in sorted(pids)}
+            for answer, first in ("small", b"\0"), ("large", b"\1"):
+                body = first + os.urandom(size_bytes - 1)
+                contestants = {
+                    "here": (partial(post, ours.port, body), pids),
+                    name: (partial(post, theirs.port, body), their_pids),
+                }
+                compare(f"upload with a {answer} answer", contestants, size_bytes, rounds)
+                growth = [(memory_bytes(pid, "VmHWM") - before[pid]) / size_bytes for pid in before]
+                print(f"  {'growth here':16}{', '.join(f'{one:.2f}' for one in growth)}")
+
+
+def http(rounds):
+    compare_uploads("mosec", other_server("mosec", f"{HERE}.handlers", WORKERS), 8_000_000, rounds)
+    fastapi = other_server("uvicorn", f"{HERE}.fastapi_app:app", WORKERS)
+    compare_uploads("FastAPI", fastapi, 80_000_000, rounds)
+
+
+if __name__ == "__main__":
+    rows = {"arrays": arrays, "http": http}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--rows", nargs="+", choices=rows, default=rows)
+    parser.add_argument("--rounds", type=int, default=15)
+    options = parser.parse_args()
+    for row in options.rows:
+        rows[row](options.rounds)
