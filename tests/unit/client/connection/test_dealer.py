@@ -1,11 +1,13 @@
 """What a ``Client`` must do itself where it uses no libzmq."""
 
 import os
+import random
 import select
 import signal
 import subprocess
 import sys
 from contextlib import closing
+from socket import AF_INET
 from time import monotonic
 
 import pytest
@@ -157,3 +159,18 @@ def test_closing_keeps_a_reply_that_has_arrived_but_was_not_read():
             answer_next(socket)
             wait_until(lambda: select.select(connection.filenos(), [], [], 0)[0])
     assert call.answer == answered("answer")
+
+
+def test_large_and_small_requests_arrive_whole_and_in_order():
+    sizes = [1, 9_000_000, 2, 65_535, 65_536, 5_000_000, 5_000_000, 3]
+    payloads = [*map(random.Random(0).randbytes, sizes)]
+    with router() as (socket, address):
+        target = "127.0.0.1", int(address.rpartition(":")[2])
+        with closing(PlainDealer(address, (AF_INET, target))) as dealer:
+            wait_until(lambda: dealer.flush() or [*dealer.messages()] or dealer.is_ready)
+            for payload in payloads:
+                wait_until(lambda last=payload: dealer.send([b"id", b"", b"header", last]))
+                dealer.flush()
+                dealer.check_silence(NEVER_S)  # its PING must not get into a message
+            wait_until(lambda: dealer.flush() or not dealer.is_blocked)
+            assert all(socket.recv_multipart()[-1] == payload for payload in payloads)
