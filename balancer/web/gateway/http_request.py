@@ -143,6 +143,8 @@ async def read_body(exchange: HttpExchange, memory: BodyMemory) -> bytes:
 
 def decode_body(body: bytes, content_type: bytes) -> Any:
     """Return a body as a JSON value or as bytes. Raise Refusal if it is neither, as for a form."""
+    if body[:2] == b"--" and media_type_in(content_type) == FORM:
+        raise Refusal(400, "the body is a form")  # trying it as JSON would copy it
     # Clients send JSON under all kinds of content types. So try JSON first, unless the type clearly
     # stands for binary data.
     try:

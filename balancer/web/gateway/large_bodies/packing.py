@@ -3,10 +3,9 @@
 from io import BytesIO
 from typing import Any, cast
 
-import msgpack
-
 from balancer.values.payloads import pack_value
 from balancer.values.registry import NOT_PLAIN
+from balancer.wire.worker_messages import Packer
 
 
 def pack_large(payload: Any) -> bytes:
@@ -18,7 +17,7 @@ def pack_large(payload: Any) -> bytes:
             view[len(head) :] = view[: -len(head)]
             view[: len(head)] = head
         return payload.getvalue()
-    packer = msgpack.Packer(autoreset=False)
+    packer = Packer(autoreset=False)
     try:
         packer.pack(payload)
     except NOT_PLAIN:
