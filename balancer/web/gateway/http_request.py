@@ -169,7 +169,7 @@ def _as_file(body: bytes, content_type: bytes, not_json: Refusal) -> bytes:
     if not body or "json" in media_type:
         raise not_json
     fix = f"send a file with its own Content-Type or {BINARY}"
-    if media_type == URL_ENCODED:
+    if media_type == URL_ENCODED and body.isascii():
         fix += "; a URL-encoded form needs several required parameters, or @task(unpack=True)"
     raise Refusal(400, f"{not_json}; {fix}") from None
 

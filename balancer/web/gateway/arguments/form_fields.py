@@ -28,7 +28,7 @@ from balancer.web.gateway.upload import PARTS_MAX, Part, damaged
 _CHARSETS = re.compile(r"utf-?(8|16(be|le)?)|(us-)?ascii|iso-8859-\d\d?|windows-125\d", re.I)
 """The character sets that a text in a form may have. Python knows more codecs, but some of them are
 not character sets and take quadratic time, which a client could abuse."""
-_FIRST_FIELD = re.compile(rb'[^\s=&{\["\'][^=&]{0,1000}=')
+_FIRST_FIELD = re.compile(rb'[^\s=&{\["\'][^=&\x00-\x1f]{0,1000}=')
 _BOOLEANS = dict.fromkeys(("true", "on", "yes", "1", "t", "y"), True)
 _BOOLEANS |= dict.fromkeys(("false", "off", "no", "0", "f", "n"), False)
 """The words that pydantic takes for a ``bool``, too."""
@@ -37,8 +37,9 @@ ESCAPES_MAX = 1_000_000
 
 
 def is_url_encoded(body: bytes) -> bool:
-    """Return True if a body begins like a URL-encoded form, and not like JSON."""
-    return bool(_FIRST_FIELD.match(body))
+    """Return True if a body begins like a URL-encoded form, and not like JSON or a binary file.
+    A form of unchecked checkboxes is empty."""
+    return not body or bool(_FIRST_FIELD.match(body))
 
 
 def url_encoded_parts(text: bytes) -> list[Part]:

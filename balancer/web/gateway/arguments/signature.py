@@ -71,6 +71,8 @@ class Signature:
         else:
             if self.takes_bytes and type(payload) is not bytes and not self._is_validated(payload):
                 payload = body
+            elif type(payload) is bytes and not self.takes_bytes:
+                payload = self._as_first_argument(payload)
         return self._with_query(payload, asked) if asked and self.by_name else payload
 
     def _is_form(self, body: bytes) -> bool:

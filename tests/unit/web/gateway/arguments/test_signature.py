@@ -74,6 +74,26 @@ def test_a_body_as_curl_sends_it_and_a_query(parameters, options, body, query, e
     check(returning_arguments(parameters, options).post(body, query=query), expected)
 
 
+@pytest.mark.parametrize("options", ["", UNPACK, VALIDATE])
+def test_a_file_as_the_body_is_one_item_of_a_list_of_files(options):
+    check(returning_arguments("files: list[bytes]", options).post(b"ab", "image/png"), [[b"ab"]])
+    check(returning_arguments("a: bytes | list[bytes]", options).post(b"ab", "image/png"), [b"ab"])
+
+
+def test_a_form_of_unchecked_checkboxes_gives_the_defaults():
+    served = returning_arguments("public: bool = False", UNPACK)
+    check(served.multipart([]), [False])
+    check(served.url_encoded([]), [False])
+    check(served.post(b"", "application/json"), "the body is empty")
+
+
+@pytest.mark.parametrize("file", [b"\x89PNG\r\n", b"\x89PNG\r\n=\xff", b"\xff\xd8\x00=\xff"])
+def test_a_picture_under_the_default_type_of_curl_is_not_taken_for_a_form(file):
+    answer = returning_arguments(THUMB, UNPACK).post(file)
+    check(answer, "its own Content-Type")
+    assert UNPACK not in answer
+
+
 def test_a_url_encoded_form_is_bounded():
     for body in b"a=1&" * 1001, b"a=" + b"%" * (ESCAPES_MAX + 1):
         check(returning_arguments("a, b").post(body), "send JSON")
