@@ -135,7 +135,7 @@ if __name__ == "__main__":
     rows = {"arrays": arrays, "http": http}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rows", nargs="+", choices=rows, default=rows)
-    parser.add_argument("--rounds", type=int, default=15)
+    parser.add_argument("--rounds", type=int, default=7)
     options = parser.parse_args()
     for row in options.rows:
         rows[row](options.rounds)
