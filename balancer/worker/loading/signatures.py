@@ -77,6 +77,8 @@ def describe_signature(call: Any, *, unpacks_maps: bool) -> dict[str, Any]:
         return {"by_name": unpacked is not None}
     named = parameters.named
     first = next(iter(named.values()))
+    if not (unpacked or unpacks_maps) and _is_made_into_collection(first, call):
+        return {}  # the annotation says nothing about the request, which may be one CSV file
     kinds = {} if validates else {name: _text_type(one, call) for name, one in named.items()}
     positions = [
         name
@@ -107,6 +109,18 @@ def describe_batch_signature(batch: Any) -> dict[str, Any]:
 def _parameters(call: Any) -> Parameters | None:
     signature = signature_of(call, trusts_decorators=bool(validate_option_of(call)))
     return Parameters(signature) if signature else None
+
+
+def _is_made_into_collection(first: Parameter, call: Any) -> bool:
+    """Return True if a decorator or a validator gets the request for a collection first."""
+    hint = resolve(first.annotation, names_of(call))
+    if not any(map(_may_be_collection, _choices(hint))):
+        return False
+    if not validate_option_of(call):
+        return is_behind_decorator(call)
+    metadata = getattr(_type_of_request(first, call), "__metadata__", ())
+    marks = {type(one).__name__ for one in metadata}
+    return bool(marks & {"BeforeValidator", "PlainValidator", "WrapValidator"})
 
 
 def _type_of_request(first: Parameter, call: Any) -> Any:
