@@ -16,7 +16,7 @@ WRONG_RULES = [
     Mutant("loading costs time", CLOCK, "pools.loading.get(worker.slot, worker.is_ours)", "False"),
     Mutant("an outage refuses early", WAITS, "if is_patient and", "if False and"),
     Mutant("a block ends a short timeout", WAITS, "return is_shared and", "return False and"),
-    Mutant("a stop begins items to its end", "dispatcher.py", "DRAIN = 0.8", "DRAIN = 1.0"),
+    Mutant("a stop begins items to its end", "dispatcher.py", " * event.items_share", ""),
 ]
 
 

@@ -68,6 +68,7 @@ def test_a_frozen_remote_worker_does_not_count_as_a_strike_against_its_request(t
     addresses = [f"tcp://127.0.0.1:{free_port()}" for _ in range(2)]
     (tmp_path / "cluster.toml").write_text(
         f'strikes = 1\n[[pool]]\nname = "far"\nendpoints = {addresses}\n'
+        "try_timeout = 20\n"  # a busy remote worker may be silent for a fifth of it
     )
     worker = [sys.executable, "-m", "workers", "tests.support.handlers.jobs:work", "--bind"]
     with (
