@@ -21,7 +21,5 @@ class ArgumentList(list[Any]):
 
 def is_marked(payload: Blob) -> bool:
     """Return True if a payload with types has the mark."""
-    return (
-        typed_payload.view_of(payload)[typed_payload.TYPES_AT :][: len(ARGUMENTS_MARK)]
-        == ARGUMENTS_MARK
-    )
+    types = typed_payload.view_of(payload)[typed_payload.TYPES_AT :]
+    return types[: len(ARGUMENTS_MARK)] == ARGUMENTS_MARK

@@ -64,14 +64,14 @@ def write_payload(value: Any, raw: bool = False, mark: bytes = b"") -> bytes:
 
 
 class _Writer:
-    def __init__(self, raw: bool = False) -> None:
+    def __init__(self, raw: bool) -> None:
         self.packed = bytearray()
         self.arrays: dict[int, RawArray] = {}
         """The arrays to send as memory, by the offset of the nil that stands for each."""
         self._raw_bytes_left = MEMORY_BYTES_MAX if raw else 0
         self._is_in_encoded = False
-        """True within the result of a user's encoding function. Its next call may fill the same
-        array again, so the memory is copied at once."""
+        """True within the result of a user's encoding function or serializer. Its next call may
+        fill the same array again, so the memory is copied at once."""
         self._packer = Packer()
         self._pack_exact = Packer(strict_types=True).pack
         self._pack_whole = registry.new_packer().pack
@@ -92,7 +92,9 @@ class _Writer:
         if depth > DEPTH_MAX or id(value) in self._open:
             raise RecursionError
         self._open.add(id(value))
+        was_in_encoded = self._is_in_encoded
         description = self._write_by_type(value, depth + 1)
+        self._is_in_encoded = was_in_encoded
         self._open.remove(id(value))
         return description
 
@@ -149,11 +151,12 @@ class _Writer:
         """Append the ``model_dump()`` of a pydantic model. pydantic converts those parts that
         cannot be sent, such as URLs."""
         size_bytes, opened = len(self.packed), {*self._open}
+        self._is_in_encoded |= depth > 1  # no other model follows one that is the whole payload
         try:
             return self.write(_encoded(model, type(model).model_dump), depth)
         except Unsendable as error:
             try:
-                form = sendable_dump(model, _Writer().can_write)
+                form = sendable_dump(model, _Writer(raw=True).can_write)
             except Exception:
                 raise error from error.__cause__
         del self.packed[size_bytes:]
@@ -203,10 +206,9 @@ class _Writer:
         # The reader may rebuild the object from this form, and then needs the tuples and enums in
         # it with their types. So use the strict packer, which does not pack them as plain values.
         outer, self._pack_whole = self._pack_whole, self._pack_exact
-        was_in_encoded = self._is_in_encoded
         self._is_in_encoded |= entry.encode is not None
         description = self.write(form, depth)
-        self._pack_whole, self._is_in_encoded = outer, was_in_encoded
+        self._pack_whole = outer
         return ["object", entry.name, description]
 
     def _write_numpy(self, value: Any, is_scalar: bool, depth: int) -> Description:

@@ -99,6 +99,33 @@ def test_an_encoding_function_may_fill_the_same_array_again(monkeypatch):
     assert [one[0] for one in unpack_value(pack_value([range(1), range(2)], raw=True))] == [1, 2]
 
 
+def test_a_serializer_of_a_model_may_fill_the_same_array_again():
+    pydantic, array = pytest.importorskip("pydantic"), numpy.zeros(9000)
+
+    class Frame(pydantic.BaseModel):
+        shade: int
+
+        @pydantic.model_serializer
+        def render(self):
+            array[:] = self.shade
+            return array
+
+    raw = pack_value([Frame(shade=1), Frame(shade=2)], raw=True)
+    assert [one[0] for one in unpack_value(raw)] == [1, 2]
+
+
+def test_an_array_beside_a_url_in_a_model_is_never_written_in_plain_form(monkeypatch):
+    pydantic, array = pytest.importorskip("pydantic"), numpy.arange(9000)
+
+    class Photo(pydantic.BaseModel, arbitrary_types_allowed=True):
+        pixels: numpy.ndarray
+        source: pydantic.HttpUrl
+
+    monkeypatch.setattr("balancer.values.arrays.write_array", lambda _: pytest.fail("plain form"))
+    fields = {"pixels": array, "source": "https://example.com/cat"}
+    assert_same(unpack_value(pack_value(Photo(**fields), raw=True)), fields)
+
+
 def test_a_reader_without_numpy_gets_lists(monkeypatch):
     array = numpy.arange(9000).reshape(-1, 3)
     raw = pack_value(array, raw=True)
