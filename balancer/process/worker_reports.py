@@ -36,7 +36,7 @@ def _parse(line: bytes) -> Report | None:
         return None
     match report:
         case (
-            {"event": "ready"}
+            {"event": "ready" | "closed"}
             | {"event": "order", "order": _}
             | {"event": "worn", "why": _}
             | {"event": _, "error": _}

@@ -61,7 +61,7 @@ def parse_arguments(
     help = "record an OpenTelemetry span for each attempt, for a cluster that has --otel"
     parser.add_argument("--otel", action="store_true", help=help)
     parser.add_argument("--balancer-can-kill", action="store_true", help=argparse.SUPPRESS)
-    help = "with --app: time for background tasks and the shutdown at a stop (default: %(default)s)"
+    help = "with --key or --app: time to shut down after the last request (default: %(default)s)"
     parser.add_argument(
         "--stop-grace", type=_duration_s, default="25s", metavar="DURATION", help=help
     )

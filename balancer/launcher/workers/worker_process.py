@@ -260,8 +260,8 @@ class WorkerProcess:
         self.link.in_rotation_at = time.monotonic()
 
     def _on_report(self, report: Report | None) -> None:
-        # An "order" is invalid here, because only a remote worker with a key receives orders.
-        if report is None or report["event"] == "order":
+        # Only a worker with a key reports "order" and "closed".
+        if report is None or report["event"] in ("order", "closed"):
             self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
         elif report["event"] == "worn" and "ends" in report:
             self.end.exits_for_replacement = True

@@ -19,6 +19,7 @@ from types import SimpleNamespace
 from balancer.launcher.console import Console
 from balancer.process import parent_death, systemd
 from balancer.process.child_process import LineReader, NoProcess, Process, python
+from balancer.process.deploy_symlink import DeploySymlink
 from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 from balancer.process.working_directory import WorkingDirectory
@@ -62,6 +63,7 @@ class SeveralWorkers:
         self._console = Console(options.log_format)
         self._name = options.name or without_arguments(options.handler)
         self._project = WorkingDirectory()
+        self._symlink = DeploySymlink()
         self._loop = Loop()
         self._never_ready = set(range(1, options.workers + 1))
         self._ready_at: dict[int, float] = {}
@@ -101,13 +103,14 @@ class SeveralWorkers:
         worker = [self._command[0], "-u", *self._command[1:], *flags]
         environment = os.environ | {"WORKER_NUMBER": str(number), "NOTIFY_SOCKET": ""}
         environment |= {systemd.JOURNAL_VARIABLE: "1"} if systemd.is_journal() else {}
+        directory, executable = self._symlink.target() or (self._project.path, None)
         try:
             process = Process(
-                [*python("balancer.remote.supervisor"), json.dumps(options), *worker],
+                [*python("balancer.remote.supervisor", executable), json.dumps(options), *worker],
                 self._loop.selector,
                 partial(self._console.write_output, name, worker=name),
                 environment=environment,
-                directory=self._project.path,
+                directory=directory,
             )
         except NoProcess as error:
             self._on_end(number, EXIT_BOOT_ERROR, f"cannot start: {error}")

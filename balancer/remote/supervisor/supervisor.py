@@ -42,6 +42,7 @@ from balancer.containment.handover import UNWIND_SIGNAL, new_handover, take_hand
 from balancer.containment.leftovers import CLEAR_INTERVAL_S
 from balancer.process import parent_death, systemd
 from balancer.process.child_process import NoProcess, Process, python
+from balancer.process.deploy_symlink import DeploySymlink
 from balancer.process.event_loop import Loop
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 from balancer.process.worker_reports import Report, read_reports
@@ -199,6 +200,7 @@ class Supervisor:
         self._import_test: KeyedWorker | None = None
         """The latest extra process that was started to test whether the code on disk imports."""
         self._project = WorkingDirectory()
+        self._symlink = DeploySymlink()
         self._was_ready = self._is_stopping = self._has_warned_of_overrun = False
         self._kill_orders = deque[KillOrder](maxlen=KILL_ORDERS_MAX)
         self._policy = RestartPolicy()
@@ -239,12 +241,26 @@ class Supervisor:
             self._log(f"worker {self._name} is not ready within startup_timeout", "warning")
             worker.containment.kill()
 
+    def _limit_exit(self, worker: KeyedWorker) -> None:
+        """Kill the worker unless it exits within ``stop_grace``. A thread could keep it alive."""
+
+        def kill() -> None:
+            if worker.process.exit_code is None:
+                late = f"did not stop within {self._options.stop_grace:g} s"
+                self._log(f"worker {self._name} {late} (--stop-grace allows more)", "warning")
+                worker.containment.kill()
+
+        self.loop.after(self._options.stop_grace, kill)
+
     def _spawn(self, command: Sequence[str], on_report: Callable[[Report], None]) -> KeyedWorker:
         if self._project.follow():
             self._log(f"{self._project.path} was replaced: new processes start there")
-        return KeyedWorker(
-            self.loop, command, self._project.current_path, on_report, self._on_output
-        )
+        directory = self._project.current_path
+        if release := self._symlink.target():
+            # A relative --key would name another file there, so give the absolute path.
+            command = [release.executable, *command[1:], f"--key={self._options.key}"]
+            directory = release.directory
+        return KeyedWorker(self.loop, command, directory, on_report, self._on_output)
 
     def greeting(self) -> bytes:
         is_ready = self._worker is not None and self._worker.ready_at is not None
@@ -301,6 +317,8 @@ class Supervisor:
         else:
             self._worker.containment.stop(signal.SIGTERM)
             self._log(f"worker {self._name} stops")
+            if self._worker.ready_at is None:
+                self._limit_exit(self._worker)
 
     def _interrupt(self) -> None:
         """Handle Ctrl-C: the first one stops the worker gracefully, and a second one kills it."""
@@ -322,6 +340,8 @@ class Supervisor:
                 self._log(f"worker {self._name} is ready on {self._address}")
             case {"event": "order", "order": text}:
                 self._carry_out_order(self._worker, Order(**json.loads(text)))
+            case {"event": "closed"}:
+                self._limit_exit(self._worker)
             case {"event": "worn", "stops": _}:
                 self._worker.last_bytes = STOP_NOTICE
             case {"event": "worn", "warning": text} if not self._has_warned_of_overrun:
@@ -338,7 +358,7 @@ class Supervisor:
         if order.must_restart:
             self._log(f"worker {self._name} restarts, as the cluster has asked")
             worker.containment.stop(self._options.stop_signal)
-            self.loop.after(self._options.stop_grace, worker.containment.kill)
+            self._limit_exit(worker)
             return
         if order.memory_limit_bytes != before.memory_limit_bytes and not worker.process.exit_cause:
             limits = filter(None, (order.memory_limit_bytes, self._options.memory_limit))

@@ -6,6 +6,7 @@ restart the worker. It travels through the worker, because the supervisor cannot
 
 import json
 from collections.abc import Sequence
+from contextlib import suppress
 
 from balancer.text.printable_text import printable_line
 from balancer.wire import supervisor_messages
@@ -27,6 +28,11 @@ class BalancerOrders:
 
     def report_stop(self) -> None:
         self._supervisor.request_recycling("it was told to stop", stops="in order")
+
+    def report_closed(self) -> None:
+        """Report that the last request is over. The supervisor counts ``stop_grace`` from now."""
+        with suppress(OSError):  # user code may have closed the descriptor
+            self._supervisor.report("closed", "")
 
     def answer(self, frames: Sequence[Blob], *, is_trusted: bool) -> list[bytes]:
         """Apply an order and return the answer to it. If the order came with a key that has been

@@ -122,3 +122,5 @@ class KeyedSockets:
         for rep in self.by_secret.values():
             rep.close()
         self.authenticator.close()
+        if self._orders is not None:
+            self._orders.report_closed()
