@@ -19,7 +19,7 @@ from collections.abc import Callable
 
 from balancer.containment.handover import UNWIND_SIGNAL, Handover
 from balancer.containment.leftovers import Leftovers
-from balancer.containment.marks import freeze_programs, kill_if_marked, programs_of
+from balancer.containment.marks import NO_MARK, freeze_programs, kill_if_marked, programs_of
 from balancer.containment.memory import MemoryMeter
 from balancer.containment.memory_watch import memory_watch_of
 from balancer.containment.stacks import own_stack
@@ -38,6 +38,10 @@ WRITTEN_LINES_MAX = 20_000
 NO_MEMORY_LIMIT = "" if sys.platform == "linux" else "memory_limit needs Linux: it has no effect"
 """The warning to log if ``memory_limit`` is set on a system where memory cannot be measured. It is
 empty on Linux."""
+_unlogged_warning = [
+    "warning: `ulimit -x` is set or refused here, so a worker's programs cannot be found: "
+    "memory_limit does not count them, and those outside its process group outlive it"
+]
 
 
 class Containment:
@@ -56,7 +60,7 @@ class Containment:
         ``stack``."""
         self._loop = loop
         self._mark = handover.mark
-        self._leftovers = Leftovers(handover)
+        self._leftovers = Leftovers(handover, on_output)
         self._on_output = on_output
         self._written: list[str] = []
         self._memory_check: Callable[[set[int]], None] | None = None
@@ -71,7 +75,10 @@ class Containment:
             on_exit()
 
         self._process = process
+        process.before_group_kill = lambda: self._leftovers.note_programs(process.pid)
         self._loop.on_exit(process, on_own_exit)
+        if self._mark == NO_MARK and sys.platform == "linux" and _unlogged_warning:
+            self._on_output(_unlogged_warning.pop())
 
     def on_stack_line(self, line: str) -> None:
         if not self.is_ending:
@@ -116,6 +123,7 @@ class Containment:
         # then not in the list, and may run until UNWIND_S is over.
         own = self._process.pid or 0
         programs = [pid for pid in programs_of(own, self._mark) if not is_of_other_thread(pid, own)]
+        self._leftovers.note_programs(own)
         self._process.signal(UNWIND_SIGNAL)
         for pid in programs:
             kill_if_marked(pid, self._mark)

@@ -5,11 +5,13 @@ import math
 import os
 import signal
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 
 from balancer.containment.handover import Handover, read_handover
-from balancer.containment.marks import has_mark, kill_all_marked, still_runs
+from balancer.containment.marks import has_mark, kill_all_marked, programs_of, still_runs
 from balancer.containment.temp_dirs import remove_in_steps
+from balancer.text.printable_text import excerpt, printable_line
 
 CLEAR_INTERVAL_S = 0.005
 """How long to wait before calling ``clear`` again, after it has returned False."""
@@ -26,9 +28,11 @@ _EXIT_ON_EXCEPTION = 1
 class Leftovers:
     """The programs and directories of one worker process."""
 
-    def __init__(self, handover: Handover) -> None:
+    def __init__(self, handover: Handover, log: Callable[[str], None] = lambda _: None) -> None:
         self.handover = handover
         self.is_cleared = False
+        self._log = log
+        self._names: dict[int, str] = {}
         self._stop_signal: int | None = None
         self._has_failed = False
         self._dying: set[int] | None = None
@@ -44,6 +48,13 @@ class Leftovers:
         """Note that the worker is ended because something is wrong, whatever its exit code."""
         self._has_failed = True
 
+    def note_programs(self, worker_pid: int | None) -> None:
+        """Note the programs' names for the log, before a kill. Their arguments may hold secrets."""
+        for pid in sorted(programs_of(worker_pid or 0, self.handover.mark)):
+            with suppress(OSError), open(f"/proc/{pid}/comm", errors="replace") as file:
+                if still_runs(pid, self.handover.mark):
+                    self._names[pid] = f"{printable_line(file.read().strip())} (pid {pid})"
+
     def clear(self, exit_code: int) -> bool:
         """Kill the programs of the ended worker, unless it has stopped as it was asked to, and then
         remove its directories. Return False while that is not finished; then call this again."""
@@ -51,6 +62,9 @@ class Leftovers:
         if self._dying is None:
             self._dying = set() if self._has_stopped(exit_code) else kill_all_marked(mark)
             self._wait_ends_at = time.monotonic() + WAIT_S_MAX
+            if self._names and not self._has_stopped(exit_code):
+                names = excerpt(", ".join(self._names.values()), characters_max=2000)
+                self._log(f"programs killed with the worker: {names}")
         self._dying = {pid for pid in self._dying if still_runs(pid, mark)}
         if not self.is_cleared and (not self._dying or time.monotonic() > self._wait_ends_at):
             pauses_at = time.monotonic() + REMOVING_S_MAX

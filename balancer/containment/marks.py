@@ -2,12 +2,13 @@
 
 The mark is a random number in RLIMIT_LOCKS, a resource limit that Linux has not enforced since
 2.4.25 (getrlimit(2)). Each child inherits it, whatever its session, parent or environment, and no
-other process gets it. That needs neither root nor cgroups.
+other process gets it. That needs neither root nor cgroups. Where a sandbox such as gVisor refuses
+that limit, the mark is in RLIMIT_RSS. That is the second choice, because batch systems set it.
 
 A handler may start a cluster of its own. So the soft limit has the mark of the innermost worker,
 and the hard limit keeps that of the outermost. A process belongs to both.
 
-Outside Linux, or if the system has set this limit, the mark is NO_MARK, which no process has.
+Outside Linux, or if the limit is set or both refused, the mark is NO_MARK, which no process has.
 """
 
 import os
@@ -17,23 +18,34 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from functools import cache
 
 NO_MARK = 0
 KILLING_S_MAX = 1.0
 """The time after which ``kill_all_marked`` begins its last round, even if new processes keep
 appearing on the machine."""
-_RLIMIT_LOCKS = 10
+_LIMIT_NAMES = {10: b"Max file locks", resource.RLIMIT_RSS: b"Max resident set"}
 _OUTERMOST_MIN = 1 << 62
 _INNER_MIN = 1 << 61
 """The lowest marks of an outermost worker and of a worker inside another. Every inner mark is below
 every outermost one, because a soft limit cannot exceed the hard limit."""
 
 
+@cache
+def _limit() -> int:
+    """Return the first of the two limits that the system lets us set, or 0."""
+    for limit in _LIMIT_NAMES:
+        with suppress(OSError, ValueError):
+            resource.setrlimit(limit, resource.getrlimit(limit))
+            return limit
+    return 0
+
+
 def new_mark() -> int:
     """Return a mark for a worker that this process is about to start."""
-    if sys.platform != "linux":
+    if sys.platform != "linux" or not _limit():
         return NO_MARK
-    _, hard = resource.getrlimit(_RLIMIT_LOCKS)
+    _, hard = resource.getrlimit(_limit())
     number = int.from_bytes(os.urandom(8)) % _INNER_MIN
     if hard == resource.RLIM_INFINITY:
         return _OUTERMOST_MIN + number
@@ -43,8 +55,8 @@ def new_mark() -> int:
 def mark_this_process(mark: int) -> None:
     if mark != NO_MARK:
         with suppress(OSError, ValueError):  # some sandboxes refuse setrlimit
-            hard = mark if mark >= _OUTERMOST_MIN else resource.getrlimit(_RLIMIT_LOCKS)[1]
-            resource.setrlimit(_RLIMIT_LOCKS, (mark, hard))
+            hard = mark if mark >= _OUTERMOST_MIN else resource.getrlimit(_limit())[1]
+            resource.setrlimit(_limit(), (mark, hard))
 
 
 def all_pids() -> set[int]:
@@ -57,10 +69,10 @@ def all_pids() -> set[int]:
 
 def marks_of(pid: int) -> list[int] | None:
     """Return the marks of a process, or None if it is gone."""
-    if sys.platform != "linux":
+    if sys.platform != "linux" or not _limit():
         return []
     try:
-        limits = [*resource.prlimit(pid, _RLIMIT_LOCKS)]
+        limits = [*resource.prlimit(pid, _limit())]
     except ProcessLookupError:
         return None
     except OSError:
@@ -72,7 +84,7 @@ def marks_of(pid: int) -> list[int] | None:
 
 def _read_limits(pid: int) -> list[int]:
     with suppress(OSError), open(f"/proc/{pid}/limits", "rb") as file:
-        words = file.read().partition(b"Max file locks")[2].split()[:2]
+        words = file.read().partition(_LIMIT_NAMES[_limit()])[2].split()[:2]
         return [int(word) for word in words if word.isdigit()]
     return []
 

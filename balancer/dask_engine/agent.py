@@ -238,14 +238,16 @@ class AgentProcess:
         # would be too long for Unix sockets.
         self._temporary = tempfile.TemporaryDirectory(prefix="fc-", ignore_cleanup_errors=True)
         environment = {**os.environ, "TMPDIR": self._temporary.name, **command["variables"]}
-        self._leftovers = Leftovers(new_handover(environment))
+        handover = new_handover(environment)
+        self._leftovers = Leftovers(handover, lambda t: report({"event": "output", "text": t}))
         self._process = Process(
             [*python("balancer.worker"), *arguments],
             selector,
             lambda line: report({"event": "output", "text": line}),
-            environment=environment | self._leftovers.handover.variables,
+            environment=environment | handover.variables,
             directory=str(folder),
         )
+        self._process.before_group_kill = lambda: self._leftovers.note_programs(self._process.pid)
         self._reports = read_reports(self._process.connection, selector, self._on_report)
         self._report = report
         self._stop_grace_s = command["stop_grace_s"]

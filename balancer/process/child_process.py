@@ -68,6 +68,7 @@ class Process:
         """The memory that a forked worker has inherited from the template process that forked it.
         This amount does not count towards the worker's memory limit.
         """
+        self.before_group_kill: Callable[[], None] = lambda: None
         self._command, self._environment, self._directory = command, environment, directory
         self._blocked_signals = [signal.SIGTERM] if outlives_sigterm else []
         self._popen: subprocess.Popen[bytes] | None = None
@@ -166,6 +167,10 @@ class Process:
         has started, unless they have moved to another group.
         """
         if self.pid and self.exit_code is None:
+            # Freeze the group, so that no member acts on its leader's death during the callback.
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(self.pid, signal.SIGSTOP)
+            self.before_group_kill()
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(self.pid, signal.SIGKILL)
 
@@ -181,8 +186,7 @@ class Process:
                 return False
         elif self._popen is not None and self._popen.poll() is None:  # macOS before Python 3.13
             return False
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(self.pid, signal.SIGKILL)
+        self.kill_group()
         if self._popen is not None:
             self.exit_code = self._popen.wait()
         else:

@@ -1,18 +1,20 @@
 """What a bad request has started ends with it, in each kind of worker."""
 
 import os
+import re
 import signal
 import sys
 import urllib.error
 import urllib.request
 from contextlib import ExitStack
 from pathlib import Path
+from resource import RLIMIT_RSS
 from types import SimpleNamespace
 
 import pytest
 
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.containment import jobs
+from tests.support.containment import jobs, refuse_limits
 from tests.support.containment.clusters import JOBS, LIMIT, local, next_worker, submit, worker_of
 from tests.support.containment.jobs import PROGRAMS
 from tests.support.machines.dask_cluster import dask_cluster
@@ -23,6 +25,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 
+RLIMIT_LOCKS = 10
 EVERY_KIND = pytest.mark.parametrize("site", ["local", "preload", "remote", "dask"], indirect=True)
 PRELOADED = pytest.mark.parametrize("site", ["preload"], indirect=True)
 
@@ -76,6 +79,10 @@ def test_programs_and_files_are_gone_before_the_next_worker_serves(site, folder,
     assert len(programs(folder)) == PROGRAMS
     assert not [*filter(is_alive, programs(folder))]
     assert not any(map(Path.exists, temp_dirs(folder)))
+    wait_until(lambda: f"(pid {programs(folder)[0]})" in site.log())
+    named = re.findall(r"programs killed with the worker: (.*)", site.log())[-1]
+    assert {*map(int, re.findall(r"(?:sh|sleep) \(pid (\d+)\)", named))} == {*programs(folder)}
+    assert f"(pid {old})" not in named
 
 
 @pytest.mark.parametrize("env", [{}, {"CLOSE_FAILS": "1"}], ids=["closes", "close raises"])
@@ -90,9 +97,28 @@ def test_only_the_programs_of_the_failed_worker_end(folder, env):
         next_worker(site, worker_of(other))
         assert not [*filter(is_alive, programs(other))]
         assert is_alive(template)
+        wait_until(lambda: f"(pid {programs(other)[0]})" in site.log())
+        assert site.log().count("programs killed") == 1
         site.cluster.launcher.terminate()
         site.cluster.launcher.wait(PATIENCE_S)
     assert len([*filter(is_alive, programs(folder))]) == PROGRAMS - 1, "one was in its group"
+
+
+def refusing(*limits):
+    if refuse_limits.PRLIMIT is None:
+        pytest.skip("the seccomp filter does not know this processor")
+    return [sys.executable, refuse_limits.__file__, ",".join(map(str, limits))]
+
+
+@pytest.mark.parametrize(
+    ("refused", "has_marks"), [([RLIMIT_LOCKS], True), ([RLIMIT_LOCKS, RLIMIT_RSS], False)]
+)
+def test_in_a_sandbox_programs_end_or_the_log_warns_once(folder, refused, has_marks):
+    with local(f"{JOBS}:Jobs", prefix=refusing(*refused)) as site:
+        assert submit(site, "end_with_programs", folder, "crash", once=True).exception()
+        next_worker(site, worker_of(folder))
+        assert any(map(is_alive, programs(folder))) != has_marks
+        assert site.log().count("programs cannot be found") == (0 if has_marks else 1)
 
 
 def test_the_next_cluster_of_that_name_clears_up_after_a_killed_launcher(folder):
