@@ -114,10 +114,8 @@ class BalancerBackend(AutoBatchingMixin, ParallelBackendBase):  # type: ignore[m
         return future
 
     def compute_batch_size(self) -> int:
-        """Return how many short calls to send as one. That is 1 with ``timeout`` or
-        ``max_tasks_per_child``, which apply to single calls."""
-        options = self._executor_options
-        if options.get("timeout") or options.get("max_tasks_per_child"):
+        """Return how many short calls to send as one. That is 1 with a limit on single calls."""
+        if any(map(self._executor_options.get, ("timeout", "memory_limit", "max_tasks_per_child"))):
             return 1
         return int(super().compute_batch_size())
 

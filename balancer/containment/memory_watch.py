@@ -28,14 +28,10 @@ class MemoryWatch:
     def __init__(self, loop: Loop) -> None:
         self._timer = ResettableTimer(loop)
         self._checks: dict[Check, int] = {}
-        self._pids: set[int] = set()
-        self._marks: dict[int, list[int]] = {}
-        """The marks of each process, by pid. They are read only once for each process, because a
-        machine may have thousands of processes."""
 
     def add(self, check: Check, mark: int) -> None:
         if not self._checks:
-            self._pids, self._marks = set(), {}
+            self._processes = MarkedProcesses()
             self._timer.set(CHECK_INTERVAL_S, self._check_all)
         self._checks[check] = mark
 
@@ -46,14 +42,22 @@ class MemoryWatch:
 
     def _check_all(self) -> None:
         before_s = time.thread_time()
-        marked = self._pids_by_mark()
+        marked = self._processes.by_mark()
         for check, mark in list(self._checks.items()):
             check(marked[mark])
         if self._checks:
             pause_s = PAUSE_FACTOR * (time.thread_time() - before_s)
             self._timer.set(max(CHECK_INTERVAL_S, pause_s), self._check_all)
 
-    def _pids_by_mark(self) -> defaultdict[int, set[int]]:
+
+class MarkedProcesses:
+    def __init__(self) -> None:
+        self._pids: set[int] = set()
+        self._marks: dict[int, list[int]] = {}
+        """The marks of each process, by pid. They are read only once for each process, because a
+        machine may have thousands of processes."""
+
+    def by_mark(self) -> defaultdict[int, set[int]]:
         """Return the pids of the marked processes, by mark.
 
         A process that has appeared since the previous check is left out. It may be between vfork

@@ -19,7 +19,7 @@ from typing import Any, Never, ParamSpec, TypeVar
 from balancer.config.cpus import thread_limits, usable_cpus
 from balancer.executor.call_future import CallFuture
 from balancer.process.descriptor_limit import raise_descriptor_limit
-from balancer.text.units import checked_seconds
+from balancer.text.units import checked_seconds, parse_size_bytes
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -51,15 +51,18 @@ class Executor(futures.Executor):
         max_tasks_per_child: int | None = None,
         retries: int = 0,
         timeout: float | None = None,
+        memory_limit: int | str | None = None,
         **unknown: Never,
     ) -> None:
-        """Take the arguments of ``ProcessPoolExecutor``, plus a time limit and retries for calls.
+        """Take the arguments of ``ProcessPoolExecutor``, plus limits and retries for calls.
 
         - ``mp_context``: by default that of ``spawn``, on every system.
         - ``retries``: how often a call is run again after its worker died or hung. Set it only for
           functions that may run twice.
         - ``timeout``: seconds that a call may run. Its worker is then killed, and the call fails
           with ``CallTimedOut``.
+        - ``memory_limit``: bytes, or a size such as ``"2GiB"``, that a worker and its programs may
+          use. Above it they are killed, and the call fails with ``WorkerDied``. Linux only.
         """
         # Imported here, so that workers start faster. Each new worker imports the user's script,
         # and with it this module, but needs none of the following modules.
@@ -68,7 +71,7 @@ class Executor(futures.Executor):
         from balancer.executor.worker_process import Start
 
         if unknown:
-            known = "max_workers, initializer, initargs, max_tasks_per_child, retries and timeout"
+            known = "max_workers and the other standard ones, retries, timeout and memory_limit"
             raise TypeError(f"an Executor has no argument {min(unknown)!r}; it takes {known}")
         self._mp_context = context = mp_context or get_context("spawn")
         method = str(context.get_start_method())
@@ -83,7 +86,8 @@ class Executor(futures.Executor):
         first = None if initializer is None else (initializer, tuple(initargs))
         variables = self._variables or thread_limits(os.environ, workers)
         pool = ExecutorPool(workers, max_tasks_per_child or inf, retries, self._idle_s)
-        self._manager = Manager(pool, Start(context, method, first, variables, self._joblib))
+        size = parse_size_bytes(str(memory_limit or 0))
+        self._manager = Manager(pool, Start(context, method, first, variables, self._joblib, size))
         end_with_program(self._manager)
         # An Executor that is dropped without shutdown() still runs all its calls.
         weakref.finalize(self, self._manager.close).atexit = False

@@ -91,7 +91,11 @@ class Manager(threading.Thread):
         self._pickled_keys: set[int] = set()
         """The keys under which multiprocessing keeps the file descriptors of the call that is being
         pickled."""
-        self._grace_s, self._look_at = EXIT_S, 0.0
+        self._grace_s, self._look_at, self._measure_at = EXIT_S, 0.0, inf
+        if start.memory_limit_bytes:
+            from balancer.containment.memory_watch import CHECK_INTERVAL_S, MarkedProcesses  # slow
+
+            self._marked, self._measure_at, self._every_s = MarkedProcesses(), 0.0, CHECK_INTERVAL_S
 
     # --- called by any thread -------------------------------------------------------------------
 
@@ -262,6 +266,8 @@ class Manager(threading.Thread):
             self._has_news = False
             self._look_at_workers(monotonic())
             self._end_workers(monotonic())
+            if monotonic() >= self._measure_at:
+                self._limit_memory()
             if self.failure is None:
                 self._add_workers(len(self.open))
                 self._send_waiting()
@@ -280,7 +286,8 @@ class Manager(threading.Thread):
         poll, polled = select.poll(), {}
         poll.register(self._wake_reader, select.POLLIN)
         for worker, process in list(self.processes.items()):
-            until = min(until, self._look_at if process.is_connected else monotonic() + EXIT_POLL_S)
+            look_at = self._look_at if process.is_connected else monotonic() + EXIT_POLL_S
+            until = min(until, look_at, self._measure_at)
             if process.is_connected:
                 polled[descriptor := process.channel.socket.fileno()] = worker
                 output = select.POLLOUT if process.channel.unsent else 0
@@ -409,6 +416,21 @@ class Manager(threading.Thread):
                 worker.kill_at = inf
                 process.kill()
 
+    def _limit_memory(self) -> None:
+        marked = self._marked.by_mark()
+        for worker, process in list(self.processes.items()):
+            pids = process.pid, marked[process.mark] - {process.pid}
+            if process.meter and process.meter(*pids):
+                # The call may have ended just now. Let no further one begin, and measure again.
+                self._lock.run(self._take_back, worker)
+                while self._receive(worker):
+                    pass
+                if used := process.meter(*pids):
+                    self._pool.on_ending(worker, monotonic())
+                    process.kill(dumps_stack=not process.kill_reason)
+                    process.kill_reason = f"used {used >> 20} MiB of memory, above memory_limit"
+        self._measure_at = monotonic() + self._every_s
+
     def _look_at_workers(self, now: float) -> None:
         if is_time := now >= self._look_at:
             self._look_at = now + LOOK_EVERY_S
@@ -421,7 +443,12 @@ class Manager(threading.Thread):
     def _on_exit(self, worker: Worker, process: ExecutorWorker) -> None:
         while self._receive(worker):
             pass
-        cause, (stack, may_be_chance) = process.cause(), process.last_report()
+        if worker.calls or process.exit_code:
+            process.end_programs()
+        cause, (stack, may_be_chance) = (
+            process.kill_reason or process.cause(),
+            process.last_report(),
+        )
         call = self._lock.run(self._remove, worker, process)
         if not process.is_ready:
             reason = process.start_error or f"the process {cause}{self.sender.hint}\n{stack}"

@@ -22,6 +22,7 @@ from time import sleep
 from traceback import format_exception
 from typing import Any
 
+from balancer.containment.marks import mark_this_process
 from balancer.executor import ctrl_c
 from balancer.executor.channel import ExecutorChannel, Message
 from balancer.executor.globals import worker_globals
@@ -37,26 +38,30 @@ DUMP_SIGNAL = signal.SIGRTMAX - 1 if sys.platform == "linux" else signal.SIGUSR2
 AFTER_INTERRUPT_S = 0.2
 """How long a worker pauses after Ctrl-C, so that the program can cancel the calls that would begin
 next."""
+AWAIT_KILL_S = 5.0
+"""How long a worker that a call has left above ``memory_limit`` holds back the outcome. The
+Executor kills it meanwhile, so that this call fails, and not the next."""
 
 _descriptors: list[int] = []
 _main_attributes: dict[str, Any] = {}
 
 
-def prepare(descriptors: list[int], variables: dict[str, str], skipped: dict[str, str]) -> None:
+def prepare(ends: list[int], variables: dict[str, str], mark: int, skipped: dict[str, str]) -> None:
     """Set up a new worker before multiprocessing imports the main module, which may take long.
 
     ``skipped`` is empty unless the worker must not import the main module. It then has the path or
     the name by which multiprocessing would import it. This function makes ``__main__`` look like
     that module, because multiprocessing skips a main module that is imported already.
     """
-    _descriptors[:] = descriptors
-    for descriptor in descriptors:
+    mark_this_process(mark)
+    _descriptors[:] = ends
+    for descriptor in ends:
         os.set_inheritable(descriptor, False)
     os.environ.update(variables)
     # The worker writes its stack to this pipe, and the Executor reads it only after the worker's
     # death. So any event on the pipe means that the Executor's end is closed, and the worker must
     # end, too.
-    stack_pipe = descriptors[2]
+    stack_pipe = ends[2]
     os.set_blocking(stack_pipe, False)
     parent_death.kill_on_hangup(stack_pipe, os.getpid())
     (hangup := select.poll()).register(stack_pipe, select.POLLERR)
@@ -73,16 +78,15 @@ def prepare(descriptors: list[int], variables: dict[str, str], skipped: dict[str
         main["__spec__"] = ModuleSpec(skipped.get("init_main_from_name", ""), None)
 
 
-def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> None:
-    """Run the initializer, then the calls that arrive, until the Executor tells this worker to
-    exit.
+def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None, meter: Any) -> None:
+    """Run the initializer, then the calls that arrive, until the worker is told to exit.
 
-    For a forked worker, ``forked`` has the descriptors, the environment variables and the
+    For a forked worker, ``forked`` has the descriptors, the environment variables, the mark and the
     initializer. For any other worker it is None: ``prepare`` has run already, and the initializer
     arrives as the first message.
     """
     if forked:
-        prepare(forked[0], forked[1], {})
+        prepare(forked[0], forked[1], forked[2], {})
     if sys.platform != "linux" and (parent := parent_process()):
         parent_death.watch(parent.sentinel)
     main = vars(sys.modules["__main__"])
@@ -94,14 +98,14 @@ def serve(forked: Any, imports: dict[str, str], reducers: Reducers | None) -> No
     # last line has run, so multiprocessing does not import it in a worker that starts after that.
     spawn.prepare(imports)
     worker_globals.begin(by_item=reducers is None and bool(imports or forked))
-    worker = _Worker(reducers)
+    worker = _Worker(reducers, meter)
     # Ctrl-C between two calls, or a closed socket, ends the worker without a traceback.
     with suppress(KeyboardInterrupt, EOFError):
-        worker.serve((lambda: forked[2]) if forked else lambda: loads(worker.next_message()))
+        worker.serve((lambda: forked[3]) if forked else lambda: loads(worker.next_message()))
 
 
 class _Worker:
-    def __init__(self, reducers: Reducers | None) -> None:
+    def __init__(self, reducers: Reducers | None, meter: Any) -> None:
         calls, self._tickets = (socket.socket(fileno=end) for end in _descriptors[:2])
         for end in (calls, self._tickets):
             end.settimeout(None)
@@ -109,7 +113,7 @@ class _Worker:
         os.register_at_fork(after_in_child=faulthandler.disable)
         self._channel = ExecutorChannel(calls)
         self._sender = Sender(reducers)
-        self._pid = os.getpid()
+        self._pid, self._meter = os.getpid(), meter
         self._received: deque[Message] = deque()
 
     def serve(self, get_initializer: Callable[[], Any]) -> None:
@@ -169,6 +173,13 @@ class _Worker:
             return self._dumps_error(error)
         finally:
             worker_globals.after_call()
+            for stream in (sys.stdout, sys.stderr):
+                try:  # noqa: SIM105 (``suppress`` would slow down tiny calls)
+                    stream.flush()
+                except Exception:  # The call may have closed or replaced the stream.
+                    pass
+            if self._meter and self._meter(self._pid, set()):
+                sleep(AWAIT_KILL_S)
 
     def _dumps_error(self, error: BaseException) -> Message:
         """Pickle the outcome of a call that has raised ``error``. If the exception cannot be

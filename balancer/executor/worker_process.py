@@ -12,11 +12,14 @@ import sys
 import weakref
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from functools import partial
 from itertools import takewhile
 from multiprocessing import connection, current_process, get_context, reduction, spawn
 from operator import getitem, methodcaller
+from time import monotonic, sleep
 from typing import Any, NamedTuple
 
+from balancer.containment import marks
 from balancer.executor import ctrl_c, worker_main
 from balancer.executor.call_pickling import CallSender, how_to_import_main
 from balancer.executor.channel import NO_SIGPIPE, SMALL_BYTES, ExecutorChannel, Message
@@ -36,6 +39,16 @@ class Start(NamedTuple):
     variables: dict[str, str]
     joblib: tuple[Reducers, Reducers] | None
     """The reducers of the joblib backend, for calls and for outcomes."""
+    memory_limit_bytes: int
+
+    def new_meter(self) -> Callable[[int, set[int]], int | None] | None:
+        """Return ``bytes_if_above`` for a worker that starts now, or None without a limit."""
+        if not (limit_bytes := self.memory_limit_bytes):
+            return None
+        from balancer.containment.memory import MemoryMeter, used_bytes  # slow to import
+
+        inherited_bytes = used_bytes(os.getpid()) if self.method == "fork" else 0
+        return partial(MemoryMeter(limit_bytes).bytes_if_above, inherited_bytes=inherited_bytes)
 
     def new_sender(self) -> CallSender:
         function, args = self.initializer or (None, ())
@@ -53,6 +66,7 @@ class ExecutorWorker:
         """Start the process, and return before it is ready."""
         self.is_connected, self.is_ready, self.start_error = True, False, ""
         self._tickets_sent, self._was_frozen, self._is_retired = 0, False, False
+        self.mark, self.kill_reason, self.meter = marks.new_mark(), "", start.new_meter()
         with ExitStack() as theirs, ExitStack() as ours:
             own_end, their_end = socket.socketpair()
             self.channel = ExecutorChannel(ours.enter_context(own_end))
@@ -81,14 +95,14 @@ class ExecutorWorker:
             with ctrl_c.allowed():
                 self.channel.send([sender.dumps_initializer(start.initializer)])
             passed = [Deferred(methodcaller("detach"), reduction.DupFd(end)) for end in ends]
-            find_package = Deferred(spawn.prepare, {"sys_path": sys.path})
-            return find_package, Deferred(worker_main.prepare, passed, variables, skipped)
+            set_path = Deferred(spawn.prepare, {"sys_path": sys.path})
+            return set_path, Deferred(worker_main.prepare, passed, variables, self.mark, skipped)
 
         skipped = {} if sender.imports or start.method == "fork" else how_to_import_main()
         # From Python 3.14 on, a fork server would import the script that workers must not import.
         context = get_context("spawn") if "init_main_from_path" in skipped else start.context
-        forked = (ends, variables, start.initializer) if start.method == "fork" else None
-        args = forked, sender.imports, start.joblib and start.joblib[1]
+        forked = (ends, variables, self.mark, start.initializer) if start.method == "fork" else None
+        args = forked, sender.imports, start.joblib and start.joblib[1], self.meter
         process = context.Process(target=worker_main.serve, args=args, daemon=False)
         name, process.name = process.name, _NameWithSetup(process.name)
         process.name.setup = None if forked else setup
@@ -144,11 +158,18 @@ class ExecutorWorker:
 
     def kill(self, *, dumps_stack: bool = False) -> None:
         """Kill the worker, and the processes that its calls have started."""
-        started = list(descendants(self.pid))
+        # Descendants lack the mark if the system refuses it, or if pools are nested three deep.
+        started = {*marks.programs_of(self.pid, self.mark), *descendants(self.pid)}
         if self.send_signal(DUMP_SIGNAL if dumps_stack else signal.SIGKILL):
             for pid in started:
                 with suppress(OSError):
                     os.kill(pid, signal.SIGKILL)
+
+    def end_programs(self) -> None:
+        """Kill the processes that the dead worker has left, and wait for their end."""
+        killed, ends_at = marks.kill_all_marked(self.mark), monotonic() + marks.KILLING_S_MAX
+        while any(marks.still_runs(pid, self.mark) for pid in killed) and monotonic() < ends_at:
+            sleep(0.001)
 
     def kill_if_still_frozen(self) -> None:
         """Kill the worker if it is suspended, as by SIGSTOP, and was at the previous check, too."""
