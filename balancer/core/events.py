@@ -421,6 +421,8 @@ class WorkerReady:
     task_retries: Mapping[str, int] | None = None
     """The ``@task(retries=…)`` of the worker's functions, by method name. The workers enforce this
     limit themselves. The core needs it only to tell whether a run is a request's last."""
+    handler: str = ""
+    """The worker's handler as ``module:attribute``, if it has named it. Only the log uses it."""
 
 
 @record

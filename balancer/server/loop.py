@@ -191,10 +191,13 @@ class Server:
         """Pass one event to the core, perform the core's actions, and count and log them."""
         now = time.monotonic()
         is_link_event = type(event) in _LINK_EVENTS
-        if is_link_event and isinstance(event, WorkerLost):
-            # The launcher is told which requests the lost worker had. The core forgets that in its
-            # step, so the report comes first.
-            self._changes.before_loss(event)
+        if is_link_event:
+            if isinstance(event, WorkerLost):
+                # The launcher is told which requests the lost worker had. The core forgets that in
+                # its step, so the report comes first.
+                self._changes.before_loss(event)
+            elif isinstance(event, WorkerReady) and self._changes.remote_restarts.hold_back(event):
+                return
         actions = self._dispatcher.step(event, now)
         if self._lost_attempts is not None:
             self._lost_attempts.record(now, event, actions)

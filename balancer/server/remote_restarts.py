@@ -13,6 +13,8 @@ The restart of one worker is called its *turn*, and has three steps:
    requests, and gets no new ones.
 3. When the worker is idle, the balancer sends the order to restart, as the last message on the
    link. The turn ends when the next process is ready.
+
+A worker that a command has *missed* has its turn when it is back, and gets no requests before.
 """
 
 import math
@@ -21,7 +23,7 @@ from time import monotonic
 
 from balancer.config.options import PROCESS_LIMITS
 from balancer.control.balancer_protocol import RestartEndpoints
-from balancer.core.events import SlotVacated, WorkerId
+from balancer.core.events import SlotVacated, WorkerId, WorkerReady
 from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.launcher_channel import LauncherChannel
 from balancer.server.links.link import Link
@@ -84,12 +86,12 @@ class RemoteRestarts:
         """The slots whose workers the current restart command has yet to restart."""
         self._skipped: dict[str, str] = {}
         """The slots that the current restart command has skipped, each with the reason."""
+        self._missed: dict[str, WorkerReady | None] = {}
+        """The addresses that a command has missed, each with its held-back event, if any."""
         self._recycle_at: dict[str, float] = {}
         """For each pool in which a restart has failed: the earliest time for its next recycling."""
-        self._warned_of_limits: set[tuple[str, str]] = set()
-        """The warnings already logged about workers that cannot be told their limits. Each entry
-        has the worker's address and the names of the limits. It keeps the warning from being
-        repeated."""
+        self._warned: set[tuple[str, str]] = set()
+        """The warnings already logged, each as the worker's address and the text."""
         self._is_checking = False
 
     def begin(self, command: RestartEndpoints) -> None:
@@ -100,6 +102,29 @@ class RemoteRestarts:
             self._slots_to_restart, self._skipped = command["slots"], {}
             self._waits_since = self._asked_at
             self._check_soon()
+
+    def hold_back(self, event: WorkerReady) -> bool:
+        """Return True if the core must not get this event yet, because the worker has missed a
+        restart. The event of the slot's latest process is emitted again after the restart."""
+        link = self._transport.links.open.get(event.worker)
+        if link is None or link.why_no_orders or link.target.configured_address not in self._missed:
+            return False
+        self._missed[link.target.configured_address] = event
+        self._transport.links.endpoints.on_ready(event.worker)
+        self._check_soon()
+        return True
+
+    def _held_links(self) -> dict[str, Link]:
+        links = self._transport.links.open
+        held = (event.worker for event in self._missed.values() if event and event.worker in links)
+        return {worker.slot: links[worker] for worker in held if worker.slot in self._slots.configs}
+
+    def _let_serve(self, slot: str, trouble: str) -> None:
+        link = self._held_links().get(slot)
+        if link and (event := self._missed.pop(link.target.configured_address)):
+            self._transport.emit(event)
+            if trouble:
+                self._log("warning", slot, f"serves on without the restart it missed: {trouble}")
 
     def send_order(self, worker: WorkerId) -> None:
         """Send a worker at an endpoint the limits of its pool. If its turn to restart has begun,
@@ -117,7 +142,8 @@ class RemoteRestarts:
             timeout_s, is_strict = float(config.startup_timeout_s), config.strict_recycling
             link.send_order(Order(*limits, test, timeout_s, is_strict=is_strict))
             if is_strict and link.answer is not None and not link.answer.can_be_strict:
-                self._warn_once(link, "strict_recycling", "its version is too old, so upgrade it")
+                why = "its version is too old, so upgrade it"
+                self.warn_once(link, f"runs without strict_recycling: {why}")
             self._transport.links.needs_check[link] = None
             self._check_soon()
             return
@@ -125,12 +151,12 @@ class RemoteRestarts:
             name for name, limit in zip(PROCESS_LIMITS, limits, strict=True) if limit
         )
         if names:
-            self._warn_once(link, names, link.why_no_orders)
+            self.warn_once(link, f"runs without {names}: {link.why_no_orders}")
 
-    def _warn_once(self, link: Link, names: str, why: str) -> None:
-        if (link.target.configured_address, names) not in self._warned_of_limits:
-            self._warned_of_limits.add((link.target.configured_address, names))
-            self._log("warning", link.worker.slot, f"runs without {names}: {why}")
+    def warn_once(self, link: Link, text: str) -> None:
+        if (link.target.configured_address, text) not in self._warned:
+            self._warned.add((link.target.configured_address, text))
+            self._log("warning", link.worker.slot, text)
 
     def _check_soon(self) -> None:
         if not self._is_checking:
@@ -141,19 +167,26 @@ class RemoteRestarts:
         """Advance the restarts that are in progress, and begin those that are due. This repeats
         every CHECK_INTERVAL_S while there is something to watch."""
         self._is_checking = False
-        links = self._slots.ready_links()
+        links = self._slots.ready_links() | self._held_links()
         problems = self._transport.links.endpoints.problems()
         failing = {slot for slot, why in problems.items() if why is LossCause.CANNOT_START}
         for pool, turn in list(self._turns.items()):
             self._advance(pool, turn, links.get(turn.slot), turn.slot in failing)
-        self._slots.set_vacated({turn.slot for turn in self._turns.values() if turn.vacated})
+        failing_pools = {self._slots.pools[slot].name for slot in failing}
+        for slot, link in self._held_links().items():
+            if self._slots.pools[slot].name in failing_pools - self._turns.keys():
+                self._let_serve(slot, "another worker of its pool cannot start")
+            else:
+                self._begin_turn(link, "it has missed a restart")
+        vacated = {turn.slot for turn in self._turns.values() if turn.vacated}
+        self._slots.set_vacated(vacated | self._held_links().keys())
         # New code may pass the import test and still fail to start. Such code should take down only
         # one worker, so the command restarts no further worker while one is starting.
         if not self._awaits_start(problems):
             self._continue_command(links, problems)
         limited = [link for link in links.values() if link.answer is None or link.answer.is_limited]
         limited = [link for link in limited if not link.why_no_orders]
-        self._recycle(limited, {self._slots.pools[slot].name for slot in failing})
+        self._recycle(limited, failing_pools)
         if self._turns or self._slots_to_restart or limited:
             self._check_soon()
 
@@ -187,6 +220,7 @@ class RemoteRestarts:
             elif link is not None:
                 self._begin_turn(link, "restart asked for")
             elif not (slot in self._slots.vacated or slot in self._slots.restarting):
+                self._missed.setdefault(self._slots.addresses[slot], None)
                 self._finish_slot(slot, problems.get(slot, "it is not connected"))
 
     def _recycle(self, limited: list[Link], failing_pools: set[str]) -> None:
@@ -252,6 +286,7 @@ class RemoteRestarts:
             self._finish_slot(turn.slot)
         elif trouble:
             self._log("error", turn.slot, f"cannot be restarted ({trouble}): {turn.why}")
+        self._let_serve(turn.slot, trouble)
 
     def _finish_slot(self, slot: str, why_skipped: str = "") -> None:
         """Remove a slot from the command's list. End the command if that was the last slot."""

@@ -90,6 +90,10 @@ class WorkerChanges:
         link = self._transport.links.open.get(event.worker)
         if link is not None and slot in self._endpoint_slots.configs:
             report["why_no_orders"] = link.why_no_orders
+            expected = self._endpoint_slots.pools[slot].handler
+            if expected and event.handler not in ("", expected):
+                text = f"runs {event.handler}, but its pool runs {expected}: check its address"
+                self.remote_restarts.warn_once(link, text)
         self._launcher.send(report)
         # Workers that are started on demand often come in a burst, and the log has one line for the
         # whole burst. So only event subscribers get the message about each worker.

@@ -440,14 +440,13 @@ def encode_idle_answer(background_work: str) -> list[bytes]:
     return [msgpack.packb({"background_work": text}, unicode_errors="replace")]
 
 
-def add_task_limits(pong: bytes, key: str, limits: Mapping[str, float]) -> bytes:
-    """Add limits that a handler's tasks declare for themselves to the reply to a ping, and return
-    it. ``key`` is "try_timeouts" or "retries". The reply stays unchanged if there are no limits, or
-    if they do not fit into a header."""
-    if not limits:
-        return pong
-    packed: bytes = msgpack.packb({**msgpack.unpackb(pong), key: limits})
-    return packed if len(packed) <= HEADER_BYTES_MAX else pong
+def add_to_pong(pong: bytes, **fields: Mapping[str, float] | str) -> bytes:
+    """Return the reply to a ping with those fields added that are not empty and fit a header."""
+    for key, value in fields.items():
+        packed: bytes = msgpack.packb({**msgpack.unpackb(pong), key: value})
+        if value and len(packed) <= HEADER_BYTES_MAX:
+            pong = packed
+    return pong
 
 
 KEY_REMOVED_REPLY = encode_error(401, "the key was removed from the key file")

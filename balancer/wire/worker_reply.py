@@ -55,7 +55,8 @@ def decode_pong(worker: WorkerId, frames: Sequence[Blob]) -> WorkerReady:
     timeouts_s = _map_in(fields, "try_timeouts")
     valid_s = {name: s for name, s in timeouts_s.items() if isinstance(s, float) and s > 0}
     retries = {name: n for name, n in _map_in(fields, "retries").items() if type(n) is int}
-    return WorkerReady(worker, batching, valid_s or None, task_retries=retries or None)
+    handler = printable_line(name) if isinstance(name := fields.get("handler"), str) else ""
+    return WorkerReady(worker, batching, valid_s or None, 1, retries or None, handler)
 
 
 def reads_raw(pong: Sequence[Blob]) -> bool:

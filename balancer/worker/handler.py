@@ -128,6 +128,7 @@ class CurrentRequest:
 
     __slots__ = (
         "concurrency",
+        "handler",
         "is_at_strict_limit",
         "is_unwinding",
         "make_current",
@@ -139,6 +140,7 @@ class CurrentRequest:
     )
 
     def __init__(self) -> None:
+        self.handler = ""  # as module:attribute, for the reply to a ping
         self.concurrency = 1
         """How many requests this worker runs at once. Above 1, this object cannot tell which
         request a caller of ``current()`` means, and only the context variable ``own_request`` can.

@@ -166,7 +166,8 @@ def _report_ready(
 ) -> None:
     if options.stop_signal != signal.SIGTERM:
         set_signal_handler(signal.SIGTERM, launcher.report_sigterm)
-    text = f"worker {options.name or without_arguments(options.handler)} is ready on {address}"
+    current_request.handler = without_arguments(options.handler)
+    text = f"worker {options.name or current_request.handler} is ready on {address}"
     fields = {"routes": " ".join(handler.routes)} if handler and handler.routes else {}
     if options.concurrency > 1:
         fields["lanes"] = str(options.concurrency)

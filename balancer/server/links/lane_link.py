@@ -250,7 +250,9 @@ class LaneLink(Link):
         self._wants_ended = lane_messages.wants_ended(frames)
         self.reads_raw = reads_raw(frames)
         ready = decode_pong(self.worker, frames)
-        return WorkerReady(self.worker, task_timeouts_s=ready.task_timeouts_s, lanes=lanes)
+        return WorkerReady(
+            self.worker, task_timeouts_s=ready.task_timeouts_s, lanes=lanes, handler=ready.handler
+        )
 
     def _on_notice(self, frames: list[Part]) -> Event | None:
         # The answer to ``ask_idle`` has one frame, whereas the worker's notices have two.

@@ -83,7 +83,8 @@ class Lane:
             opened = worker_messages.encode_idle_answer(background_work())
         elif task.is_ping:
             record_lost(task)
-            opened = worker_messages.PONG_ALONE
+            [pong] = worker_messages.PONG_ALONE
+            opened = [worker_messages.add_to_pong(pong, handler=current_request.handler)]
         elif task.stream not in (None, BEGIN):
             opened = streams.answer_without_stream(task)
         else:

@@ -46,10 +46,10 @@ def pong(handler: Handler) -> list[bytes]:
     """Return the reply to the balancer's ping. It tells whether the handler takes a batch whole or
     request by request, and which ``try_timeout`` and ``retries`` were set with ``@task``."""
     usual = worker_messages.PONG_WHOLE if handler.is_batch_handler else worker_messages.PONG_EACH
-    reply = worker_messages.add_task_limits(usual[0], "try_timeouts", task_timeouts_s(handler))
+    reply = worker_messages.add_to_pong(usual[0], try_timeouts=task_timeouts_s(handler))
     tasks = _limits_by_method(handler)
     retries = {name: one.retries for name, one in tasks.items() if one.retries is not None}
-    return [worker_messages.add_task_limits(reply, "retries", retries)]
+    return [worker_messages.add_to_pong(reply, retries=retries, handler=current_request.handler)]
 
 
 def _limits_by_method(handler: Handler) -> dict[str, TaskLimits]:

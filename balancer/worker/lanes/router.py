@@ -73,7 +73,8 @@ class Router:
         self._setup = setup
         self._start = start
         pong = lane_messages.encode_pong(setup.concurrency)
-        self._pong = worker_messages.add_task_limits(pong, "try_timeouts", timeouts_s)
+        handler = current_request.handler
+        self._pong = worker_messages.add_to_pong(pong, try_timeouts=timeouts_s, handler=handler)
         self._loop = asyncio.get_running_loop()
         self._context = copy_context()
         """The context variables as they were at the start. Messages are read in this context, and

@@ -137,6 +137,30 @@ def test_workers_restart_in_turn_and_code_that_cannot_start_takes_one(tmp_path, 
         assert "left out remote-1 (no process listens at its address)" in text
 
 
+def test_workers_that_missed_a_restart_serve_old_code_only_if_the_new_is_broken(tmp_path):
+    with running(tmp_path, count=4) as (workers, cluster), ExitStack() as stack:
+        for worker in workers:  # a stopped supervisor is like a machine that cannot be reached
+            worker.process.send_signal(signal.SIGSTOP)
+            stack.callback(worker.process.send_signal, signal.SIGCONT)
+        wait_until(lambda: cluster.log().count("is lost") == 4)
+        ask(cluster.name, "restart")
+        wait_until(lambda: "left out remote-4" in cluster.log())
+
+        def bring_back(number, init, expected):
+            deploy(tmp_path, "the second", init)
+            workers[number - 1].process.send_signal(signal.SIGCONT)
+            wait_until(lambda: f"remote-{number} {expected}" in cluster.log())
+
+        bring_back(1, "pass", "finishes its requests, then restarts: it has missed a restart")
+        assert cluster.client.call(0)[0] == "the second"
+        bring_back(2, "(", "serves on without the restart it missed: SyntaxError")
+        wait_for_links(cluster, 6)
+        assert {version for version, _ in cluster.client.map([0] * 20)} == {"old", "the second"}
+        bring_back(3, "1 / 0", "cannot be restarted (its new process cannot start")
+        bring_back(4, "1 / 0", "serves on without the restart it missed: another worker")
+        assert cluster.log().count("remote-1 is in rotation") == 2
+
+
 def test_a_start_that_hangs_is_ended_and_the_corrected_code_is_deployed(tmp_path):
     with running(tmp_path, "--startup-timeout", "5s", "--stop-grace", "1s") as ([worker], cluster):
         deploy(tmp_path, "the second", init="open('hangs', 'w'), time.sleep(1000)")
