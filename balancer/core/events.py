@@ -404,6 +404,7 @@ class WorkerConnected:
     takes_kill_orders: bool = False
     """True if the worker's supervisor also carries out a ``Kill`` action. Supervisors of older
     versions do not."""
+    takes_restart_orders: bool = False
 
 
 @record
@@ -731,6 +732,8 @@ class Forward:
     """True if ``remaining_s`` ends at the request's deadline, so that no further attempt can
     follow. If the supervisor of a remote worker ends the run at that time, it lets the run
     unwind."""
+    move_on_s: float | None = field(default=None, compare=False)
+    """The time that a remote handler has, if its attempt fails before ``remaining_s`` is over."""
 
 
 @record
@@ -876,7 +879,7 @@ class Replace:
 @record
 class WorkerFailing:
     """Action: report a worker whose handler keeps failing where other workers succeed, or keeps
-    hanging in its lanes. If our launcher started the worker, have it replaced, unless
+    hanging in its lanes. If our launcher or its supervisor can replace it, have that done, unless
     ``is_repeat``."""
 
     worker: WorkerId
@@ -888,9 +891,9 @@ class WorkerFailing:
     is then not replaced again."""
     has_hung: bool = False
     """True if the worker's requests have hung, and False if its handler has raised errors."""
-    will_be_killed: bool = False
-    """True if the worker is remote, and its supervisor will get a ``Kill`` once the worker's other
-    requests have ended. The supervisor then starts a new process."""
+    is_supervised: bool = False
+    """True if the worker is remote, and its supervisor can replace it: after errors by a restart,
+    and after hangs by a ``Kill`` that follows once the worker's other requests have ended."""
 
 
 @record

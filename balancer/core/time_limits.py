@@ -148,8 +148,8 @@ def instants(
 def given_up_at(
     attempt: AttemptLimits, move_on_at: float, is_ours: bool, has_supervisor: bool
 ) -> float:
-    """Return the time limit that the worker is told. ``current().remaining_s()`` counts down to it,
-    and the supervisor of a remote worker kills the worker after it."""
+    """Return the time limit that the worker is told. The supervisor of a remote worker kills it
+    after that. ``current().remaining_s()`` counts down to it, or to ``Forward.move_on_s``."""
     at = attempt.deadline
     if has_supervisor and attempt.keeps_slow_worker:
         at = attempt.started_at + _app_time_s(attempt)

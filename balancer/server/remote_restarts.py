@@ -4,7 +4,7 @@ A remote worker with a key file runs under a *supervisor*, a process on its mach
 it. The balancer sends *orders* for the supervisor over its connection (*link*) to the worker. There
 are two reasons for a restart. One is the *command*: the user has run ``restart`` or ``reload``, and
 the launcher has passed that on. The other is *recycling*: the worker has reached a limit of its
-pool, such as ``max_requests``.
+pool, such as ``max_requests``, or its handler keeps failing.
 
 The restart of one worker is called its *turn*, and has three steps:
 
@@ -126,6 +126,12 @@ class RemoteRestarts:
             if trouble:
                 self._log("warning", slot, f"serves on without the restart it missed: {trouble}")
 
+    def recycle(self, worker: WorkerId, why: str) -> None:
+        """Restart a worker as if it had reached a limit."""
+        if link := self._transport.links.open.get(worker):
+            link.recycle_reason = why
+            self._check_soon()
+
     def send_order(self, worker: WorkerId) -> None:
         """Send a worker at an endpoint the limits of its pool. If its turn to restart has begun,
         also ask for the import test. If the worker has no supervisor that takes orders, and its
@@ -185,6 +191,7 @@ class RemoteRestarts:
         if not self._awaits_start(problems):
             self._continue_command(links, problems)
         limited = [link for link in links.values() if link.answer is None or link.answer.is_limited]
+        limited += [link for link in links.values() if link.recycle_reason]
         limited = [link for link in limited if not link.why_no_orders]
         self._recycle(limited, failing_pools)
         if self._turns or self._slots_to_restart or limited:
@@ -229,8 +236,8 @@ class RemoteRestarts:
         for link in limited:
             pool = self._slots.pools[link.worker.slot].name
             is_free = pool not in failing_pools and monotonic() >= self._recycle_at.get(pool, 0.0)
-            if link.answer is not None and link.answer.exceeded and is_free:
-                self._begin_turn(link, link.answer.exceeded)
+            if is_free and (why := link.recycle_reason or (link.answer and link.answer.exceeded)):
+                self._begin_turn(link, why)
             elif link.is_used:
                 self.send_order(link.worker)
 

@@ -182,9 +182,11 @@ class WorkerChanges:
         )
 
     def _report_failing(self, action: WorkerFailing) -> None:
-        if action.is_ours and not action.is_repeat:
+        why = f"its handler {log_messages.failures_of(action)}"
+        if action.is_supervised and not (action.is_repeat or action.has_hung):
+            self.remote_restarts.recycle(action.worker, why)
+        elif action.is_ours and not action.is_repeat:
             slot, incarnation, _ = action.worker
-            why = f"its handler {log_messages.failures_of(action)}"
             self._ask_for_restart(
                 {"op": "recycle", "slot": slot, "incarnation": incarnation, "why": why}
             )

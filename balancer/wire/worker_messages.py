@@ -98,6 +98,7 @@ def encode_task(
     trace: Trace | None = None,
     is_deadline: bool = False,
     raw: bool = False,
+    move_on_s: float | None = None,
 ) -> list[Any]:
     """Encode one request for a worker.
 
@@ -105,7 +106,7 @@ def encode_task(
     get the faster binary header, unless the request is streamed, or has a route, a trace or earlier
     attempts that were ``declined``. ``is_deadline`` tells a remote worker that the whole request is
     over after ``remaining_s``, not only this attempt. ``raw`` allows arrays as memory in the
-    answer, and is only for a worker that reads them.
+    answer, and is only for a worker that reads them. ``move_on_s`` shortens the handler's time.
     """
     is_streamed = type(payload) is StreamedPayload
     if expires_at is not None and route is None and not (declined or is_streamed or trace):
@@ -125,6 +126,8 @@ def encode_task(
         header["trace"] = trace
     if is_deadline:
         header["is_deadline"] = True
+    if move_on_s is not None:
+        header["move_on_ms"] = int(move_on_s * 1000)
     if raw:
         header["raw"] = True
     if is_streamed:
@@ -145,11 +148,15 @@ def encode_ping(trace: Trace | None) -> list[bytes]:
     return [msgpack.packb({"op": "ping", "trace": trace}), b""] if trace else PING
 
 
-def encode_next(id: str, remaining_s: float, expires_at: float | None) -> list[bytes]:
+def encode_next(
+    id: str, remaining_s: float, expires_at: float | None, move_on_s: float | None = None
+) -> list[bytes]:
     """Encode the message that asks a worker for the next chunk of a streamed result."""
     header: dict[str, Any] = {"id": id, "remaining_ms": int(remaining_s * 1000), "stream": NEXT}
     if expires_at is not None:
         header["expires_at"] = expires_at
+    if move_on_s is not None:
+        header["move_on_ms"] = int(move_on_s * 1000)
     return [_pack_header(header), _NIL]
 
 
@@ -168,6 +175,7 @@ def encode_batch(
     traces: Sequence[Trace | None] = (),
     is_deadline: bool = False,
     raw: Sequence[bool] = (),
+    move_on_s: float | None = None,
 ) -> list[Any]:
     """Encode two or more requests as one message to a worker. Each header has the first four
     arguments of ``encode_task``; all or none have an ``expires_at``. ``routes``, ``declined``,
@@ -189,6 +197,8 @@ def encode_batch(
         fields["on_empty"] = "answer"
     if is_deadline:
         fields["is_deadline"] = True
+    if move_on_s is not None:
+        fields["move_on_ms"] = int(move_on_s * 1000)
     if raw:
         fields["raw"] = raw
     if traces:
@@ -226,7 +236,7 @@ def decode_task(frames: Sequence[Blob]) -> Task:
         join(fields["types"], payload) if "types" in fields else payload,
         "" if id is None else id,
         1 if attempt is None else attempt,
-        get("remaining_ms"),
+        get("move_on_ms", get("remaining_ms")),
         get("expires_at"),
         is_ping,
         get("tell") is True,
@@ -257,7 +267,10 @@ def decode_batch(frames: Sequence[Blob]) -> list[Task]:
         payloads = list(map(join, _for_each(fields["types"], count), payloads))
     keeps_empty = fields.get("on_empty") == "answer"
     each = zip(entries, payloads, routes, declined, traces, raw, strict=True)
-    return [_read_entry(keeps_empty, *parts) for parts in each]
+    tasks = [_read_entry(keeps_empty, *parts) for parts in each]
+    if (limit_s := to_duration_s(fields.get("move_on_ms"), "move_on_ms")) is None:
+        return tasks
+    return [one._replace(remaining_s=min(one.remaining_s or 0.0, limit_s)) for one in tasks]
 
 
 def _for_each(entries: Any, count: int) -> list[Any]:

@@ -26,7 +26,7 @@ A worker is paused only after more errors in a row than any worker of its pool h
 or after two failed tests. Otherwise a load that consists mostly of bad requests would keep healthy
 workers paused.
 
-A failing worker that the cluster has not started cannot be replaced. It is *ejected* instead: it
+A failing worker that neither the launcher nor a supervisor can restart is *ejected* instead: it
 gets no requests for a time that doubles with each ejection. The same happens to a replacement that
 fails in the same way before its first success. If the option ``ejection`` is off, none of this
 happens.
@@ -101,10 +101,10 @@ class FailingWorkers:
         streak.record_error()
         if streak.is_failing and not was_failing:
             is_repeat = worker.slot in pool.replaced_slots
-            self._core.actions.append(
-                WorkerFailing(worker.id, streak.length, worker.is_ours, is_repeat)
-            )
-            if worker.is_ours and not is_repeat:
+            facts = worker.id, streak.length, worker.is_ours, is_repeat
+            failing = WorkerFailing(*facts, is_supervised=worker.takes_restart_orders)
+            self._core.actions.append(failing)
+            if (failing.is_ours or failing.is_supervised) and not is_repeat:
                 pool.replaced_slots.add(worker.slot)
                 streak.is_replaced = True
         if worker.state is State.IDLE and pool.serving > 1:

@@ -74,7 +74,7 @@ def record_end(core: CoreState, worker_or_lane: Worker, limits: AttemptLimits) -
         if must_kill := worker.can_be_killed and not worker.is_ours:
             worker.lanes.kept = worker.lanes.kept or worker_or_lane
         failing = WorkerFailing(
-            worker.id, worker.bad_attempts, worker.is_ours, has_hung=True, will_be_killed=must_kill
+            worker.id, worker.bad_attempts, worker.is_ours, has_hung=True, is_supervised=must_kill
         )
         core.actions.append(failing)
 

@@ -170,11 +170,12 @@ class Attempts:
         wants_time: bool = False,
     ) -> list[Forward]:
         """Record a new attempt for each request, and return the actions that send them."""
-        now = assignment.limits.started_at
+        limits = assignment.limits
+        now = limits.started_at
         move_on_at = assignment.instants.move_on_at
-        last_told_at = given_up_at(
-            assignment.limits, move_on_at, worker.is_ours, worker.has_supervisor
-        )
+        last_told_at = given_up_at(limits, move_on_at, worker.is_ours, worker.has_supervisor)
+        has_one_limit = worker.is_ours or limits.has_overtime or limits.keeps_slow_worker
+        move_on_s = None if has_one_limit or last_told_at <= move_on_at else move_on_at - now
         is_batch = len(requests) > 1
         forwards: list[Forward] = []
         for request in requests:
@@ -197,6 +198,7 @@ class Attempts:
                     wants_time,
                     declined,
                     told_at >= deadline and not (is_batch and request.arrival.is_item),
+                    move_on_s,
                 )
             )
         return forwards

@@ -4,15 +4,8 @@ The balancer sends a *kill order* whenever it would have a local worker killed. 
 other worker, requests wait for the restart, for up to ``startup_timeout``.
 
 No order comes from a balancer that has ended, is cut off, or is of a release without kill orders.
-So the supervisor also kills a worker that is still busy at one of these times:
-
-- 1 s after the deadline of the request, or after the time limit of a web application. Once an
-  application has sent the first part of its response, the limit is at least 30 s.
-- After ``try_timeout`` plus ``hang_kill_after`` plus 1 s, if that is earlier. This applies if
-  ``overtime`` (which lets a slow attempt run on) is off, or if the call has its own
-  ``try_timeout``.
-- At the time limit of a task. The attempt then ends as ``died``, or as ``timeout`` in a pool with
-  ``probe = true``.
+So the supervisor also kills a worker that is still busy after the time limit of its request.
+``docs/reference/time-limits.md`` lists these limits.
 
 A worker with ``--concurrency`` has a single deadline instead, which it keeps moving forward. It is
 killed if its event loop stays blocked, or if a request of an earlier balancer hangs.

@@ -140,6 +140,8 @@ class Link:
         """False if the worker has certainly got no request since the latest order for its
         supervisor. It is then not asked again whether it has reached a limit, such as
         ``max_requests``."""
+        self.recycle_reason = ""
+        """Why a remote worker is to be restarted although it has reached no limit, or empty."""
         self.restarts_at_release = False
         """True if the worker is to be ordered to restart once it has finished its requests."""
         self._was_undelivered = False
@@ -197,6 +199,7 @@ class Link:
             trace,
             self._is_supervised and attempt.is_until_deadline,
             raw,
+            attempt.move_on_s,
         )
 
     def send_batch(
@@ -228,9 +231,9 @@ class Link:
             ]
             declined = [*map(_DECLINED, attempts)] if has_declined else []
             is_deadline = self._is_supervised and all(one.is_until_deadline for one in attempts)
-            frames = worker_messages.encode_batch(
-                headers, payloads, routes, declined, self.keeps_empty, traces, is_deadline, raw
-            )
+            options = routes, declined, self.keeps_empty, traces, is_deadline, raw
+            move_on_s = attempts[0].move_on_s  # it is the same for all requests of a batch
+            frames = worker_messages.encode_batch(headers, payloads, *options, move_on_s)
         return self.send(frames, len(payloads))
 
     def ask_next(self, name: str, attempt: Forward) -> bool:
@@ -240,7 +243,7 @@ class Link:
 
     def _encode_next(self, name: str, attempt: Forward) -> list[bytes]:
         expires_at = attempt.expires_at if self._is_ours else None
-        return worker_messages.encode_next(name, attempt.remaining_s, expires_at)
+        return worker_messages.encode_next(name, attempt.remaining_s, expires_at, attempt.move_on_s)
 
     def close_stream(self, action: CloseStream) -> bool:
         """Tell the worker to end the result that it is streaming. Return False if the message was
@@ -398,6 +401,7 @@ class Link:
                 host,
                 has_supervisor=target.secret is not None,
                 takes_kill_orders=bool(target.kill_token),
+                takes_restart_orders=not self.why_no_orders,
             )
             if not target.must_ping:
                 yield WorkerReady(self.worker)

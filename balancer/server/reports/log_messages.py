@@ -223,7 +223,7 @@ def failing(action: WorkerFailing) -> LogMessage:
     text = f"worker {slot} {failures_of(action)}: "
     if action.is_repeat:
         text += "so did the process that it replaced, so it stays; look at its requests and errors"
-    elif action.is_ours or action.will_be_killed:
+    elif action.is_ours or action.is_supervised:
         text += "a new process replaces it"
     else:
         text += "restart it on its machine"

@@ -457,7 +457,7 @@ class LaneModel:
                 run, worker = self.run(action.worker), self.process(action.worker)
                 worker.bad_attempts += self.counts_as_hang(action)
                 is_first = not any(one.is_kept for one in worker.runs.values())
-                run.is_kept = is_first and bool(worker.report and worker.report.will_be_killed)
+                run.is_kept = is_first and bool(worker.report and worker.report.is_supervised)
                 worker.report = None
                 run.is_late = True
                 run.cancelled_at = now

@@ -11,8 +11,10 @@ from balancer.core.events import (
     RequestsArrived,
     SlotAdded,
     StreamClosed,
+    WorkerConnected,
+    WorkerFailing,
 )
-from balancer.core.pool_settings import Policy
+from balancer.core.pool_settings import Policy, PoolSettings
 from tests.support.core.story import (
     POOL,
     START,
@@ -21,6 +23,7 @@ from tests.support.core.story import (
     comes_up,
     empty,
     forwarded_to,
+    ready,
     request,
     worker_id,
 )
@@ -231,6 +234,20 @@ def test_a_failing_worker_that_is_not_ours_is_ejected_for_longer_each_time():
         "a ejected for 10 s",
         "a ejected for 20 s",
     ]
+
+
+def test_a_supervisor_replaces_a_failing_worker_once():
+    story, reports = Story(settings={POOL: PoolSettings(policy=Policy.ROUND_ROBIN)}), []
+    story.at(START, SlotAdded("a", POOL, is_ours=False), SlotAdded("b", POOL), *comes_up("b"))
+    for first, name in ((0, "a"), (100, "a#2")):
+        connected = WorkerConnected(worker_id(name), takes_restart_orders=True)
+        story.at(story.now, connected, ready(name))
+        for number in range(first, first + 100):
+            story.at(START + number / 4)
+            is_good = forwarded_to(story.at(story.now, request(number))) == "b"
+            story.at(story.now, answer("b") if is_good else answer(name, 500))
+            reports += [one for one in story.actions if isinstance(one, WorkerFailing)]
+    assert [(one.is_supervised, one.is_repeat) for one in reports] == [(True, False), (True, True)]
 
 
 def test_a_stream_that_its_client_closes_is_a_success():

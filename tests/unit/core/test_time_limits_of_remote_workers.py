@@ -1,0 +1,31 @@
+"""A remote handler is told as much time as a local one, and its supervisor more."""
+
+import pytest
+
+from balancer.core.events import SlotAdded, WorkerConnected
+from balancer.wire import worker_messages as wire
+from tests.support.core.story import POOL, START, Story, ready, request, worker_id
+
+
+@pytest.mark.parametrize(
+    ("overtime", "has_key", "handler_s", "supervisor_s"),
+    [(False, True, 10, 12), (False, False, 10, 30), (True, True, 30, 30)],
+)
+def test_the_handlers_time_ends_when_its_attempt_fails(overtime, has_key, handler_s, supervisor_s):
+    story = Story(try_timeout_s=10, hang_kill_after_s=2, deadline_s=30, overtime=overtime)
+    connected = WorkerConnected(worker_id("a"), has_supervisor=has_key)
+    story.at(START, SlotAdded("a", POOL, is_ours=False), connected, ready("a"))
+    story.at(START, request(1))
+    [sent] = story.actions
+    for frames in (
+        wire.encode_task("id", 1, sent.remaining_s, None, b"1", move_on_s=sent.move_on_s),
+        wire.encode_next("id", sent.remaining_s, None, sent.move_on_s),
+    ):
+        assert wire.decode_task(frames).remaining_s == handler_s
+        assert wire.time_limit(frames)[0] == supervisor_s
+
+
+def test_a_request_of_a_batch_keeps_its_earlier_deadline():
+    frames = wire.encode_batch([("a", 1, 12, None), ("b", 1, 3, None)], [b"1"] * 2, move_on_s=10)
+    assert [task.remaining_s for task in wire.decode_batch(frames)] == [10, 3]
+    assert wire.time_limit(frames)[0] == 12
