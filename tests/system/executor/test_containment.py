@@ -82,7 +82,7 @@ def test_only_the_calls_that_pass_the_memory_limit_fail(method):
     program = f"import time; data = b'x' * {LIMIT_BYTES}; time.sleep({PATIENCE_S})"
     calls = (
         (keep_memory, PATIENCE_S),
-        (keep_memory, 0),
+        *[(keep_memory, 0)] * 3,  # These mostly end between two checks.
         (os.system, f'{sys.executable} -c "{program}"'),
     )
     with Executor(1, get_context(method), memory_limit=LIMIT_BYTES) as executor:
