@@ -21,7 +21,7 @@ def plain_or_refusal(payload: Blob, max_body_bytes: int) -> Blob | WorkerReply:
         text = (
             f"Error 413: Too Large. The worker takes arrays only as lists. In that form, the "
             f"payload of {size_bytes} bytes is above the limit max_body of {max_body_bytes} bytes. "
-            "Send less, or start the cluster with a higher max_body."
+            "Send less, raise max_body, or use a current Python worker, with probe = true."
         )
         return NotEntered(ANSWER, 413, error=text)
     typed = parts.to_typed()

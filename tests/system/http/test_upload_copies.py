@@ -45,4 +45,4 @@ def test_no_process_holds_three_copies(kind, template):
         processes = {*psutil.Process().children(recursive=True)} - {*others}
         before = {process.pid: peak_bytes(process.pid) for process in processes}
         upload(file)
-        assert 1 < max(peak_bytes(pid) - before[pid] for pid in before) / SIZE_BYTES < 2.8
+        assert 1 < max(peak_bytes(pid) - before[pid] for pid in before) / SIZE_BYTES < 2.6

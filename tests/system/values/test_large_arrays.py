@@ -1,7 +1,9 @@
 """Large arrays travel as their memory between Python peers, and as lists for all others."""
 
+import json
 import sys
 from contextlib import contextmanager
+from urllib.request import urlopen
 
 import msgpack
 import numpy
@@ -13,6 +15,7 @@ from balancer import Client, Cluster
 from balancer.values.payloads import pack_value
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
+from tests.support.web.gateway import gateway
 
 LIMITS = {"timeout": PATIENCE_S, "try_timeout": PATIENCE_S, "max_body": 500_000}
 PHOTO = numpy.arange(240_000).astype("u1").reshape(200, 400, 3)
@@ -31,6 +34,10 @@ class Pictures:
     def frames(self, count):
         for number in range(count):
             yield PHOTO + number
+
+
+def icon(request):
+    return ICON
 
 
 def decline(request):
@@ -78,6 +85,7 @@ def test_after_a_failover_a_plain_worker_gets_lists_if_they_fit(tmp_path):
     ):
         reply = cluster.submit(PHOTO).exception().reply
         assert (reply.status, reply.reason) == (413, "too_large")
+        assert "probe = true" in reply.error
         future = cluster.submit(ICON)
         worker.send(worker.recv_multipart()[1])
         assert future.result() == ICON.tolist()
@@ -91,3 +99,11 @@ def test_an_earlier_balancer_gets_the_plain_form(tmp_path):
             payload = balancer.recv_multipart()[-1]
             balancer.send(msgpack.packb({"status": 200, "body": body}))
         assert (payload, future.result()) == (pack_value(ICON), "done")
+
+
+def test_an_http_client_gets_lists():
+    with (
+        gateway(f"{__name__}:icon", "-w", "1", workers=1) as server,
+        urlopen(f"http://127.0.0.1:{server.port}/", b"1", PATIENCE_S) as response,
+    ):
+        assert json.load(response) == ICON.tolist()
