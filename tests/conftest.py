@@ -50,6 +50,7 @@ RUNNERS = 4
 
 LONG_FILES = (
     "tests/system/manual/test_examples.py",
+    "tests/system/bad_code/test_every_kind_of_worker.py",
     "tests/system/packaging/",
     "tests/faults/simulation/test_many_seeds.py",
     "tests/faults/chaos/",

@@ -3,7 +3,6 @@
 import atexit
 import os
 import signal
-import subprocess
 import sys
 import threading
 import time
@@ -200,13 +199,6 @@ def fail_with_lock():
     error = KeyError("held")
     error.lock = threading.Lock()
     raise error
-
-
-def wait_for_child(pid_file: Path):
-    child = subprocess.Popen(["sleep", "600"])
-    pid_file.with_suffix(".new").write_text(str(child.pid))
-    pid_file.with_suffix(".new").rename(pid_file)
-    child.wait()
 
 
 def save_on_sigterm(folder: Path):

@@ -1,7 +1,6 @@
 """Handlers that spoil their process, and fail on every later request."""
 
 import os
-import threading
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -20,11 +19,9 @@ def work(request: Any) -> int:
         request, gate = request
         while not os.path.exists(gate):
             time.sleep(0.005)
-    if request in ("spoil", "fail", "linger"):
+    if request in ("spoil", "fail"):
         is_failing = True
         replace_worker("the device\nis gone")
-    if request == "linger":
-        threading.Thread(target=threading.Event().wait).start()
     if request == "fail":
         raise OSError("device error")
     return os.getpid()

@@ -1,88 +1,38 @@
-"""What a bad request has started ends with it, in each kind of worker."""
+"""What a bad request has started ends with it. These cases need only one kind of worker."""
 
-import os
-import re
-import signal
 import sys
 import urllib.error
 import urllib.request
-from contextlib import ExitStack
 from pathlib import Path
 from resource import RLIMIT_RSS
-from types import SimpleNamespace
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.containment import jobs, refuse_limits
+from tests.support.cluster import Cluster
+from tests.support.containment import refuse_limits
 from tests.support.containment.clusters import JOBS, LIMIT, local, next_worker, submit, worker_of
 from tests.support.containment.jobs import PROGRAMS
-from tests.support.machines.dask_cluster import dask_cluster
 from tests.support.machines.remote_worker import linked
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.bad_code.request_folder import programs, running_programs, temp_dirs
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 
 RLIMIT_LOCKS = 10
-EVERY_KIND = pytest.mark.parametrize("site", ["local", "preload", "remote", "dask"], indirect=True)
 PRELOADED = pytest.mark.parametrize("site", ["preload"], indirect=True)
 
 
 @pytest.fixture(scope="module")
-def site(request, tmp_path_factory):
-    folder, handler = tmp_path_factory.mktemp("site"), f"{JOBS}:Jobs"
-    with ExitStack() as stack:
-        if request.param == "remote":
-            both = linked(folder, *LONG_TIMEOUTS, handler=handler, arguments=LIMIT)
-            worker, cluster = stack.enter_context(both)
-            yield SimpleNamespace(client=cluster.client, cluster=cluster, log=worker.log)
-        elif request.param == "dask":
-            dask = stack.enter_context(dask_cluster(folder))
-            (project := folder / "project").mkdir()
-            (project / "jobs.py").write_text(Path(jobs.__file__).read_text())
-            yield stack.enter_context(local("jobs:Jobs", *LIMIT, "--on", dask.on, cwd=project))
-        else:
-            preload = ("--preload",) if request.param == "preload" else ()
-            model = {"MODEL_MIB": "150" if preload else "0"}
-            yield stack.enter_context(local(handler, *LIMIT, *preload, env=model))
-
-
-@pytest.fixture
-def folder(tmp_path):
-    """The folder for one request. Its programs are killed if the test has left any."""
-    yield tmp_path
-    for pid in filter(is_alive, programs(tmp_path)):
-        os.kill(pid, signal.SIGKILL)
-
-
-def programs(folder):
-    pids = folder / "pids"
-    return [*map(int, pids.read_text().split())] if pids.exists() else []
-
-
-def temp_dirs(folder):
-    return [*map(Path, (folder / "temp_dirs").read_text().split())]
+def site(request):
+    preload = ("--preload",) if request.param == "preload" else ()
+    model = {"MODEL_MIB": "150" if preload else "0"}
+    with local(f"{JOBS}:Jobs", *LIMIT, *preload, env=model) as site:
+        yield site
 
 
 # --- programs -------------------------------------------------------------------------------------
-
-
-@EVERY_KIND
-@pytest.mark.parametrize("how", ["crash", "exit", "replace", "hang"])
-def test_programs_and_files_are_gone_before_the_next_worker_serves(site, folder, how):
-    call = submit(site, "end_with_programs", folder, how, once=True)
-    old = worker_of(folder)
-    call.cancel() if how == "hang" else call.exception()
-    next_worker(site, old)
-    assert len(programs(folder)) == PROGRAMS
-    assert not [*filter(is_alive, programs(folder))]
-    assert not any(map(Path.exists, temp_dirs(folder)))
-    wait_until(lambda: f"(pid {programs(folder)[0]})" in site.log())
-    named = re.findall(r"programs killed with the worker: (.*)", site.log())[-1]
-    assert {*map(int, re.findall(r"(?:sh|sleep) \(pid (\d+)\)", named))} == {*programs(folder)}
-    assert f"(pid {old})" not in named
 
 
 @pytest.mark.parametrize("env", [{}, {"CLOSE_FAILS": "1"}], ids=["closes", "close raises"])
@@ -101,7 +51,7 @@ def test_only_the_programs_of_the_failed_worker_end(folder, env):
         assert site.log().count("programs killed") == 1
         site.cluster.launcher.terminate()
         site.cluster.launcher.wait(PATIENCE_S)
-    assert len([*filter(is_alive, programs(folder))]) == PROGRAMS - 1, "one was in its group"
+    assert len(running_programs(folder)) == PROGRAMS - 1, "one was in its group"
 
 
 def refusing(*limits):
@@ -132,50 +82,11 @@ def test_the_next_cluster_of_that_name_clears_up_after_a_killed_launcher(folder)
     successor = Cluster(f"{JOBS}:Jobs", "-w", "1")
     successor.name = site.cluster.name
     with successor:
-        assert not [*filter(is_alive, programs(folder))]
+        assert not running_programs(folder)
         assert not any(map(Path.exists, temp_dirs(folder)))
 
 
 # --- unwinding ------------------------------------------------------------------------------------
-
-
-@EVERY_KIND
-def test_a_last_run_unwinds_and_the_log_has_only_its_own_frames(site, folder):
-    logged = len(site.log())
-    assert submit(site, "hang_without_retries", folder).exception()
-    next_worker(site, worker_of(folder))
-    assert (folder / "unwound").exists()
-    wait_until(lambda: " in hang_without_retries" in site.log()[logged:])
-    frames = [line for line in site.log()[logged:].splitlines() if 'File "' in line]
-    assert [line.split()[-1] for line in frames] == ["hang", "hang_without_retries"]
-    assert "Fatal" not in site.log()[logged:]
-
-
-@EVERY_KIND
-def test_programs_are_gone_when_a_handler_unwinds_and_it_may_start_new_ones(site, folder):
-    call = submit(site, "wait_for_programs", folder)
-    old = worker_of(folder)
-    call.cancel()
-    next_worker(site, old)
-    assert (folder / "unwound").read_text() == "running: []"
-    assert not (folder / "went on").exists()
-
-
-@EVERY_KIND
-def test_the_programs_of_other_threads_die_only_with_the_worker(site, folder):
-    call = submit(site, "hang_beside_threads", folder)
-    old = worker_of(folder)
-    call.cancel()
-    next_worker(site, old)
-    assert (folder / "unwound").read_text() == "2 running"
-    assert not [*filter(is_alive, programs(folder))]
-    assert not (folder / "went on").exists()
-
-
-@EVERY_KIND
-def test_a_run_does_not_unwind_if_its_request_runs_again(site, folder):
-    (folder / "input").write_text("kept")
-    assert submit(site, "hang_once", folder).result() == "kept"
 
 
 @PRELOADED
@@ -273,17 +184,6 @@ def test_requests_in_a_batch_or_in_lanes_share_no_temp_dir(tmp_path, handler, op
 
 
 # --- memory ---------------------------------------------------------------------------------------
-
-
-@EVERY_KIND
-def test_a_worker_above_its_memory_limit_is_killed_and_everything_says_why(site, folder):
-    before = site.cluster.look()["restarts"].get("memory", 0)
-    error = submit(site, "use_memory", folder, "itself", once=True).exception()
-    assert "memory limit" in str(error)
-    next_worker(site, worker_of(folder))
-    assert not (folder / "unwound").exists()
-    assert site.cluster.look()["restarts"]["memory"] == before + 1
-    wait_until(lambda: "above memory_limit (100MiB)" in site.log() and " in grow" in site.log())
 
 
 @PRELOADED

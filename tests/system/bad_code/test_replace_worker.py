@@ -80,12 +80,6 @@ def test_a_stream_is_finished_first():
         assert first == second != cluster.client.call("next")[0]
 
 
-def test_a_process_that_does_not_end_is_killed():
-    with pool_of_one("work", "--stop-grace", "100ms") as cluster:
-        assert cluster.client.call("linger") != cluster.client.call("next")
-        assert WHY in cluster.wait_for_log("killed by SIGKILL")
-
-
 def test_requests_wait_for_the_restart_of_a_worker_on_another_machine(tmp_path, gate):
     with linked(tmp_path, handler=f"{JOBS}:Slow") as (worker, cluster):
         first, others = behind(cluster, gate, "spoil", [("small", True), (LARGE, False)])

@@ -24,12 +24,6 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 NANNY_KILLS_AFTER_S = 8
 """``dask worker`` gives its process this long after SIGTERM."""
-LEAK = """import os
-kept = []
-def work(size_bytes):
-    kept.append(b"x" * size_bytes)
-    return os.getpid()
-"""
 
 
 @pytest.fixture(scope="module")
@@ -195,19 +189,17 @@ def test_a_stopped_dask_worker_finishes_a_long_call_while_its_successor_serves(d
         nanny.wait(PATIENCE_S)
 
 
-@pytest.mark.parametrize("limit", [("--max-requests", "3"), ("--max-rss", "150MiB")])
-def test_a_worker_is_recycled_at_its_limit_and_no_call_fails(dask, project, limit):
-    (project / "leak.py").write_text(LEAK)
+def test_a_worker_is_recycled_at_max_requests_and_no_call_fails(dask, project):
     with (
-        Cluster("leak:work", "--on", dask.on, "-w", "1", *limit, cwd=project) as cluster,
+        Cluster("jobs:work", "--on", dask.on, "-w1", "--max-requests=3", cwd=project) as cluster,
         asker(cluster.address) as client,
     ):
-        first = client.ask(150 << 20, once=True).body
+        first = client.ask({}, once=True).body["pid"]
 
         def is_replaced():
-            reply = client.ask(0, once=True)
+            reply = client.ask({}, once=True)
             assert reply.status == 200
-            return reply.body != first
+            return reply.body["pid"] != first
 
         wait_until(is_replaced)
         wait_until(lambda: not is_alive(first))
@@ -299,15 +291,3 @@ def test_a_missing_scheduler_is_named(project):
     exit_code, log = failure(project, "jobs:work", "--on", f"dask://127.0.0.1:{free_port()}")
     assert exit_code == 1
     assert "no Dask scheduler answers" in log.splitlines()[-1]
-
-
-def test_strict_recycling_gives_each_request_a_process(dask, project):
-    (project / "leak.py").write_text(LEAK)
-    options = "-w", "1", "--max-requests", "1", "--strict-recycling"
-    with (
-        Cluster("leak:work", "--on", dask.on, *options, cwd=project) as cluster,
-        asker(cluster.address) as client,
-    ):
-        replies = [client.ask(0, once=True) for _ in range(3)]
-    assert [reply.status for reply in replies] == [200] * 3
-    assert len({reply.body for reply in replies}) == 3

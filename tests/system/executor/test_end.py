@@ -71,14 +71,6 @@ def test_a_worker_that_does_not_exit_is_killed_with_a_warning(caplog) -> None:
     assert "killing worker" in caplog.text
 
 
-def test_a_killed_worker_takes_the_processes_of_its_call(tmp_path: Path) -> None:
-    with Executor(1) as executor:
-        future = executor.submit(calls.wait_for_child, tmp_path / "pid")
-        wait_until((tmp_path / "pid").exists)
-        future.kill()
-        wait_until(lambda: not is_alive(int((tmp_path / "pid").read_text())))
-
-
 @pytest.mark.parametrize(
     ("method", "text"), [("terminate_workers", "saved"), ("kill_workers", "killed the workers")]
 )

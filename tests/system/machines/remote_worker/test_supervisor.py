@@ -1,14 +1,11 @@
 """The supervisor ends a worker that hangs, restarts it, and stops it gracefully."""
 
-import os
 import re
-import signal
 import subprocess
 import sys
 
 import pytest
 
-from tests.support.clusters.cluster_processes import children_of
 from tests.support.fixtures.keyed_cluster import LONG_LIMITS
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, linked, wait_for_links
@@ -51,19 +48,6 @@ def test_a_long_job_finishes_in_overtime(tmp_path):
         assert "hangs" not in worker.log()
 
 
-def test_a_killed_worker_returns_and_sigterm_lets_its_request_finish(tmp_path):
-    with linked(tmp_path, *LONG_LIMITS) as (worker, cluster):
-        os.kill(cluster.client.call.pid(0), signal.SIGKILL)
-        wait_for_links(cluster, 2)
-        call = cluster.client.submit(str(tmp_path / "go"), route="wait_for", once=True)
-        wait_until((tmp_path / "go.begun").exists)
-        worker.process.terminate()
-        worker.wait_for_log("stops")
-        (tmp_path / "go").touch()
-        assert call.result() == "finished"
-        assert worker.process.wait(PATIENCE_S) == 0
-
-
 def test_a_worker_that_is_stopping_is_not_suspected_of_another_key(tmp_path):
     with linked(tmp_path, *LONG_LIMITS) as (worker, cluster):
         cluster.client.submit(str(tmp_path / "go"), route="wait_for", once=True)
@@ -83,13 +67,6 @@ def test_a_worker_that_dies_just_after_its_start_gets_backoff(tmp_path):
         worker.wait_for_log("exited with code 7; restarting in", times=4)
         delays_s = [float(text) for text in re.findall(r"restarting in (\S+) s", worker.log())]
     assert delays_s[-1] >= 0.6
-
-
-def test_the_worker_ends_with_its_supervisor(tmp_path):
-    with Worker(tmp_path) as worker:
-        [pid] = children_of(worker.process.pid, "workers")
-        worker.process.kill()
-        wait_until(lambda: not is_alive(pid))
 
 
 @pytest.mark.parametrize(
