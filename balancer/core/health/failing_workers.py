@@ -106,7 +106,7 @@ class FailingWorkers:
             self._core.actions.append(failing)
             if (failing.is_ours or failing.is_supervised) and not is_repeat:
                 pool.replaced_slots.add(worker.slot)
-                streak.is_replaced = True
+                streak.is_replaced = worker.is_ours  # a remote restart may fail its import test
         if worker.state is State.IDLE and pool.serving > 1:
             self._pause(worker, streak, now)
         streak.was_paused = worker.state is State.EJECTED

@@ -41,7 +41,7 @@ class ErrorStreak:
         self.was_paused = False
         """True if the worker got no requests for a while after its latest error."""
         self.is_replaced = False
-        """True once a replacement was requested for the failing worker."""
+        """True once the launcher was asked to replace the failing worker."""
         self.ejections = 0
         """How often the worker was paused since it became failing. Each pause doubles the next."""
 

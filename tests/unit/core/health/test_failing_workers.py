@@ -250,6 +250,21 @@ def test_a_supervisor_replaces_a_failing_worker_once():
     assert [(one.is_supervised, one.is_repeat) for one in reports] == [(True, False), (True, True)]
 
 
+def test_a_failing_worker_whose_supervisor_does_not_replace_it_is_soon_tried_again():
+    story, failing_at = Story(settings={POOL: PoolSettings(policy=Policy.ROUND_ROBIN)}), None
+    story.at(START, SlotAdded("a", POOL, is_ours=False), SlotAdded("b", POOL), *comes_up("b"))
+    story.at(START, WorkerConnected(worker_id("a"), takes_restart_orders=True), ready("a"))
+    for number in range(200):
+        story.at(START + number / 4)
+        name = forwarded_to(story.at(story.now, request(number)))
+        if failing_at and name == "a":
+            break
+        story.at(story.now, answer(name, 500 if name == "a" else 200))
+        if any(isinstance(one, WorkerFailing) for one in story.actions):
+            failing_at = story.now
+    assert 5 <= story.now - failing_at < 6
+
+
 def test_a_stream_that_its_client_closes_is_a_success():
     story = Story("a", "b")
     chunk, end = (ChunkArrived(worker_id("a"), answer("a", status).reply) for status in (206, 204))
