@@ -90,7 +90,10 @@ def _command(word: str, argv: list[str]) -> int:
         return print_key(argv)
     if word == "worker":
         from balancer.process.child_process import python
+        from balancer.process.deploy_symlink import DeploySymlink
 
+        if link := DeploySymlink().link:  # it may be only in this script's path, which exec drops
+            os.environ["PWD"] = str(link)
         # Replace this process with a fresh interpreter. The worker then has none of the command
         # line's modules loaded, like a worker that the launcher starts.
         os.execv(sys.executable, [*python("balancer.worker"), *argv])

@@ -28,19 +28,19 @@ class DeploySymlink:
     """
 
     def __init__(self) -> None:
-        self._link = next(filter(_is_link_to_working_directory, _paths_of_the_start()), None)
-        self._first_directory = os.getcwd() if self._link else ""
+        self.link = next(filter(_is_link_to_working_directory, _paths_of_the_start()), None)
+        self._first_directory = os.getcwd() if self.link else ""
 
     def target(self) -> Release | None:
         """Return the deployed version that the symbolic link points to now. Return None if there is
         no link, or if it leads to no directory.
         """
-        if self._link is None or not os.path.isdir(self._link):
+        if self.link is None or not os.path.isdir(self.link):
             return None
         # Resolve the link. A worker that imports a module later then still gets it from its own
         # release, even if another deploy has moved the link meanwhile.
-        directory, executable = os.path.realpath(self._link), Path(sys.executable)
-        for start in (self._link, self._first_directory):
+        directory, executable = os.path.realpath(self.link), Path(sys.executable)
+        for start in (self.link, self._first_directory):
             if executable.is_relative_to(start):
                 own = directory / executable.relative_to(start)
                 if os.path.exists(own):
@@ -55,12 +55,12 @@ class DeploySymlink:
         keep referring to the same file.
         """
         with contextlib.ExitStack() as stack:
-            if self._link is not None:
+            if self.link is not None:
                 with contextlib.suppress(OSError):
                     # Remember the old directory by a descriptor: if it was deleted, it has no path.
                     before = os.open(".", os.O_RDONLY)
                     stack.callback(os.close, before)
-                    os.chdir(self._link)
+                    os.chdir(self.link)
                     stack.callback(os.fchdir, before)
             yield
 

@@ -21,8 +21,9 @@ def job(request): ...
 
 
 @contextmanager
-def worker_command(folder, count):
-    """Run workers from the link ``current``, with a key that only the first release has."""
+def worker_command(folder, count, pwd="current"):
+    """Run workers from the link ``current``, with a key that only the first release has. With
+    another ``pwd``, only the path of the script names the link, as under a service manager."""
     for release in (folder / "first", folder / "second"):
         release.mkdir()
         (release / "jobs.py").write_text(JOBS)
@@ -31,7 +32,10 @@ def worker_command(folder, count):
     key.touch(0o600)
     key.write_bytes(subprocess.check_output([*COMMAND, "key"]))
     flags = [f"-w{count}", "--bind=tcp://127.0.0.1:*", "--key=key", "--stop-grace=100ms"]
-    command, variables = [*COMMAND, "worker", "jobs:job", *flags], os.environ | {"PWD": str(link)}
+    (link / "script").write_text("import runpy\nrunpy.run_module('balancer', run_name='__main__')")
+    program = COMMAND if pwd == "current" else [sys.executable, link / "script"]
+    command = [*program, "worker", "jobs:job", *flags]
+    variables = os.environ | {"PWD": str(folder / pwd)}
     with (
         log.open("a") as file,
         subprocess.Popen(command, cwd=link, env=variables, stdout=file, stderr=file) as process,
@@ -51,9 +55,11 @@ def test_a_thread_delays_a_stop_only_for_the_grace_even_without_a_balancer(tmp_p
     assert "did not stop within 0.1 s" in log()
 
 
-@pytest.mark.parametrize(("count", "killed"), [(1, "worker"), (2, "supervisor")])
-def test_the_next_process_starts_in_the_new_release(tmp_path, count, killed):
-    with worker_command(tmp_path, count) as log:
+@pytest.mark.parametrize(
+    ("count", "killed", "pwd"), [(1, "worker", "current"), (2, "supervisor", "/")]
+)
+def test_the_next_process_starts_in_the_new_release(tmp_path, count, killed, pwd):
+    with worker_command(tmp_path, count, pwd) as log:
         (tmp_path / "current").unlink()
         (tmp_path / "current").symlink_to("second")
         os.kill(int(re.search(rf"{killed} (\d+)", log())[1]), signal.SIGKILL)
