@@ -297,8 +297,8 @@ class AgentProcess:
             self._report({"event": "exited", "cause": self._reason or self._process.exit_cause})
         return not has_ended
 
-    def _on_report(self, report: Report | None) -> None:
-        if report is not None and report["event"] == "over_memory":
-            self._reason = report["error"]
-        elif report is not None:
-            self._report({**report, "pid": self._process.pid})
+    def _on_report(self, report: Report) -> None:
+        if report.kind == "over_memory":
+            self._reason = report.text
+        elif report.kind != "invalid":
+            self._report({**report.fields, "pid": self._process.pid})

@@ -1,9 +1,10 @@
-"""Read the reports that a worker sends to its parent: JSON lines, each of which is validated."""
+"""Read the reports that a worker sends to its parent: JSON lines, each parsed into a Report."""
 
 import json
 import selectors
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from typing import Literal, NamedTuple
 
 from balancer.process.child_process import LineReader
 
@@ -12,34 +13,57 @@ REPORT_BYTES_MAX = 1 << 18
 sends.
 """
 
-Report = dict[str, str]
+Kind = Literal[
+    "ready",  # It has loaded its handler.
+    "boot_error",  # It cannot start.
+    "unknown_handler",  # It cannot start, because of its configuration.
+    "worn",  # It asks for a replacement, and serves on.
+    "signal",  # The same, because it got SIGTERM.
+    "warning",  # It has asked long ago, and has still not been replaced.
+    "ends",  # It exits now, and needs a replacement.
+    "stops",  # With a key: it was told to stop.
+    "closed",  # With a key: it has served its last request.
+    "order",  # With a key: it passes on the balancer's order.
+    "over_memory",  # From its supervisor on Dask: it is killed for its memory.
+    "interrupted",  # From its supervisor on Dask: it has died during a request.
+    "invalid",  # User code may write to a file descriptor that it does not own.
+]
+_KEYS_OF_WORN: tuple[Kind, ...] = ("ends", "stops", "warning", "signal")
+_FAILURES = ("boot_error", "unknown_handler", "over_memory", "interrupted")
+
+
+class Report(NamedTuple):
+    """One report of a worker. ``text`` is its error, reason, warning or order. ``fields`` is the
+    whole JSON object, which has the details of "ready" and is passed on unchanged on Dask."""
+
+    kind: Kind
+    text: str = ""
+    fields: Mapping[str, str] = {}
+    traceback: str = ""
 
 
 def read_reports(
-    connection: socket.socket,
-    selector: selectors.BaseSelector,
-    on_report: Callable[[Report | None], None],
+    connection: socket.socket, selector: selectors.BaseSelector, on_report: Callable[[Report], None]
 ) -> LineReader:
-    """Pass each report that arrives on a worker's socket to ``on_report``, and pass None for an
-    invalid line. Such a line can come from user code that writes to a file descriptor it does not
-    own.
-    """
+    """Pass each report that arrives on a worker's socket to ``on_report``."""
     return LineReader(connection, selector, lambda line: on_report(_parse(line)), REPORT_BYTES_MAX)
 
 
-def _parse(line: bytes) -> Report | None:
+def _parse(line: bytes) -> Report:
     try:
-        report = json.loads(line)
+        fields = json.loads(line)
     except (ValueError, RecursionError):
-        return None
-    if not isinstance(report, dict) or not all(isinstance(text, str) for text in report.values()):
-        return None
-    match report:
-        case (
-            {"event": "ready" | "closed"}
-            | {"event": "order", "order": _}
-            | {"event": "worn", "why": _}
-            | {"event": _, "error": _}
-        ):
-            return report
-    return None
+        return Report("invalid")
+    if not isinstance(fields, dict) or not all(isinstance(text, str) for text in fields.values()):
+        return Report("invalid")
+    match fields:
+        case {"event": "ready" | "closed" as kind}:
+            return Report(kind, "", fields)
+        case {"event": "order", "order": text}:
+            return Report("order", text, fields)
+        case {"event": "worn", "why": why}:
+            worn: Kind = next((key for key in _KEYS_OF_WORN if key in fields), "worn")
+            return Report(worn, fields["warning"] if worn == "warning" else why, fields)
+        case {"event": kind, "error": text} if kind in _FAILURES:
+            return Report(kind, text, fields, fields.get("traceback", ""))
+    return Report("invalid")

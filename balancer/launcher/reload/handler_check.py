@@ -192,23 +192,20 @@ class _Import:
         if self._process is not None:
             self._process.kill_group()
 
-    def _on_report(self, report: Report | None) -> None:
+    def _on_report(self, report: Report) -> None:
         if self.result is not None:
             return
         self._timer.set(EXIT_GRACE_S, self.kill)
         match report:
-            case {"event": "ready", "import_ms": text} if re.fullmatch("[0-9]{1,9}", text):
-                assert report is not None
+            case Report("ready", fields={"import_ms": text}) if re.fullmatch("[0-9]{1,9}", text):
                 self.result = CheckResult(
                     self._handler,
                     import_s=int(text) / 1000,
-                    not_preloaded=report.get("hazard"),
-                    left_out=report.get("left_out", ""),
+                    not_preloaded=report.fields.get("hazard"),
+                    left_out=report.fields.get("left_out", ""),
                 )
-            case {"event": "unknown_handler", "error": error}:
-                self._conclude(error, is_unknown=True)
-            case {"error": error, "traceback": trace}:
-                self._conclude(error, traceback=trace)
+            case Report("boot_error" | "unknown_handler" as kind, error):
+                self._conclude(error, report.traceback, is_unknown=kind == "unknown_handler")
             case _:
                 self._conclude("it sent an invalid message to the launcher")
 

@@ -354,13 +354,13 @@ class WorkerSupervisor:
         # had a ready worker. That also applies if the first report comes from a slot that was added
         # during the start, which has no current process.
         is_first = slot.pool in self._starting_pools and slot.processes.current in (None, process)
-        if report["event"] == "unknown_handler" and is_first:
-            self._context.fail(report["error"], BAD_CONFIGURATION)
+        if report.kind == "unknown_handler" and is_first:
+            self._context.fail(report.text, BAD_CONFIGURATION)
             return
-        trace = report.get("traceback", report["error"])
+        trace = report.traceback or report.text
         if self.is_new_error(trace):
             slot.log.write(f"cannot start:\n{trace.rstrip()}", "error", event="failed")
-        self.on_failing(slot, report["error"])
+        self.on_failing(slot, report.text)
 
     def is_new_error(self, traceback: str) -> bool:
         """Return True if no error from the same lines of code was logged in the last minute, and

@@ -8,7 +8,7 @@ requests. To *recycle* a process is to replace it although it has not crashed.
 import signal
 import time
 from dataclasses import dataclass, field
-from typing import Protocol
+from typing import Protocol, assert_never
 
 from balancer.config.pools import PoolConfig
 from balancer.containment.containment import Containment
@@ -259,29 +259,35 @@ class WorkerProcess:
         self.link.was_ever_in_rotation = True
         self.link.in_rotation_at = time.monotonic()
 
-    def _on_report(self, report: Report | None) -> None:
-        # Only a worker with a key reports "order" and "closed".
-        if report is None or report["event"] in ("order", "closed"):
-            self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
-        elif report["event"] == "worn" and "ends" in report:
-            self.end.exits_for_replacement = True
-            self.end.recycle_reason = report["why"]
-            self._timer.set(self._context.config.stop_grace_s, lambda: self.kill(report["why"]))
-        elif report["event"] == "worn" and "warning" in report:
-            self._warn_of_overrun(report["warning"])
-        elif report["event"] == "worn":
-            delay_s = SIGTERM_TO_ALL_S if "signal" in report else 0.0
-            self._context.loop.after(delay_s, lambda: self.request_recycling(report["why"]))
-        elif report["event"] != "ready":
-            self.boot.error = report["error"]
-            self._observer.on_boot_error(self, report)
-        elif not self.end.is_stopping:
+    def _on_report(self, report: Report) -> None:
+        match report.kind:
+            case "ready":
+                self._on_booted(report)
+            case "boot_error" | "unknown_handler":
+                self.boot.error = report.text
+                self._observer.on_boot_error(self, report)
+            case "worn" | "signal" | "stops":
+                delay_s = SIGTERM_TO_ALL_S if report.kind == "signal" else 0.0
+                self._context.loop.after(delay_s, lambda: self.request_recycling(report.text))
+            case "warning":
+                self._warn_of_overrun(report.text)
+            case "ends":
+                self.end.exits_for_replacement = True
+                self.end.recycle_reason = report.text
+                self._timer.set(self._context.config.stop_grace_s, lambda: self.kill(report.text))
+            case "invalid" | "order" | "closed" | "over_memory" | "interrupted":
+                self.kill("it sent an invalid message to the launcher", RestartCause.UNRESPONSIVE)
+            case _:
+                assert_never(report.kind)
+
+    def _on_booted(self, report: Report) -> None:
+        if not self.end.is_stopping:
             self._timer.cancel()
             self.boot.finished_at = time.monotonic()
-            self.boot.load_ms = report.get("load_ms", "")
-            self.boot.routes = tuple(report.get("routes", "").split())
-            self.boot.descriptions = report.get("descriptions", "")
-            self.boot.has_lanes = "lanes" in report
+            self.boot.load_ms = report.fields.get("load_ms", "")
+            self.boot.routes = tuple(report.fields.get("routes", "").split())
+            self.boot.descriptions = report.fields.get("descriptions", "")
+            self.boot.has_lanes = "lanes" in report.fields
             self._observer.on_booted(self)
 
     def release(self) -> None:

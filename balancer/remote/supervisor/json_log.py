@@ -51,13 +51,13 @@ def run_worker(command: Sequence[str], log: JsonLog) -> int:
     """Run a worker without a key, and pass signals on to it. Return its exit code, which is
     negative for a signal."""
 
-    def on_report(report: Report | None) -> None:
+    def on_report(report: Report) -> None:
         match report:
-            case {"event": "ready", "endpoint": address}:
+            case Report("ready", fields={"endpoint": address}):
                 log.write(f"worker {log.name} is ready on {address}")
                 systemd.notify("READY=1")
-            case {"traceback": text} | {"error": text}:
-                log.write(f"cannot start:\n{text}", "error")
+            case Report("boot_error" | "unknown_handler", error):
+                log.write(f"cannot start:\n{report.traceback or error}", "error")
 
     loop = Loop()
     loop.on_signal(signal.SIGTERM, lambda: process.signal(signal.SIGTERM))

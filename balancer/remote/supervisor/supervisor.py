@@ -23,12 +23,12 @@ import signal
 import sys
 import tempfile
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from time import monotonic
 from types import SimpleNamespace
-from typing import NamedTuple
+from typing import NamedTuple, assert_never
 
 from balancer.containment.containment import NO_MEMORY_LIMIT, Containment
 from balancer.containment.handover import UNWIND_SIGNAL, new_handover, take_handover
@@ -114,8 +114,6 @@ class KeyedWorker:
         """True if the process has ended with a deadline set, which normally means in the middle of
         a request. A worker with ``--concurrency`` has a deadline even while it is idle.
         """
-        self._loop = loop
-        self._pass_on = on_report
         self._write_output = on_output or log
         # On Dask, the agent that started this supervisor has already chosen the handover, by which
         # the worker's leftover programs and files are found. So the agent can clean up even if it
@@ -134,14 +132,7 @@ class KeyedWorker:
         except NoProcess:
             self._remove_directory()
             raise
-        self._reports = read_reports(self.process.connection, loop.selector, self._on_report)
-
-    def on_failed_start(self, error: str) -> None:
-        """Keep the error that the worker has reported, and kill the worker unless it exits soon. A
-        thread that the handler's import has started could keep it alive.
-        """
-        self.error = error
-        self._loop.after(FAILED_START_EXIT_TIMEOUT_S, self.containment.kill)
+        self._reports = read_reports(self.process.connection, loop.selector, on_report)
 
     def close(self) -> None:
         """Clean up after the process has ended: log its stack if it has written one, read its last
@@ -156,12 +147,6 @@ class KeyedWorker:
     def _remove_directory(self) -> None:
         self.request.close()
         shutil.rmtree(self.directory, ignore_errors=True)
-
-    def _on_report(self, report: Report | None) -> None:
-        if report is not None:
-            if report["event"] == "ready":
-                self.ready_at = monotonic()
-            self._pass_on(report)
 
 
 class Supervisor:
@@ -325,25 +310,30 @@ class Supervisor:
 
     def _on_report(self, report: Report) -> None:
         assert self._worker is not None
-        match report:
-            case {"event": "ready"}:
+        match report.kind:
+            case "ready":
+                self._worker.ready_at = monotonic()
                 if not self._was_ready:
                     self.on_first_ready()
                 self._was_ready = True
                 self._log(f"worker {self._name} is ready on {self._address}")
-            case {"event": "order", "order": text}:
-                self._carry_out_order(self._worker, Order(**json.loads(text)))
-            case {"event": "closed"}:
+            case "boot_error" | "unknown_handler":
+                self._worker.error = report.traceback or f"error: {report.text}"
+                # A thread that the handler's import has started could keep the worker alive.
+                self.loop.after(FAILED_START_EXIT_TIMEOUT_S, self._worker.containment.kill)
+            case "order":
+                self._carry_out_order(self._worker, Order(**json.loads(report.text)))
+            case "closed":
                 self._limit_exit(self._worker)
-            case {"event": "worn", "stops": _}:
+            case "stops":
                 self._worker.last_bytes = STOP_NOTICE
-            case {"event": "worn", "warning": text} if not self._has_warned_of_overrun:
+            case "warning" if not self._has_warned_of_overrun:
                 self._has_warned_of_overrun = True
-                self._log(f"worker {self._name} {text}", "warning")
-            case {"traceback": text}:
-                self._worker.on_failed_start(text)
-            case {"error": text}:
-                self._worker.on_failed_start(f"error: {text}")
+                self._log(f"worker {self._name} {report.text}", "warning")
+            case "worn" | "signal" | "warning" | "ends" | "over_memory" | "interrupted" | "invalid":
+                pass  # The balancer orders replacements, and "closed" limits the time to exit.
+            case _:
+                assert_never(report.kind)
 
     def _carry_out_order(self, worker: KeyedWorker, order: Order) -> None:
         before, worker.order = worker.order or Order(), order
@@ -368,11 +358,11 @@ class Supervisor:
         options, errors, ends_at = self._options, list[str](), monotonic() + timeout_s
 
         def on_report(report: Report) -> None:
-            errors.append(report.get("error", ""))
-            if errors[-1]:
-                self._log(
-                    f"the new code cannot start: {report.get('traceback', errors[-1])}", "error"
-                )
+            if report.kind == "invalid":
+                return
+            errors.append(report.text)
+            if report.text:
+                self._log(f"the new code cannot start: {report.traceback or report.text}", "error")
             self.loop.after(TEST_EXIT_TIMEOUT_S, test.containment.kill)
 
         def on_exit() -> None:
@@ -493,19 +483,23 @@ class LaunchedSupervisor(Supervisor):
 
     def _on_over_memory(self, reason: str) -> None:
         super()._on_over_memory(reason)
-        self._on_report({"event": "over_memory", "error": reason})
+        send_report(self._options.launcher_fd, {"event": "over_memory", "error": reason})
 
     def _on_report(self, report: Report) -> None:
-        if report["event"] == "ready":
-            report["endpoint"] = self._address
-        send_report(self._options.launcher_fd, report)
+        assert self._worker is not None
+        if report.kind == "ready":
+            self._worker.ready_at = monotonic()
+            send_report(self._options.launcher_fd, {**report.fields, "endpoint": self._address})
+        elif report.kind != "invalid":
+            send_report(self._options.launcher_fd, report.fields)
 
     def _end_if_given_up(self, worker: KeyedWorker) -> None:
         """Do nothing: on Dask, the agent signals this process when a hung worker must end."""
 
     def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
         if worker is not None and worker.held_request:
-            self._on_report({"event": "interrupted", "error": f"{what} while it held a request"})
+            error = f"{what} while it held a request"
+            send_report(self._options.launcher_fd, {"event": "interrupted", "error": error})
         self.exit_code = code
 
 
@@ -516,7 +510,7 @@ def log(text: str, level: str = "info") -> None:
         sys.stderr.flush()
 
 
-def send_report(launcher_fd: int, report: Report) -> None:
+def send_report(launcher_fd: int, report: Mapping[str, str]) -> None:
     with suppress(OSError), open(launcher_fd, "wb", closefd=False) as stream:
         stream.write(f"{json.dumps(report)}\n".encode())
 

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from balancer.process.worker_reports import REPORT_BYTES_MAX, read_reports
+from balancer.process.worker_reports import REPORT_BYTES_MAX, Report, read_reports
 
 READY = {"event": "ready", "endpoint": "ipc:///somewhere"}
 FAILED = {"event": "boot_error", "error": "ValueError: no", "traceback": "…"}
@@ -17,9 +17,9 @@ def lines(*reports: object) -> bytes:
     return b"".join(json.dumps(report).encode() + b"\n" for report in reports)
 
 
-def reports_after_each(*chunks: bytes) -> list[list[object]]:
+def reports_after_each(*chunks: bytes) -> list[list[Report]]:
     """Send the chunks over a socket. Return the reports that each of them has completed."""
-    found: list[list[object]] = []
+    found: list[list[Report]] = []
     ours, theirs = socket.socketpair()
     with ours, theirs, selectors.DefaultSelector() as selector:
         read_reports(ours, selector, lambda report: found[-1].append(report))
@@ -33,9 +33,19 @@ def reports_after_each(*chunks: bytes) -> list[list[object]]:
 
 
 def test_reports_are_read_however_they_arrive() -> None:
-    assert reports_after_each(lines(READY, WORN, FAILED)) == [[READY, WORN, FAILED]]
-    in_chunks = reports_after_each(*(bytes((byte,)) for byte in lines(READY, FAILED)))
-    assert [report for some in in_chunks for report in some] == [READY, FAILED]
+    sent = lines(READY, WORN, FAILED)
+    for chunks in ([sent], [bytes((byte,)) for byte in sent]):
+        assert [report for some in reports_after_each(*chunks) for report in some] == [
+            Report("ready", "", READY),
+            Report("worn", WORN["why"], WORN),
+            Report("boot_error", FAILED["error"], FAILED, "…"),
+        ]
+
+
+@pytest.mark.parametrize("key", ["ends", "stops", "signal", "warning"])
+def test_each_meaning_of_worn_is_a_kind_of_its_own(key: str) -> None:
+    [[report]] = reports_after_each(lines(WORN | {key: "text"}))
+    assert (report.kind, report.text) == (key, "text" if key == "warning" else WORN["why"])
 
 
 @pytest.mark.parametrize(
@@ -52,9 +62,10 @@ def test_reports_are_read_however_they_arrive() -> None:
         b"\xff",
     ],
 )
-def test_an_invalid_line_is_read_as_none(line: bytes) -> None:
-    assert reports_after_each(line + b"\n") == [[None]]
+def test_a_malformed_line_is_read_as_invalid(line: bytes) -> None:
+    assert reports_after_each(line + b"\n") == [[Report("invalid")]]
 
 
-def test_a_line_above_the_size_limit_is_read_as_none_and_later_reports_are_read() -> None:
-    assert reports_after_each(b"x" * REPORT_BYTES_MAX, b"x", lines(READY)) == [[], [None], [READY]]
+def test_a_line_above_the_size_limit_is_read_as_invalid_and_later_reports_are_read() -> None:
+    found = reports_after_each(b"x" * REPORT_BYTES_MAX, b"x", lines(READY))
+    assert found == [[], [Report("invalid")], [Report("ready", "", READY)]]

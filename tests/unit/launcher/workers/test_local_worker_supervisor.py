@@ -9,6 +9,7 @@ from balancer.config.pools import PoolConfig
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
 from balancer.launcher.workers import local_worker_supervisor
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
+from balancer.process.worker_reports import Report
 
 
 def made_up_slot(identity, handler, state, *_):
@@ -63,6 +64,6 @@ def test_a_pool_that_has_had_a_worker_has_its_routes_and_does_not_end_the_cluste
 
 def test_an_unknown_handler_ends_the_cluster_at_once(context):
     supervisor = WorkerSupervisor(context)
-    report = {"event": "unknown_handler", "error": "no m:a"}
+    report = Report("unknown_handler", "no m:a")
     supervisor.on_boot_error(supervisor.find("a-1"), Mock(), report)
     context.fail.assert_called_once_with("no m:a", BAD_CONFIGURATION)

@@ -11,6 +11,7 @@ from balancer.launcher.workers import worker_process
 from balancer.launcher.workers.arguments_and_environment import STOP_SIGNAL
 from balancer.launcher.workers.worker_process import LINKS_LOST_MAX, WorkerProcess
 from balancer.process.restart_policy import RestartCause
+from balancer.process.worker_reports import Report
 
 POOL = PoolConfig(name="a", handler="m:a", workers=1)
 
@@ -39,7 +40,7 @@ def started(monkeypatch):
 
 def test_a_death_is_reported_once_the_balancer_has_named_the_held_request(started):
     worker = started.worker
-    started.report({"event": "ready", "routes": "add crop"})
+    started.report(Report("ready", fields={"routes": "add crop"}))
     started.observer.on_booted.assert_called_once_with(worker)
     assert (worker.is_booted, worker.boot.routes) == (True, ("add", "crop"))
     worker.dial(1, keeps_old_link=False)
