@@ -17,9 +17,9 @@ earlier: its handler would notice their death, and go on to its ``finally`` bloc
 import sys
 from collections.abc import Callable
 
+from balancer.containment import marks
 from balancer.containment.handover import UNWIND_SIGNAL, Handover
 from balancer.containment.leftovers import Leftovers
-from balancer.containment.marks import NO_MARK, freeze_programs, kill_if_marked, programs_of
 from balancer.containment.memory import MemoryMeter
 from balancer.containment.memory_watch import memory_watch_of
 from balancer.containment.stacks import own_stack
@@ -38,10 +38,7 @@ WRITTEN_LINES_MAX = 20_000
 NO_MEMORY_LIMIT = "" if sys.platform == "linux" else "memory_limit needs Linux: it has no effect"
 """The warning to log if ``memory_limit`` is set on a system where memory cannot be measured. It is
 empty on Linux."""
-_unlogged_warning = [
-    "warning: `ulimit -x` is set or refused here, so a worker's programs cannot be found: "
-    "memory_limit does not count them, and those outside its process group outlive it"
-]
+_unlogged_warning = [f"warning: {marks.NO_MARK_WARNING}"]
 
 
 class Containment:
@@ -77,7 +74,7 @@ class Containment:
         self._process = process
         process.before_group_kill = lambda: self._leftovers.note_programs(process.pid)
         self._loop.on_exit(process, on_own_exit)
-        if self._mark == NO_MARK and sys.platform == "linux" and _unlogged_warning:
+        if self._mark == marks.NO_MARK and sys.platform == "linux" and _unlogged_warning:
             self._on_output(_unlogged_warning.pop())
 
     def on_stack_line(self, line: str) -> None:
@@ -108,7 +105,7 @@ class Containment:
             if may_unwind:
                 self._unwind()
             else:
-                freeze_programs(self._process.pid or 0, self._mark)
+                marks.freeze_programs(self._process.pid or 0, self._mark)
                 self._process.abort()
         self._loop.after(UNWIND_S if may_unwind else grace_s, self.kill)
 
@@ -122,11 +119,13 @@ class Containment:
         # List the programs before the signal is sent. A program that a ``finally`` block starts is
         # then not in the list, and may run until UNWIND_S is over.
         own = self._process.pid or 0
-        programs = [pid for pid in programs_of(own, self._mark) if not is_of_other_thread(pid, own)]
+        programs = [
+            pid for pid in marks.programs_of(own, self._mark) if not is_of_other_thread(pid, own)
+        ]
         self._leftovers.note_programs(own)
         self._process.signal(UNWIND_SIGNAL)
         for pid in programs:
-            kill_if_marked(pid, self._mark)
+            marks.kill_if_marked(pid, self._mark)
 
     def kill(self) -> None:
         self._leftovers.note_failure()

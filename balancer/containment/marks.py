@@ -21,6 +21,10 @@ from contextlib import ExitStack, suppress
 from functools import cache
 
 NO_MARK = 0
+NO_MARK_WARNING = (
+    "`ulimit -x` is set or refused here, so a worker's programs cannot be found: "
+    "memory_limit does not count them, and they may outlive a worker that dies"
+)
 KILLING_S_MAX = 1.0
 """The time after which ``kill_all_marked`` begins its last round, even if new processes keep
 appearing on the machine."""

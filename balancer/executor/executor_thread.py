@@ -17,11 +17,13 @@ import weakref
 from concurrent.futures import InvalidStateError, wait
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import suppress
+from functools import cache
 from math import inf
 from time import monotonic
 from typing import Any
 
 from balancer.client.interruptible_lock import InterruptibleLock
+from balancer.containment.marks import NO_MARK, NO_MARK_WARNING, new_mark
 from balancer.executor import ctrl_c
 from balancer.executor.call_future import CallFuture
 from balancer.executor.call_pickling import CallSender
@@ -63,6 +65,7 @@ _UNHANDLED_EXCEPTION = "last_exc" if sys.version_info >= (3, 12) else "last_valu
 """The attribute of ``sys`` that exists once an exception has ended the program."""
 _managers: "weakref.WeakSet[Manager]" = weakref.WeakSet()
 _finalizers: list[Finalize] = []
+_warn_once = cache(LOG.warning)
 
 
 class Manager(threading.Thread):
@@ -92,7 +95,11 @@ class Manager(threading.Thread):
         """The keys under which multiprocessing keeps the file descriptors of the call that is being
         pickled."""
         self._grace_s, self._look_at, self._measure_at = EXIT_S, 0.0, inf
-        if start.memory_limit_bytes:
+        if sys.platform == "linux" and new_mark() == NO_MARK:
+            _warn_once(NO_MARK_WARNING)
+        if start.memory_limit_bytes and sys.platform != "linux":
+            _warn_once("memory_limit needs Linux: it has no effect")
+        elif start.memory_limit_bytes:
             from balancer.containment.memory_watch import CHECK_INTERVAL_S, MarkedProcesses  # slow
 
             self._marked, self._measure_at, self._every_s = MarkedProcesses(), 0.0, CHECK_INTERVAL_S
@@ -445,10 +452,8 @@ class Manager(threading.Thread):
             pass
         if worker.calls or process.exit_code:
             process.end_programs()
-        cause, (stack, may_be_chance) = (
-            process.kill_reason or process.cause(),
-            process.last_report(),
-        )
+        cause = process.kill_reason or process.cause()
+        stack, may_be_chance = process.last_report()
         call = self._lock.run(self._remove, worker, process)
         if not process.is_ready:
             reason = process.start_error or f"the process {cause}{self.sender.hint}\n{stack}"

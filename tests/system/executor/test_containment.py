@@ -10,6 +10,7 @@ from multiprocessing import get_context
 import pytest
 
 from balancer import Executor, WorkerDied
+from balancer.containment.marks import NO_MARK_WARNING
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.executor.scripts import output_of
@@ -101,6 +102,32 @@ def test_joblib_takes_the_memory_limit(tmp_path):
             Parallel()([delayed(lambda size: len([b"x" * size, time.sleep(30)]))(100 << 20)])
     """
     assert "above memory_limit" in output_of(tmp_path, {"main.py": script}, "main.py")
+
+
+@pytest.mark.parametrize(
+    ("system", "warning"),
+    [
+        ("sys.platform = 'darwin'", "memory_limit needs Linux: it has no effect"),
+        ("resource.setrlimit(marks._limit(), (1 << 40, 1 << 40))", NO_MARK_WARNING),
+    ],
+    ids=["not Linux", "no mark"],
+)
+def test_what_cannot_take_effect_is_logged_once(system, warning, tmp_path):
+    script = f"""
+        import balancer, logging, resource, sys
+        from balancer.containment import marks
+        def run():
+            with balancer.Executor(1, memory_limit="1GiB") as executor:
+                print(executor.submit(abs, -1).result())
+        if __name__ == "__main__":
+            logging.basicConfig(stream=sys.stdout)
+            run()
+            {system}
+            run()
+            run()
+    """
+    output = output_of(tmp_path, {"main.py": script}, "main.py")
+    assert output.splitlines() == ["1", f"WARNING:balancer:{warning}", "1", "1"]
 
 
 def test_what_a_call_has_printed_survives_a_later_crash(tmp_path):
