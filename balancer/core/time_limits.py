@@ -13,7 +13,7 @@ With *overtime*, a worker may finish its request after the limit, and its late a
 
 Some attempts get more time, such as those of exclusive requests and of web applications. A
 function's own ``@task(try_timeout=…)`` is an upper bound for all three instants. No other code
-computes the instants. ``outcomes/timeouts.py`` acts on them, and ``docs/reference/time-limits.md``
+computes the instants. ``outcomes/timeouts.py`` acts on them, and ``docs/guides/time-limits.md``
 has a table for all kinds of attempts.
 """
 

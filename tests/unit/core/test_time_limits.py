@@ -9,7 +9,7 @@ from balancer.core.default_limits import Limits
 from balancer.core.time_limits import AttemptLimits, instants
 from tests.support.manual.pages import page
 
-SECTION = page("balancer/docs/reference/time-limits.md").text.split("## All kinds of attempts")[1]
+SECTION = page("balancer/docs/guides/time-limits.md").text.split("## All kinds of attempts")[1]
 ROWS = re.findall(r"^\| (an? .*?|the .*?) \|(.*)\| (\S.*) \| (\S.*) \| (\S.*) \|$", SECTION, re.M)
 
 
