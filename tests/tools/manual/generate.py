@@ -12,6 +12,7 @@ from typing import Any, Never, get_args, get_type_hints
 
 import balancer
 from balancer import errors
+from balancer.client.call import DEFAULT_TIMEOUT_S
 from balancer.config.options import FILE_KINDS, OPTIONS
 from balancer.config.value_types import SWITCH, ValueType
 from balancer.executor.call_future import CallFuture
@@ -26,8 +27,12 @@ INTRODUCTION = """\
 
 The names below are public. Import them from `balancer`, unless they are shown with a module. Also
 public are `balancer.errors` with the exceptions of a call, `balancer.client` with both clients,
-`balancer.joblib_backend`, and `workers`, an older name for what handlers import, which works beside
+`balancer.joblib_backend`, and `workers`, another name for what handlers import, which works beside
 a `workers` of your own. All other modules are internal. `help()` shows types and full texts.
+
+A `timeout` that is `<unset>` is 30 s, or the cluster's `deadline` if that is longer. In place of
+`payload`, `call`, `submit` and `stream` also take several arguments, and send their list.
+`.call.NAME(…)` calls a function by its name, and likewise for `submit`, `map` and `stream`.
 
 `python -m tests.tools.manual.generate` generates this page from the code.
 """
@@ -50,6 +55,13 @@ SECTIONS: dict[str, list[Any]] = {
     "Executor": [balancer.Executor, CallFuture, balancer.WorkerDied, balancer.CallTimedOut],
     "Others": [balancer.register_type, errors.ClusterFailed],
 }
+
+
+class Unset:
+    """Shown for a default that behaves differently from any value that a caller can pass."""
+
+    def __repr__(self) -> str:
+        return "<unset>"
 
 
 def configuration() -> str:
@@ -142,6 +154,8 @@ def parameters(function: Any) -> str:
         if one.kind is one.VAR_KEYWORD and (typed := get_args(one.annotation)):
             names = get_type_hints(typed[0])
             shown += [inspect.Parameter(name, one.KEYWORD_ONLY, default=None) for name in names]
+        elif one.default is DEFAULT_TIMEOUT_S:
+            shown.append(one.replace(annotation=one.empty, default=Unset()))
         else:
             shown.append(one.replace(annotation=one.empty))
     return str(inspect.Signature(shown))
