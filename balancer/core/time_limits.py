@@ -11,6 +11,10 @@
 With *overtime*, a worker may finish its request after the limit, and its late answer counts. The
 *end* is then put off until the client has stopped waiting.
 
+If every long job ran twice, half of the work would be wasted. So if the pool's longest job of the
+last hour took L, and the request has R left, the limit with overtime grows to min(2L, (L+R)/2). The
+second term leaves time for a hang to fail over. If R < L, the limit stays ``try_timeout``.
+
 Some attempts get more time, such as those of exclusive requests and of web applications. A
 function's own ``@task(try_timeout=…)`` is an upper bound for all three instants. No other code
 computes the instants. ``outcomes/timeouts.py`` acts on them, and ``docs/guides/time-limits.md``

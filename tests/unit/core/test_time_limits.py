@@ -24,7 +24,7 @@ def limits_of(options: str) -> Limits:
 
 
 def test_every_row_is_read() -> None:
-    assert len(ROWS) == SECTION.split("\n## ")[0].count("\n|") - 2 > 10
+    assert len(ROWS) == SECTION.split("\n#")[0].count("\n|") - 2 > 10
 
 
 @pytest.mark.parametrize("row", ROWS, ids=lambda row: " ".join(row[:2]))
