@@ -13,6 +13,20 @@ hashes of the earlier content.
     yes, in some items     either                         the same rule for each item
 
 Where the snapshots cannot tell which row holds, the variable is *in doubt*, and the caller warns.
+It warns once, and only if the two values differ. These cases leave a doubt:
+
+- The initializer or a call has run, and the Executor had not recorded the whole global before. It
+  does not record all of a value above 1 MiB or 1,000 objects, of an object with its own pickling (a
+  DataFrame, or a model of scikit-learn, PyTorch or pydantic), or of a module that a call has
+  imported.
+- The program and a worker have both changed one object. Even reading an object changes it if that
+  fills a cache.
+- The program has assigned a new object that equals the old one, such as ``cache = {}``. The call
+  gets the program's object.
+- Both have changed a dict with more than 1,000 items, or with objects as keys.
+- The worker has changed another global that shares an object with this one.
+- The function uses a ``lazy import`` of a name that is no module, and the worker has used that
+  name, too. Such an import is resolved when the function is sent.
 """
 
 from contextlib import suppress

@@ -1,7 +1,7 @@
 """Every kind of worker starts, is limited and ends by the same rules.
 
 Where a test makes an exception for a kind, the table "Kinds of workers" in the manual's
-``reference/handlers.md`` states it.
+``guides/bad-code.md`` states it.
 """
 
 import os
