@@ -20,7 +20,7 @@ class Block:
     @property
     def file_name(self) -> str | None:
         """The name in its first line, under which a reader saves it."""
-        found = re.match(r"# ([\w.]+\.(?:py|toml))\n", self.text)
+        found = re.match(r"# ([\w./]+\.(?:py|toml))\n", self.text)
         return found[1] if found else None
 
     @property
@@ -78,4 +78,10 @@ README = page("README.md")
 MODELS = page("balancer/docs/guides/models.md")
 """It needs PyTorch and the model hub, so ``tests/system/models/real_model.py`` runs it."""
 MANUAL = [Page(path) for path in sorted((PROJECT / "balancer" / "docs").rglob("*.md"))]
-PAGES = [README, *MANUAL, page("balancer/README.md"), page("tests/README.md")]
+PAGES = [
+    README,
+    *MANUAL,
+    page("balancer/README.md"),
+    page("tests/README.md"),
+    page("tests/tools/benchmarks/README.md"),
+]
