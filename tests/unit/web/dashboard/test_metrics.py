@@ -304,10 +304,10 @@ def test_the_exported_metrics_match_the_table_of_metrics() -> None:
         assert labels == set(rows[name].labels)
 
 
-def test_the_monitoring_page_has_the_table() -> None:
+def test_the_metrics_page_has_the_table() -> None:
     table = documentation_table()
     assert all(f"| `{row.name}` |" in table for row in METRICS)
-    assert table in (PROJECT / "balancer" / "docs" / "reference" / "monitoring.md").read_text()
+    assert table in (PROJECT / "balancer" / "docs" / "reference" / "metrics.md").read_text()
 
 
 def documentation_table() -> str:
