@@ -136,7 +136,7 @@ def instants(
     if (attempt.is_exclusive or attempt.is_next_chunk) and attempt.stays_with_worker:
         limit_at = max(limit_at, deadline)
     move_on_at = limit_at if limit_at < deadline else deadline
-    if attempt.keeps_slow_worker:
+    if limits.keeps_slow_workers and attempt.keeps_slow_worker:  # the first test saves a call
         limit_at = started_at + _app_time_s(attempt)
     replace_at = limit_at + limits.hang_kill_after_s + paused_s
     end_at = deadline if has_overtime and is_awaited and deadline > replace_at else replace_at

@@ -116,7 +116,8 @@ class Stream:
             is_sent = self._send(message, _DONTWAIT | _NOSIGNAL) == len(message)
         except OSError:
             is_sent = False
-        self.has_ended |= not is_sent
+        if not is_sent:
+            self.has_ended = True
         return is_sent
 
     def send_message(self, message: bytes) -> None:

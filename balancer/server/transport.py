@@ -229,11 +229,11 @@ class Transport:
         """
         timeout_s = self._poll_timeout_s(until)
         left_s = self._clients_unread_until - time.monotonic() if has_no_idle_worker else 0.0
-        # This runs in every turn of the loop, and a comparison saves 0.1 µs over min().
-        wait_s = left_s if timeout_s is None or left_s < timeout_s else timeout_s
-        if wait_s <= 0:
+        if left_s <= 0.0 or timeout_s == 0.0:
             self.selector.run_callbacks(timeout_s)
             return False
+        # Under load this runs in every turn of the loop, and a comparison saves 0.1 µs over min().
+        wait_s = left_s if timeout_s is None or left_s < timeout_s else timeout_s
         if left_s <= NAP_S / 2 or self.frontend.has_priorities or self._clients.incomplete:
             self.selector.wait_high_priority(wait_s)
         elif self.selector.run_callbacks(wait_s, urgent_only=True):
@@ -315,9 +315,8 @@ class Transport:
         the next ``poll`` or ``flush``, so that several replies to one client can share a write.
         Other actions, such as notices for the log, only go to their listeners, if they have any.
         """
-        performer = self._performers.get
         for action in actions:
-            perform = performer(type(action))
+            perform = self._performers.get(type(action))
             if perform is not None:
                 perform(action)
 

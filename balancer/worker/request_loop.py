@@ -83,7 +83,8 @@ def serve(setup: WorkerSetup, handler: Handler) -> None:
         # Step 3: send the reply. A handler that forks may return in the child process, too, and
         # only the parent may reply.
         exit_if_forked()
-        current_request.remove_temp_dir()
+        if current_request.temp_dir_owner is not None:
+            current_request.remove_temp_dir()
         if recycle_limits is not None and recycle_limits.is_strict and not is_ping:
             recycle_limits.record_requests(
                 min(request_count, recycle_limits.requests_left or request_count)

@@ -215,7 +215,8 @@ class Replies:
             # if it is no longer than the time that the balancer has measured.
             needed_s = elapsed_s if took_s is None or took_s > elapsed_s else took_s
             pool.service.record(needed_s, len(assignment.requests))
-        pool.longest_job.record(assignment.limits, now)
+        if elapsed_s > assignment.limits.configured.try_timeout_s:  # saves quick replies a call
+            pool.longest_job.record(assignment.limits, now)
         if pool.hedge_rules is not None and len(assignment.requests) == 1:
             pool.hedge_rules.record(elapsed_s)
 

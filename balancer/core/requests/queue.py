@@ -113,7 +113,7 @@ class Queue:
         """Return as many of these new requests as fit within the queue's limits, in order."""
         if not _is_within(limits, len(self) + 1, self.size_bytes):
             return []
-        size_bytes = self.size_bytes + sum(request.arrival.size_bytes for request in requests)
+        size_bytes = self.size_bytes + sum([request.arrival.size_bytes for request in requests])
         if _is_within(limits, len(self) + len(requests), size_bytes):
             return requests
         size_bytes = self.size_bytes

@@ -184,7 +184,7 @@ class Attempts:
             attempt = request.begin_attempt(worker.id, now, is_batch)
             expires_at, told_at = move_on_at, last_told_at
             deadline = request.deadline
-            if deadline < assignment.limits.deadline:  # another request of the batch has more time
+            if deadline < limits.deadline:  # another request of the batch has more time
                 expires_at = min(expires_at, deadline)
                 told_at = min(told_at, deadline)
             declined = count_declined(request, worker.pool) if request.history.tried else 0

@@ -54,10 +54,10 @@ class Scheduler:
         ``has_room`` means that the request was waiting already, so a full queue does not refuse it.
         """
         choice = choose(request)
-        if isinstance(choice, GiveUp):
-            self._requests.give_up(request, now)
-        elif isinstance(choice, Worker) and not self._batches.may_wait(request, choice):
+        if isinstance(choice, Worker) and not self._batches.may_wait(request, choice):
             self._attempts.start(request, choice, now)
+        elif isinstance(choice, GiveUp):
+            self._requests.give_up(request, now)
         elif has_room or self._queue.has_room_for(request, self._core):
             self._let_wait(request, choice, now)
         else:

@@ -64,7 +64,7 @@ def choose(request: Request) -> Choice:
     the request goes to it. Otherwise the request waits for that pool.
     """
     placement = request.placement
-    if request.awaits_overdue:
+    if request.runs.overdue and request.awaits_overdue:  # the first test saves a call
         return _AWAITS_OVERDUE
     if placement.is_final:  # for example, the request is marked ``once`` and may have run
         return _GIVE_UP

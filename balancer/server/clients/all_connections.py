@@ -166,7 +166,7 @@ class ClientConnections:
     def read(self) -> None:
         """Read a limited number of messages, and pass each to ``on_message``. Connections with more
         to read stay in ``readable`` for the next call."""
-        budget = float(MESSAGES_PER_TURN)
+        budget: float = MESSAGES_PER_TURN
         readable = self.readable
         on_message = self._on_message
         for _ in range(len(readable)):
@@ -176,7 +176,9 @@ class ClientConnections:
             for message in messages:
                 on_message(connection, message)
             self._finish_read(connection)
-            if connection.has_more and not messages:
+            if not readable:
+                break
+            if not messages and connection.has_more:
                 # This connection has used up the whole budget without completing a message.
                 break
             budget -= max(LEAST_SHARE, len(messages), connection.read_bytes // BYTES_PER_MESSAGE)

@@ -117,7 +117,7 @@ class ClientConnection:
     @property
     def has_partial_input(self) -> bool:
         """Return True if more input is due: during the handshake, or within a large request."""
-        return not self.is_greeted or self._peer.missing_bytes > 0
+        return not self._peer.is_ready or self._peer.missing_bytes > 0
 
     @property
     def has_short_heads(self) -> bool:

@@ -107,6 +107,9 @@ class Frontend:
         self._answers: deque[Answer] = deque()
         """The workers' results that are not encoded yet. The next ``flush`` encodes and sends
         them."""
+        self.answer: Callable[[Answer], None] = self._answers.append
+        """Ends a request with a worker's result. The result is only queued, so that the worker gets
+        its next request first. A method would add a call to every request."""
 
         self.recent = RecentRequests(self.open_requests)
         self.control = ControlMessages(cluster_run_id, self.open_requests, boot, is_ready)
@@ -268,11 +271,6 @@ class Frontend:
         arrivals.clear()
 
     # --- from actions to replies ------------------------------------------------------------------
-
-    def answer(self, action: Answer) -> None:
-        """End a request with a worker's result. The result is only queued here, and is encoded in
-        ``flush``, so that the worker gets its next request first."""
-        self._answers.append(action)
 
     def refuse(self, action: Refuse) -> None:
         """End a request with an error reply."""

@@ -16,7 +16,7 @@ from balancer.net.zmq_socket import has_message
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
-from balancer.wire.binary_task import BEGINS_STREAM, KEEPS_EMPTY, RAW, pack_message
+from balancer.wire.binary_task import BEGINS_STREAM, KEEPS_EMPTY, RAW, WANTS_TIME, pack_message
 from balancer.wire.encoding import LARGE_BYTES, Blob
 from balancer.wire.trace_context import Trace
 from balancer.wire.unix_stream_frames import frame_of
@@ -77,7 +77,9 @@ class StreamLink(Link):
         ):
             return super().send_request(name, attempt, payload, route, trace, raw)
         self._is_streaming = True
-        flags = int(attempt.wants_time) if type(payload) is bytes else BEGINS_STREAM
+        flags = WANTS_TIME if attempt.wants_time else 0
+        if type(payload) is not bytes:
+            flags = BEGINS_STREAM
         if self.keeps_empty:
             flags |= KEEPS_EMPTY
         if raw:
@@ -85,7 +87,10 @@ class StreamLink(Link):
         message = pack_message(
             name, attempt.attempt, attempt.remaining_s, attempt.expires_at, flags, payload, route
         )
-        return self._on_sent(stream.offer_message(message), 1)
+        is_sent = stream.offer_message(message)
+        self._expected_replies = 1 if is_sent else 0  # as in _on_sent, without the cost of a call
+        self._was_undelivered = not is_sent
+        return is_sent
 
     def send(self, frames: Sequence[Any], requests: int = 1) -> bool:
         if not self._may_send():

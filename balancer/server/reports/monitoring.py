@@ -138,8 +138,11 @@ class Monitoring:
         the log messages. ``event`` is None if a timer caused the reactions."""
         messages: list[LogMessage] = []
         ignored = self._ignored_limits
+        is_rare = False
         # This runs for every event, and comparing types is quicker than a ``match`` statement.
-        if type(event) is RequestArrived:
+        if type(event) is ReplyArrived:
+            pass  # a reply is counted by the actions that follow from it
+        elif type(event) is RequestArrived:
             self._counters.requests += 1
             if event.timeout_s is not None and event.timeout_s > ignored.timeout_max_s:
                 messages += ignored.about_timeout(event.timeout_s)
@@ -148,7 +151,8 @@ class Monitoring:
             for arrival in event.arrivals:
                 if arrival.timeout_s is not None and arrival.timeout_s > ignored.timeout_max_s:
                     messages += ignored.about_timeout(arrival.timeout_s)
-        elif type(event) is not ReplyArrived and type(event) is not BatchReplied:
+        elif type(event) is not BatchReplied:
+            is_rare = True
             self._count_event(event)
             if type(event) is WorkerReady:
                 ignored.set_tasks(event.worker.slot, event.task_timeouts_s)
@@ -157,9 +161,9 @@ class Monitoring:
             actions = [with_app_status(one) if type(one) is Answer else one for one in actions]
         if self._has_lanes:
             messages += self._lanes.record(now, event, actions)
-        if type(event) is IdleAnswered:
+        if is_rare and type(event) is IdleAnswered:
             messages += self._background_work.messages(event)
-        if self._open_streams or type(event) is ChunkArrived or type(event) is ChunkAsked:
+        if self._open_streams or (is_rare and type(event) in (ChunkArrived, ChunkAsked)):
             actions = self._streams.join(now, event, actions)
         uncounted = self._uncounted
         for number, action in enumerate(actions):
@@ -172,10 +176,16 @@ class Monitoring:
                 and not action.tried
                 and action.sticky is None
             ):
-                request = action.request
-                worker = action.worker
-                since = action.arrived_at
-                uncounted.append((request, worker, since, action.started_at, now, action.route))
+                uncounted.append(
+                    (
+                        action.request,
+                        action.worker,
+                        action.arrived_at,
+                        action.started_at,
+                        now,
+                        action.route,
+                    )
+                )
                 if action.route is not None and self.ignored_routes.is_watching:
                     messages += self.ignored_routes.messages(action.route)
                 if self.log.config.access_log:

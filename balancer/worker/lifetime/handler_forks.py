@@ -55,5 +55,5 @@ def is_forked_child() -> bool:
 def exit_if_forked() -> None:
     """End this process if it is a child that user code has forked. Call this when user code has
     returned, because only the parent may reply."""
-    if is_forked_child():
+    if not is_original[0]:  # as in is_forked_child, without a call for every request
         os._exit(0)
