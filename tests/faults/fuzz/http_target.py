@@ -67,7 +67,7 @@ async def _read_request(exchange, sent):
         timeout_s = options.pop("timeout_s", None) or 30.0
         body, kind = await read_body(exchange, memory), exchange.headers.get(b"content-type", b"")
         payload = await Signature().payload_of(body, kind, b"")
-        packed = _pack(payload, "", timeout_s, options)
+        packed = _pack(payload, False, "", timeout_s, options)
         assert 0 < packed.timeout_s <= 300, options
     except Refusal as refusal:
         sent.append(refusal.response())

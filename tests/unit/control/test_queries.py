@@ -84,7 +84,9 @@ def test_the_end_of_a_cluster_can_be_waited_for(directory: RuntimeDirectory) -> 
         assert gone == []
         first.close()
         second.close()
-        thread.join()
+    # A command that lists this user's clusters may have connected in between. The thread's
+    # connection is then still in the backlog, and ends only with the listener.
+    thread.join()
     assert gone == [True]
 
 
