@@ -10,6 +10,9 @@ from tests.system.concurrency.lane_jobs import is_open, note
 LENGTH = 24 * 1024 * 1024
 """More than one reply can carry, and than the buffers on the way to a client can hold."""
 PAUSE_S = 0.05
+LAST_PART = b"x" * (LENGTH - 64 * 1024)
+"""Made at the import. On a busy machine, filling this much memory within a request could block the
+worker's event loop for longer than the tests' short limits allow."""
 
 
 def headers_of(path):
@@ -34,7 +37,8 @@ def parts_of(path, folder):
             yield b"x"
             sent += 1
         yield None
-    yield b"x" * (LENGTH - sent)
+    yield b"x" * (LENGTH - len(LAST_PART) - sent)
+    yield LAST_PART
 
 
 def wsgi(environ, start_response):
