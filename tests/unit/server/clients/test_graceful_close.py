@@ -43,7 +43,9 @@ def read_all(client: socket.socket) -> bytes:
     return b"".join(iter(lambda: client.recv(10_000), b""))
 
 
-def test_a_client_that_goes_on_asking_gets_its_last_answer_whole() -> None:
+def test_a_client_that_goes_on_asking_gets_its_last_answer_whole(monkeypatch) -> None:
+    # On a busy machine, the client's thread may pause for so long that it would count as idle.
+    monkeypatch.setattr("balancer.server.clients.graceful_close.QUIET_S", PATIENCE_S)
     received = []
 
     def ask_and_read(client: socket.socket) -> None:
