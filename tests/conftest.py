@@ -90,7 +90,9 @@ def _use_req_rep_only() -> None:
     """Set the variable for the command line, and the default for ``Cluster``, which reads none."""
     os.environ["CLUSTER_REQ_REP_ONLY"] = "true"
     build = cluster.from_options
-    cluster.from_options = lambda pools, options: build(pools, {"req_rep_only": True, **options})
+    cluster.from_options = lambda pools, options, *more: build(
+        pools, {"req_rep_only": True, **options}, *more
+    )
 
 
 def _names_all_tests(config: pytest.Config) -> bool:
