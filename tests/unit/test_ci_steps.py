@@ -31,6 +31,12 @@ def test_the_tests_of_private_parts_of_python_run_on_the_newest():
     assert [file for file in files if not has_marker(PROJECT / file, "newest_python")] == []
 
 
+def test_the_tests_of_the_executor_run_on_the_newest_python():
+    files = list(PROJECT.glob("tests/system/executor/test_*.py"))
+    assert files
+    assert [file for file in files if not has_marker(file, "newest_python")] == []
+
+
 def test_only_packages_that_depend_on_the_system_are_tested_like_macos():
     assert depends_on_system(PROJECT / "balancer/containment")
     assert not depends_on_system(PROJECT / "balancer/core")

@@ -16,6 +16,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.executor.scripts import output_of
 
 pytestmark = [
+    pytest.mark.newest_python,
     pytest.mark.skipif(sys.platform != "linux", reason="marks and memory_limit need Linux"),
     pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning"),
 ]

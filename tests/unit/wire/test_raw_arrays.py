@@ -7,6 +7,7 @@ import tracemalloc
 from datetime import date
 
 import msgpack
+import numpy
 import pytest
 
 from balancer.core.events import ANSWER, Outcome, WorkerReply
@@ -20,7 +21,6 @@ from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer
 from balancer.wire.worker_reply import decode_worker_reply
 
-numpy = pytest.importorskip("numpy")
 KINDS = ["b1", "u1", "u2", "u4", "u8", "i1", "i2", "i4", "i8", "f2", "f4", "f8", "c8", "c16"]
 MEMORY = memoryview(bytes(LARGE_BYTES))
 

@@ -2,6 +2,7 @@
 
 from contextlib import closing
 
+import numpy
 import pytest
 
 from balancer.core.default_limits import Limits
@@ -11,7 +12,6 @@ from balancer.wire.worker_messages import decode_batch, encode_batch_reply
 from tests.support.fakes.worker_peers import peer
 from tests.unit.server.transport_loop import WORKER, Loop
 
-numpy = pytest.importorskip("numpy")
 FITS = pack_value(numpy.zeros(9000), raw=True)
 TOO_LARGE = pack_value(numpy.zeros((Limits().max_body_bytes // 8, *[1] * 7), "u1"), raw=True)
 BY_STATUS = {200: FITS, 400: FITS[:-1], 413: TOO_LARGE}
