@@ -230,7 +230,7 @@ class SchedulerWatch:
         self._had_host |= not host.is_connecting
         text = f"cannot use Dask worker {host.address} ({_describe(error)})"
         if isinstance(error, ImportError):
-            text += ": install this version of failover-cluster in its Python"
+            text += ": install this version of failover-cluster in its Python, from git or a wheel"
             if not self.hosts and not self._had_host:
                 self._launcher.fail(text, BAD_CONFIGURATION)
                 return
