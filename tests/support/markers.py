@@ -1,4 +1,4 @@
-"""The markers by which the steps of ``.ci/run`` choose tests. Each marks whole files."""
+"""The markers by which the steps of ``.ci/run`` choose tests."""
 
 from pathlib import Path
 

@@ -12,6 +12,8 @@ import pytest
 
 from tests.support.web.gateway import gateway
 
+pytestmark = pytest.mark.real_programs
+
 PNG = b"\x89PNG\r\n"
 TRIP = {"start": {"x": 1}, "end": {"x": 4}}
 

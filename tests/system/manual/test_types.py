@@ -11,9 +11,10 @@ import pytest
 from tests.support.manual.pages import PAGES
 from tests.support.processes import PROJECT
 
-CHECKERS = {"mypy": [sys.executable, "-m", "mypy"]}
+CHECKERS = [pytest.param([sys.executable, "-m", "mypy"], id="mypy")]
 if shutil.which("pyright"):
-    CHECKERS["pyright"] = ["pyright", "--pythonpath", sys.executable]
+    PYRIGHT = ["pyright", "--pythonpath", sys.executable]
+    CHECKERS.append(pytest.param(PYRIGHT, id="pyright", marks=pytest.mark.real_programs))
 
 # Some programs import a package that the tests do not install, or another file of their page.
 SETTINGS = """\
@@ -49,6 +50,6 @@ def test_the_client_programs_have_no_type_errors(checker, tmp_path):
         (tmp_path / name).write_text(text, encoding="utf-8")
     environment = os.environ | {"PYTHONPATH": str(PROJECT)}
     environment["PYRIGHT_PYTHON_IGNORE_WARNINGS"] = "1"  # or it asks online for a newer version
-    command = [*CHECKERS[checker], "."]
+    command = [*checker, "."]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
