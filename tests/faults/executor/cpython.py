@@ -1,6 +1,6 @@
 """Run CPython's tests of ProcessPoolExecutor on ``Executor``.
 
-Each test has a process of its own, and fails if that hangs or leaves a process behind. The exit
+Each test has a process of its own, which must neither hang nor leave a process behind. The exit
 code is 1 if a test fails that DIFFERENCES does not name, or passes although it does. It is also 1
 if fewer tests pass than PASSED_MIN, or if no test runs with ``--only``.
 
@@ -9,8 +9,8 @@ Some builds of Python come without these tests. Debian has them in libpython3.11
 
 import argparse
 import concurrent.futures
+import gc
 import importlib
-import multiprocessing
 import os
 import re
 import signal
@@ -34,6 +34,7 @@ TEST_TIMEOUT_S = 300
 PASSED_MIN = 135
 """Python 3.11 has the fewest tests."""
 SKIPPED = 3
+HANGS = "it hangs, or has left processes"
 MARK = "CPYTHON_TEST"
 """A variable by which all processes that a test has started are found."""
 
@@ -126,7 +127,7 @@ def run(folder: str, name: str) -> str:
             for pid in processes_of(name):
                 os.kill(pid, signal.SIGKILL)
             process.wait()
-            return "it hangs, or has left processes"
+            return HANGS
         errors.seek(0)
         lines = [line for line in errors if re.match(r"\S*(Error|Exception|Exit|Pool)\b", line)]
     failure = [f"exit code {code}", *lines][-1].strip()
@@ -152,11 +153,16 @@ def run_here(name: str) -> int:
     suite = unittest.TestSuite(test for test in load() if name_of(test) == name)
     for test in suite if name.endswith(tuple(DIFFERENCES)) else ():
         # It fails before it shuts its pool down, and the cleanup of its module waits for workers.
-        test.addCleanup(lambda: [worker.kill() for worker in multiprocessing.active_children()])
+        test.addCleanup(shut_down_all_pools)
     result = unittest.TextTestRunner().run(suite)
     if not result.wasSuccessful() or suite.countTestCases() != 1:
         return 1
     return SKIPPED if result.skipped else 0
+
+
+def shut_down_all_pools() -> None:
+    for pool in [one for one in gc.get_objects() if type(one) is Executor]:
+        pool.shutdown()
 
 
 class StartedExecutor(Executor):
@@ -194,7 +200,7 @@ def report(outcomes: dict[str, str], passed_min: int) -> int:
         why = next((why for end, why in DIFFERENCES.items() if name.endswith(end)), None)
         has_failed = outcome not in ("passed", "skipped")
         is_surprise = has_failed != (why is not None) and outcome != "skipped"
-        if is_surprise:
+        if is_surprise or outcome == HANGS:
             surprises.append(f"UNEXPECTED: {name}: {outcome} ({why})\n")
         elif has_failed:
             print(f"as known: {name}: {outcome} ({why})")

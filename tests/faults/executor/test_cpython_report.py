@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.faults.executor.cpython import report
+from tests.faults.executor.cpython import HANGS, report
 
 KNOWN = "ExecutorTest.test_killed_child"
 
@@ -16,6 +16,7 @@ KNOWN = "ExecutorTest.test_killed_child"
         ({"a": "skipped"}, 0, 1),
         ({"a": "exit code 1"}, 0, 1),
         ({KNOWN: "passed"}, 0, 1),
+        ({KNOWN: HANGS}, 0, 1),
     ],
 )
 def test_the_exit_code_follows_from_the_outcomes_and_the_minimum_of_passes(
