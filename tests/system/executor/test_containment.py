@@ -1,8 +1,6 @@
 """What ends with a worker of an Executor, its limit on memory, and what its calls have printed."""
 
-import fcntl
 import os
-import subprocess
 import sys
 import time
 from multiprocessing import get_context
@@ -13,6 +11,14 @@ from balancer import Executor, WorkerDied
 from balancer.containment.marks import NO_MARK_WARNING
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.executor.containment_calls import (
+    LIMIT_BYTES,
+    give_lock_to_program_and_exit,
+    in_inner_executor,
+    keep_memory,
+    kill_inner_workers,
+    start_program,
+)
 from tests.system.executor.scripts import output_of
 
 pytestmark = [
@@ -21,34 +27,6 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning"),
 ]
 each_method = pytest.mark.parametrize("method", ["spawn", "fork", "forkserver"])
-LIMIT_BYTES = 100 << 20
-kept = []
-
-
-def start_program(**options):
-    kept.append(subprocess.Popen(["sleep", "120"], start_new_session=True, **options))
-    return kept[-1].pid
-
-
-def give_lock_to_program_and_exit(path):
-    with open(path, "w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        start_program(stdout=file)
-        os._exit(0)
-
-
-def in_inner_executor(function, *args):
-    kept.append(Executor(1))
-    return kept[-1].submit(function, *args).result()
-
-
-def kill_inner_workers():
-    kept[-1].kill_workers()
-
-
-def keep_memory(seconds):
-    kept.append(b"x" * LIMIT_BYTES)
-    time.sleep(seconds)
 
 
 @each_method

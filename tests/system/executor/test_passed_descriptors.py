@@ -1,9 +1,7 @@
 """Pipe ends and sockets as arguments: each attempt gets them, and none outlives its call."""
 
 import multiprocessing
-import os
 import socket
-from multiprocessing.reduction import DupFd
 from pathlib import Path
 
 import pytest
@@ -11,43 +9,15 @@ import pytest
 from balancer import Executor, WorkerDied
 from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.executor.descriptor_calls import (
+    Tensor,
+    close_and_wait,
+    send,
+    send_and_crash,
+    use_and_crash_once,
+)
 
 pytestmark = pytest.mark.newest_python
-
-
-class Tensor:
-    """Passes the descriptor of its memory, as PyTorch does."""
-
-    def __init__(self, descriptor: int) -> None:
-        self.descriptor = descriptor
-
-    def __reduce__(self):
-        return read_memory, (DupFd(self.descriptor),)
-
-
-def read_memory(wrapper):
-    with open(wrapper.detach(), "rb") as file:
-        return os.pread(file.fileno(), 100, 0)
-
-
-def send_and_crash(writer, value, gate: Path, _=None):
-    writer.send(value)
-    calls.wait_for(gate)
-    os._exit(1)
-
-
-def send(writer, value, _=None):
-    writer.send(value)
-
-
-def use_and_crash_once(end, tensor, marker: Path):
-    end.sendall(tensor)
-    return calls.crash_once(marker)
-
-
-def close_and_wait(writer, gate: Path):
-    writer.close()
-    calls.wait_for(gate)
 
 
 def read_to_end(reader) -> list:

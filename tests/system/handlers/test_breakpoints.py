@@ -1,32 +1,9 @@
 """A debugger has no input in a worker, so the error says how to debug the handler."""
 
-import pdb
-import sys
-
 import pytest
 
 from balancer import Cluster, HandlerError
-
-
-class Stops:
-    def plain(self, request):
-        breakpoint()
-        return request
-
-    def by_pdb(self, request):
-        pdb.set_trace()
-        return request
-
-    async def awaited(self, request):
-        breakpoint()
-        return request
-
-    def streamed(self, request):
-        breakpoint()
-        yield request
-
-    def exits(self, request):
-        sys.exit(request)
+from tests.system.handlers.breakpoints import Stops
 
 
 @pytest.fixture

@@ -1,6 +1,7 @@
 """If a private part of the standard library changes, the error names the Python."""
 
 import asyncio
+import functools
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -47,20 +48,23 @@ CHANGES = {
 }
 
 
+def run(folder, code):
+    command = [sys.executable, "-c", BEFORE + code]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=PATIENCE_S)
+
+
+@pytest.fixture(scope="module")
+def exit_code_without_change(tmp_path_factory):
+    return functools.cache(lambda use: run(tmp_path_factory.mktemp("unchanged"), use).returncode)
+
+
 @pytest.mark.parametrize("part", CHANGES)
-def test_a_changed_private_part_is_noticed(tmp_path, part):
+def test_a_changed_private_part_is_noticed(tmp_path, exit_code_without_change, part):
     change, use = CHANGES[part]
     if use is TEMPLATE and sys.platform != "linux":
         pytest.skip("needs Linux")
-
-    def run(code):
-        command = [sys.executable, "-c", BEFORE + code]
-        return subprocess.run(
-            command, cwd=tmp_path, capture_output=True, text=True, timeout=PATIENCE_S
-        )
-
-    assert run(use).returncode == 0
-    assert f"this Python (cpython {sys.version.split()[0]})" in run(change + use).stderr
+    assert exit_code_without_change(use) == 0
+    assert f"this Python (cpython {sys.version.split()[0]})" in run(tmp_path, change + use).stderr
 
 
 @pytest.mark.parametrize("before", ["none", "of asyncio", "of the user"])

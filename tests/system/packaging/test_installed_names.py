@@ -300,7 +300,7 @@ def test_a_subprocess_of_a_handler_gets_the_callers_pythonpath(
 
 def test_mypy_sees_the_types_of_the_wheel(fresh_python: Path, tmp_path: Path) -> None:
     write(tmp_path, ask="from balancer import Client, Decline\nnumber: int = Client()\n")
-    options = ["--python-executable", str(fresh_python), "--cache-dir", str(tmp_path / "cache")]
+    options = ["--python-executable", str(fresh_python), "--cache-dir", os.devnull]
     _, text = run(Path(sys.executable), tmp_path, "-m", "mypy", *options, "ask.py")
     assert 'expression has type "Client", variable has type "int"' in text
     assert "Found 1 error" in text

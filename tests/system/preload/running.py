@@ -1,12 +1,11 @@
 """Clusters with ``--preload`` whose handler is a text, for the tests in this folder."""
 
-import subprocess
 import textwrap
-from contextlib import contextmanager
+from contextlib import chdir, contextmanager
 
 from balancer import Client
 from balancer.process.process_state import descendants
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.waiting import PATIENCE_S, wait_until
 
 MODULE = """
@@ -34,8 +33,11 @@ def write_handler(folder, top="", setup=""):
 
 def check(folder, *arguments):
     """Return what the command ``check`` prints."""
-    command = run_cluster_command("check", *arguments, cwd=folder)
-    return subprocess.check_output(command, cwd=folder, text=True, timeout=PATIENCE_S)
+    with chdir(folder):
+        done = command_here("check", *arguments)
+    print(done.stdout, done.stderr)  # pytest shows it if the test fails
+    done.check_returncode()
+    return done.stdout
 
 
 class Preloaded(Cluster):
@@ -73,7 +75,8 @@ class Preloaded(Cluster):
 @contextmanager
 def preloaded(folder, *options, top="", setup="", env=None, arguments=("model:Jobs", "--preload")):
     write_handler(folder, top, setup)
-    env = {"PYTHONDONTWRITEBYTECODE": "1", **(env or {})}  # a test may save twice in a second
+    # A test may save twice in a second. A file of this name keeps Python from caching the handler.
+    (folder / "__pycache__").touch()
     with (
         Preloaded(*arguments, "-w", "2", *LONG_TIMEOUTS, *options, cwd=folder, env=env) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as cluster.client,

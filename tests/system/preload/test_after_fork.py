@@ -58,7 +58,7 @@ def test_each_worker_has_its_own_generators_offsets_locks_and_threads(tmp_path):
 def test_max_rss_counts_only_what_a_worker_adds(tmp_path):
     top = "WEIGHTS, kept = b'x' * 200_000_000, []"
     with preloaded(tmp_path, "--max-rss", "100MiB", top=top) as cluster:
-        pids = cluster.in_every_worker("WEIGHTS.count(b'x')").keys()
+        pids = cluster.in_every_worker("b'y' in WEIGHTS").keys()  # reads every page
         wait_until(lambda: (cluster.worker("Jobs-1")["shared_memory_bytes"] or 0) > 200_000_000)
         assert cluster.in_every_worker("0").keys() == pids
         cluster.evaluate("kept.append(b'y' * 120_000_000)")
@@ -101,7 +101,7 @@ def url(monkeypatch):
 @pytest.mark.parametrize("client", ["urllib3.PoolManager", "httpx.Client"])
 def test_each_worker_replaces_the_idle_connection_of_a_pool(tmp_path, url, client):
     top = f"""
-        import httpx, urllib3
+        import {client.partition(".")[0]}
         client = {client}()
         def port():
             return client.request("GET", {url!r}).headers["Port"]

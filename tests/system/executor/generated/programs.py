@@ -100,6 +100,8 @@ def definitions(names):
 def run(script, *arguments):
     """Run a script that prints JSON. Return that, and what it has written to stderr."""
     command = [sys.executable, script, *arguments]
-    shown = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    shown = subprocess.run(
+        command, cwd=script.parent, capture_output=True, text=True, timeout=PATIENCE_S
+    )
     assert shown.returncode == 0, shown.stderr
     return json.loads(shown.stdout), shown.stderr

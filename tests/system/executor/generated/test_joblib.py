@@ -20,7 +20,7 @@ def in_both_workers(folder, function):
     os.makedirs(folder, exist_ok=True)
     open(os.path.join(folder, str(os.getpid())), "w").close()
     while len(os.listdir(folder)) < 2:
-        time.sleep(0.001)
+        time.sleep(0.01)
     return function()
 
 def by_value(function):
@@ -86,4 +86,7 @@ def test_calls_see_the_same_globals_as_with_loky(tmp_path_factory, program):
     module, script = source_of(*program)
     (folder / "module.py").write_text(module)
     (folder / "job.py").write_text(script)
-    assert programs.run(folder / "job.py", "balancer") == programs.run(folder / "job.py", "loky")
+    ours = programs.run(folder / "job.py", "balancer")
+    # The programs use no arrays, and each process of loky starts faster without NumPy.
+    (folder / "numpy.py").write_text("raise ImportError")
+    assert ours == programs.run(folder / "job.py", "loky")
