@@ -24,7 +24,7 @@ class Notes:
         return path.read_text().splitlines() if path.exists() else []
 
     def clear(self):
-        for file in ("answers", "events"):
+        for file in ("answers", "events", "gate"):
             (self.folder / file).unlink(missing_ok=True)
 
     def open_gate(self):

@@ -4,7 +4,8 @@ import os
 import signal
 import threading
 import time
-from contextlib import closing, contextmanager
+from collections import defaultdict
+from contextlib import ExitStack, closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import msgpack
@@ -19,13 +20,14 @@ from balancer.server.links.worker_socket import Target
 from tests.support.clusters.background_work import (
     PROGRAMS,
     Notes,
-    application,
     assert_stays_for,
     wait_for_end,
     without_workers,
 )
+from tests.support.http import HttpClient
 from tests.support.link_events import read_until
 from tests.support.machines.remote_worker import SECRET, Worker
+from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.newest_python
@@ -50,6 +52,52 @@ def handler(notes, name, *options):
         yield client
 
 
+class SharedClusters:
+    """One cluster for each command line. It has no worker between tests, so each gets a new one."""
+
+    def __init__(self, stack, folders):
+        self._stack = stack
+        self._folders = folders
+        self._running = {}
+        self._ports = defaultdict(free_port)
+
+    @contextmanager
+    def handler(self, name, *options):
+        with (
+            self._use(f"{PROGRAMS}:{name}", *options) as (cluster, notes),
+            Client(cluster.address, timeout=PATIENCE_S) as client,
+        ):
+            yield client, notes
+
+    @contextmanager
+    def application(self, name, *options):
+        http = HttpClient(self._ports[name, options])
+        with self._use("--app", f"{PROGRAMS}:{name}", "--http", http.host, *options) as (_, notes):
+            yield http, notes
+
+    @contextmanager
+    def _use(self, *arguments):
+        if arguments not in self._running:
+            notes = Notes(self._folders.mktemp("notes"))
+            cluster = self._stack.enter_context(without_workers(notes, *arguments))
+            self._running[arguments] = cluster, notes
+        cluster, notes = self._running[arguments]
+        wait_until(lambda: not cluster.look()["workers"], what="a pool without workers")
+        notes.clear()
+        try:
+            yield cluster, notes
+        finally:
+            notes.open_gate()
+            print(cluster.log(), notes.read("answers")[-3:])
+        assert "Traceback" not in cluster.log()
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    with ExitStack() as stack:
+        yield SharedClusters(stack, tmp_path_factory)
+
+
 @pytest.mark.parametrize(
     ("name", "start", "work", "options"),
     [
@@ -66,30 +114,30 @@ def handler(notes, name, *options):
         ("Async", "executor_job", "thread asyncio_0", LANES),
     ],
 )
-def test_a_handler_is_closed_after_its_background_work(name, start, work, options, notes):
-    with handler(notes, name, *options) as client:
+def test_a_handler_is_closed_after_its_background_work(name, start, work, options, shared):
+    with shared.handler(name, *options) as (client, notes):
         assert_stays_for(work, client.call(start), notes)
         assert notes.read("events") == ["work ended", "closed"]
 
 
-def test_the_idle_processes_of_joblib_keep_no_worker(notes):
-    with handler(notes, "Plain") as client:
+def test_the_idle_processes_of_joblib_keep_no_worker(shared):
+    with shared.handler("Plain") as (client, notes):
         wait_for_end(client.call("with_joblib"))
         assert notes.read("events") == ["closed"]
 
 
 @with_and_without_lanes
 @pytest.mark.parametrize(("name", "start"), [("Plain", "ordinary"), ("Async", "ordinary_async")])
-def test_idle_pools_daemons_and_what_the_start_began_keep_no_worker(name, start, options, notes):
-    with handler(notes, name, *options) as client:
+def test_idle_pools_daemons_and_what_the_start_began_keep_no_worker(name, start, options, shared):
+    with shared.handler(name, *options) as (client, notes):
         wait_for_end(client.call(start))
         assert notes.read("events") == ["closed"]
 
 
 @with_and_without_lanes
 @pytest.mark.parametrize("work", ["work", "work_async"])
-def test_the_lifespan_ends_after_the_background_tasks_of_fastapi(work, options, notes):
-    with application(notes, "fastapi_app", *options) as http:
+def test_the_lifespan_ends_after_the_background_tasks_of_fastapi(work, options, shared):
+    with shared.application("fastapi_app", *options) as (http, notes):
         assert_stays_for("task ", http.get(f"/after/{work}").json, notes)
         assert notes.read("events") == ["work ended", "closed"]
 
@@ -103,11 +151,11 @@ class KeepsAlive(BaseHTTPRequestHandler):
 
 
 @with_and_without_lanes
-def test_a_connection_of_httpx_and_an_idle_thread_of_anyio_keep_no_worker(options, notes):
+def test_a_connection_of_httpx_and_an_idle_thread_of_anyio_keep_no_worker(options, shared):
     with ThreadingHTTPServer(("127.0.0.1", 0), KeepsAlive) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
-            with application(notes, "fastapi_app", *options) as http:
+            with shared.application("fastapi_app", *options) as (http, notes):
                 wait_for_end(http.get(f"/fetch/{server.server_port}").json)
                 assert notes.read("events") == ["closed"]
         finally:
@@ -115,15 +163,15 @@ def test_a_connection_of_httpx_and_an_idle_thread_of_anyio_keep_no_worker(option
 
 
 @with_and_without_lanes
-def test_a_thread_of_flask_keeps_its_worker(options, notes):
-    with application(notes, "flask_app", *options) as http:
+def test_a_thread_of_flask_keeps_its_worker(options, shared):
+    with shared.application("flask_app", *options) as (http, notes):
         assert_stays_for("thread mail", http.get("/after/thread").json, notes)
         assert notes.read("events") == ["work ended"]
 
 
 @with_and_without_lanes
-def test_the_close_of_a_wsgi_response_keeps_its_worker(options, notes):
-    with application(notes, "flask_app", *options) as http:
+def test_the_close_of_a_wsgi_response_keeps_its_worker(options, shared):
+    with shared.application("flask_app", *options) as (http, notes):
         pid = http.get("/after/work").json
         time.sleep(SEVERAL_QUESTIONS_S)
         assert "" not in notes.read("answers")
