@@ -1,10 +1,13 @@
 """Handlers and applications that fail, with Sentry set up as the manual says."""
 
 import logging
+import os
+import sys
 
 import sentry_sdk
 from sentry_sdk.integrations.logging import LoggingIntegration
 
+sys.modules.update(dict.fromkeys(os.environ.get("NOT_INSTALLED", "").split()))
 sentry_sdk.init(integrations=[LoggingIntegration(event_level=logging.ERROR)])
 
 

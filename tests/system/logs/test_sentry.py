@@ -43,6 +43,12 @@ def sentry():
         server.shutdown()
 
 
+@pytest.fixture
+def without_frameworks(monkeypatch):
+    """The SDK imports each of these that is installed, which takes longer than the test."""
+    monkeypatch.setenv("NOT_INSTALLED", "aiohttp django fastapi flask httpx starlette tornado")
+
+
 def fail_once(sentry, path, *options):
     """Return the response to one request, and the only event. A worker sends all at its end."""
     http = HttpClient(free_port())
@@ -74,6 +80,7 @@ def last_function(event):
         ("/", "--app sentry_jobs:asgi"),
     ],
 )
+@pytest.mark.usefixtures("without_frameworks")
 def test_an_error_is_one_event_with_its_stack_and_its_request(sentry, path, options):
     answer, event = fail_once(sentry, path, *options.split())
     assert event["extra"]["request_id"] == answer.headers["x-request-id"]
@@ -84,6 +91,7 @@ def test_an_error_that_a_framework_has_reported_is_not_sent_again(sentry, option
     fail_once(sentry, "/", "--app", *f"sentry_jobs:{options}".split())
 
 
+@pytest.mark.usefixtures("without_frameworks")
 def test_a_failed_start_is_an_event(sentry):
     cluster = Cluster("sentry_jobs:BrokenSetup", "-w", "1", cwd=HERE, env=sentry.env)
     cluster.start()

@@ -52,18 +52,25 @@ def caller():
 
 
 @contextmanager
-def serving(collector, *options, env=None):
-    """Yield a cluster with a ``Client`` and an HTTP client."""
-    http = HttpClient(free_port())
-    options = "-w", "2", "--http", http.host, *LONG_TIMEOUTS, *options
+def connected(collector, *options):
+    """Yield a cluster with a ``Client``."""
     with (
-        Cluster(*options, env=collector.env | (env or {})) as cluster,
+        Cluster("-w", "2", *LONG_TIMEOUTS, *options, env=collector.env) as cluster,
         Client(cluster.address, otel=True, timeout=300) as client,
     ):
-        cluster.wait_for_log(http.host)
-        cluster.client, cluster.http = client, http
+        cluster.client = client
         yield cluster
     assert "Failed to detach" not in cluster.log()
+
+
+@contextmanager
+def serving(collector, *options):
+    """Yield a cluster with a ``Client`` and an HTTP client."""
+    http = HttpClient(free_port())
+    with connected(collector, "--http", http.host, *options) as cluster:
+        cluster.wait_for_log(http.host)
+        cluster.http = http
+        yield cluster
 
 
 @pytest.fixture(scope="module", params=["1", "4"], ids=["alone", "lanes"])
@@ -116,7 +123,10 @@ def test_attempts_that_all_die_are_recorded_once_without_a_further_request(colle
 
 
 def test_a_worker_that_declines_records_a_lost_attempt_for_good(collector):
-    with serving(collector, f"{JOBS}:Jobs", "--otel", "-w", "3") as cluster, caller() as trace_id:
+    with (
+        connected(collector, f"{JOBS}:Jobs", "--otel", "-w", "3") as cluster,
+        caller() as trace_id,
+    ):
         cluster.wait_for_workers(3)
         cluster.client.call.plain(["die", "decline", "answer"])
     collector.expect(
@@ -131,7 +141,7 @@ def test_a_worker_that_declines_records_a_lost_attempt_for_good(collector):
 
 
 def test_an_attempt_that_hangs_until_the_deadline_is_recorded(collector):
-    with serving(collector, f"{JOBS}:Jobs", "--otel") as cluster:
+    with connected(collector, f"{JOBS}:Jobs", "--otel") as cluster:
         cluster.wait_for_workers(2)
         with caller() as trace_id:
             assert cluster.client.send(["hang"], route="plain", timeout=1).status == 504
@@ -254,7 +264,7 @@ def test_the_span_of_a_request_has_its_attributes_and_ends_with_the_response(col
 def test_the_spans_of_fastapi_are_below_the_attempt(collector):
     good_id, good = new_traceparent()
     bad_id, bad = new_traceparent()
-    with serving(collector, "--app", f"{JOBS}:fastapi()", "--otel") as cluster:
+    with serving(collector, "--app", f"{JOBS}:fastapi()", "--otel", "-w", "1") as cluster:
         assert cluster.http.get("/answer", traceparent=good).json == "done"
         assert cluster.http.get("/raise", traceparent=bad).status == 500
         assert cluster.http.get("/answer/untraced").json == "done"
@@ -277,7 +287,7 @@ def test_a_long_tracestate_does_not_fail_the_call(cluster):
 
 def test_each_request_of_a_batch_stays_in_its_own_trace(collector):
     options = f"{JOBS}:Together", "--otel", "-w", "1", "--batch-max", "2", "--batch-wait", "60s"
-    with serving(collector, *options) as cluster:
+    with connected(collector, *options) as cluster:
         with caller() as first_id:
             first = cluster.client.submit("answer")
         with caller() as second_id:
@@ -328,7 +338,10 @@ def test_an_embedded_cluster_exports_its_buffered_spans_when_it_ends(collector, 
 def test_without_the_option_no_trace_reaches_the_handler(collector):
     trace_id, parent = new_traceparent()
     known = len(collector.spans)
-    with serving(collector, f"{JOBS}:Jobs") as cluster, Client(cluster.address) as client:
+    with (
+        serving(collector, f"{JOBS}:Jobs", "-w", "1") as cluster,
+        Client(cluster.address) as client,
+    ):
         assert cluster.http.post("/plain", ["answer"], traceparent=parent).json == "done"
         with caller():
             client.call.plain(["answer"])
