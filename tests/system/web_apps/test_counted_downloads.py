@@ -5,7 +5,6 @@ import http.client
 import socket
 import struct
 from contextlib import closing, contextmanager
-from urllib.parse import parse_qsl
 
 import pytest
 
@@ -14,26 +13,8 @@ from tests.support.fixtures.secured_cluster import connect_with_tls, write_files
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
+APPS = "tests.system.web_apps.download_apps"
 SIZE_BYTES, HUGE_BYTES = 3_000_000, 50_000_000
-
-
-def wsgi(environ, start_response):
-    query = dict(parse_qsl(environ["QUERY_STRING"]))
-    start_response(f"{query['status']} Text", [("Content-Length", query["length"])])
-    return environ["wsgi.file_wrapper"](open(query["file"], "rb"))
-
-
-async def asgi(scope, receive, send):
-    """Send the whole body, and end only when the client has left."""
-    assert scope["type"] == "http"
-    query = dict(parse_qsl(scope["query_string"].decode()))
-    headers = [(b"content-length", query["length"].encode())]
-    await send({"type": "http.response.start", "status": int(query["status"]), "headers": headers})
-    for _ in range(10):
-        part = bytes(int(query["length"]) // 10)
-        await send({"type": "http.response.body", "body": part, "more_body": True})
-    while (await receive())["type"] != "http.disconnect":
-        pass
 
 
 class Site:
@@ -70,7 +51,7 @@ def site(request, tmp_path_factory):
     folder, port = tmp_path_factory.mktemp("site"), free_port()
     with (folder / "file").open("wb") as file:
         file.truncate(HUGE_BYTES)
-    options = f"--app {__name__}:{app} -w 1 --concurrency {lanes} --http 127.0.0.1:{port}"
+    options = f"--app {APPS}:{app} -w 1 --concurrency {lanes} --http 127.0.0.1:{port}"
     if scheme == "https":
         paths = write_files(folder)
         options += f" --tls-cert={paths['tls_cert']} --tls-key={paths['tls_key']}"

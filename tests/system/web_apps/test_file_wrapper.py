@@ -2,13 +2,12 @@
 
 import gzip
 import http.client
-import io
 import os
 import random
 import socket
 from contextlib import closing, contextmanager
 from pathlib import Path
-from urllib.parse import parse_qsl, urlencode
+from urllib.parse import urlencode
 
 import pytest
 
@@ -19,31 +18,8 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.servers import cluster
 from tests.system.web_apps.remote_app import with_remote_worker
 
-APP = f"{__name__}:app"
+APP = "tests.system.web_apps.file_app:app"
 SIZE_BYTES = 30_000_000
-
-
-class Reversing(io.BufferedReader):
-    def read(self, size=-1):
-        return super().read(size).translate(bytes(reversed(range(256))))
-
-
-def app(environ, start_response):
-    query = dict(parse_qsl(environ["QUERY_STRING"]))
-    if "file" not in query:
-        start_response("200 OK", [])
-        return [Path("/proc/self/io").read_bytes().split()[1]]
-    path = query["file"]
-    if query.get("kind") == "subclass":
-        file = Reversing(io.FileIO(path))
-    else:
-        file = (gzip.open if query.get("kind") == "gzip" else open)(path, "rb")
-    file.read(int(query.get("skip", 0)))
-    start_response("200 OK", [("Content-Length", query["length"])] if "length" in query else [])
-    response = environ["wsgi.file_wrapper"](file)
-    if "empties" in query:
-        response.close = lambda: (file.close(), os.truncate(path, 0))
-    return response
 
 
 @pytest.fixture(scope="module", params=["1", "4"], ids=["plain", "lanes"])

@@ -13,8 +13,9 @@ from tests.support.ports import free_port
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.servers import cluster, other_server
+from tests.system.web_apps.invoice_apps import CONTENT
 
-CONTENT = "an invoice\n" * 9000
+APPS = "tests.system.web_apps.invoice_apps"
 NGINX = """daemon off; master_process off; pid nginx.pid; events {}
 http {
     access_log off; client_body_temp_path t; proxy_temp_path t;
@@ -27,31 +28,13 @@ http {
 }"""
 
 
-def headers_for(path):
-    return [(path[1:], "/invoice"), ("Content-Length", str(len(CONTENT)))]
-
-
-def wsgi(environ, start_response):
-    start_response("200 OK", headers_for(environ["PATH_INFO"]))
-    return (part for part in [b""]) if environ["QUERY_STRING"] else []
-
-
-async def asgi(scope, receive, send):
-    assert scope["type"] == "http"
-    headers = [(name.encode(), value.encode()) for name, value in headers_for(scope["path"])]
-    await send({"type": "http.response.start", "status": 200, "headers": headers})
-    if scope["query_string"]:
-        await send({"type": "http.response.body", "more_body": True})
-    await send({"type": "http.response.body"})
-
-
 SERVERS = {
-    "gunicorn": lambda: other_server("gunicorn", f"{__name__}:wsgi"),
-    "uvicorn": lambda: other_server("uvicorn", f"{__name__}:asgi"),
-    "wsgi": lambda: cluster(f"{__name__}:wsgi", workers=1),
-    "asgi": lambda: cluster(f"{__name__}:asgi", workers=1),
-    "wsgi-lanes": lambda: cluster(f"{__name__}:wsgi", "--concurrency", "2", workers=1),
-    "asgi-lanes": lambda: cluster(f"{__name__}:asgi", "--concurrency", "2", workers=1),
+    "gunicorn": lambda: other_server("gunicorn", f"{APPS}:wsgi"),
+    "uvicorn": lambda: other_server("uvicorn", f"{APPS}:asgi"),
+    "wsgi": lambda: cluster(f"{APPS}:wsgi", workers=1),
+    "asgi": lambda: cluster(f"{APPS}:asgi", workers=1),
+    "wsgi-lanes": lambda: cluster(f"{APPS}:wsgi", "--concurrency", "2", workers=1),
+    "asgi-lanes": lambda: cluster(f"{APPS}:asgi", "--concurrency", "2", workers=1),
 }
 
 

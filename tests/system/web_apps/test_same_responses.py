@@ -151,19 +151,24 @@ def test_fastapi_answers_as_under_uvicorn(fastapi, case):
 # --- Django -------------------------------------------------------------------------------------
 
 RANDOM_OR_DATE = re.compile(r"\b(\w{32}){1,2}\b|\w{3}, \d\d \w{3} [\d :]+ GMT")
+QUICK_HASHER = 'PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]\n'
+"""The default is slow on purpose, at each login."""
 
 
 @pytest.fixture(scope="module")
 def project(tmp_path_factory):
     folder = tmp_path_factory.mktemp("django")
-    for command in (
-        "-m django startproject shop .",
-        "manage.py migrate",
-        "manage.py createsuperuser --noinput --username admin --email admin@shop.example",
-    ):
+
+    def run(command):
         env = os.environ | {"DJANGO_SUPERUSER_PASSWORD": "secret"}
         arguments = [sys.executable, *command.split()]
         subprocess.run(arguments, cwd=folder, env=env, check=True, capture_output=True)
+
+    run("-m django startproject shop .")
+    with (folder / "shop" / "settings.py").open("a") as settings:
+        settings.write(QUICK_HASHER)
+    run("manage.py migrate")
+    run("manage.py createsuperuser --noinput --username admin --email admin@shop.example")
     return folder
 
 

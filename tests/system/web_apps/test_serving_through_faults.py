@@ -280,7 +280,8 @@ def test_a_token_and_host_names_are_checked_if_they_are_given(app, tmp_path):
     token = tmp_path / "token"
     token.write_text("t" * 32)
     token.chmod(0o600)
-    with cluster(app, "--token", str(token), "--allowed-hosts", "shop.example") as server:
+    options = "--token", str(token), "--allowed-hosts", "shop.example"
+    with cluster(app, *options, workers=1) as server:
         bearer = {"Authorization": f"Bearer {'t' * 32}"}
         assert server.get("/", Host="shop.example", **bearer).status == 200
         assert server.get("/", Host="other.example", **bearer).status == 421
