@@ -20,7 +20,7 @@ HANDLERS = "tests.system.models.handlers"
 def test_a_handler_finds_the_address_and_the_key_that_flags_have_set(tmp_path):
     key, port = str(tmp_path / "cluster.key"), free_port()
     create_key_file(key)
-    arguments = (f"{HANDLERS}:outer", f"{HANDLERS}:length", "--key", key)
+    arguments = (f"{HANDLERS}:outer", f"{HANDLERS}:length", "-w", "1", "--key", key)
     with (
         Cluster(*arguments, bind=f"tcp://127.0.0.1:{port}", env={"CLUSTER_BIND": "ipc://@none"}),
         Client(f"tcp://127.0.0.1:{port}", key=key) as client,
@@ -29,7 +29,7 @@ def test_a_handler_finds_the_address_and_the_key_that_flags_have_set(tmp_path):
 
 
 def test_a_handler_finds_a_cluster_that_a_program_has_started():
-    with EmbeddedCluster([f"{HANDLERS}:outer", f"{HANDLERS}:length"]) as cluster:
+    with EmbeddedCluster([f"{HANDLERS}:outer", f"{HANDLERS}:length"], workers=1) as cluster:
         assert cluster.call.outer({}) == 4
 
 
@@ -38,7 +38,7 @@ def test_a_handler_finds_a_cluster_that_a_program_has_started():
     [("outer", ()), ("async_outer", ("--concurrency", "2")), ("streaming_outer", ())],
 )
 def test_a_stop_lets_an_accepted_request_make_its_inner_call(name, options, gate, record):
-    arguments = (f"{HANDLERS}:{name}", f"{HANDLERS}:length", *LONG_TIMEOUTS, *options)
+    arguments = (f"{HANDLERS}:{name}", f"{HANDLERS}:length", "-w", "1", *LONG_TIMEOUTS, *options)
     with (
         Cluster(*arguments) as cluster,
         Client(cluster.address) as client,

@@ -9,7 +9,7 @@ from balancer import Cluster as EmbeddedCluster
 from balancer.worker.handler import collecting
 from tests.support.cluster import Cluster, run_cluster_command
 
-COMPLETE, ROWS = "tests.system.models.handlers:complete", "tests.system.models.handlers:Rows"
+COMPLETE, ROWS = "tests.system.models.handlers:complete", "tests.system.models.rows:Rows"
 
 
 @pytest.mark.parametrize("options", [(), ("--concurrency", "2"), ("--req-rep-only",)])

@@ -15,7 +15,7 @@ from tests.support.waiting import wait_until
 @contextmanager
 def exclusive(folder, *options, workers=2):
     arguments = (
-        "tests.system.models.handlers:Exclusive",
+        "tests.system.models.exclusive:Exclusive",
         "-w",
         str(workers),
         *LONG_TIMEOUTS,
