@@ -123,8 +123,11 @@ def test_the_steps_of_the_image_install_the_requirements_and_the_manual(tmp_path
     for patterns, target in re.findall(r"^COPY (.+) /source/(.*)", IMAGE, re.M):
         for path in (path for pattern in patterns.split() for path in checkout.glob(pattern)):
             (shutil.copytree if path.is_dir() else shutil.copy)(path, source / target)
-    subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
-    env = {**os.environ, "PATH": f"{tmp_path}/venv/bin:{os.defpath}", "PIP_COMPILE": "0"}
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path / "venv"], check=True)
+    # Installing pip takes seconds, so the pip of the tests fills the new environment.
+    (tmp_path / "venv/bin/pip").symlink_to(f"{sys.prefix}/bin/pip")
+    env = {**os.environ, "PATH": f"{tmp_path}/venv/bin:{os.defpath}"}
+    env |= {"PIP_PYTHON": f"{tmp_path}/venv", "PIP_COMPILE": "0"}
 
     def run(command):
         options = {"cwd": tmp_path, "env": env, "timeout": NEVER_S}
