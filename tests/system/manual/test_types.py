@@ -19,9 +19,15 @@ if shutil.which("pyright"):
 # Some programs import a package that the tests do not install, or another file of their page.
 SETTINGS = """\
 [tool.mypy]
+cache_dir = "/dev/null"
 check_untyped_defs = true
 follow_imports = "silent"
 ignore_missing_imports = true
+
+# No program imports these packages itself, and they take long to read.
+[[tool.mypy.overrides]]
+module = ["click.*", "dask.*", "jinja2.*", "opentelemetry.*", "rich.*", "tornado.*"]
+follow_imports = "skip"
 
 [tool.pyright]
 reportMissingImports = false
