@@ -62,7 +62,9 @@ def started(name: str, code: str, workers: int, concurrency: int = 1) -> Iterato
             env["GUNICORN_CMD_ARGS"] = f"--threads {concurrency}"
             start = _other_server(name, code, workers, env)
         with start as server:
-            wait_until(lambda: len(workers_of(server.pid, runs.name)) >= workers, what="workers")
+            # With one worker, uvicorn is a single process that imports the code before it listens.
+            children = 0 if (name, workers) == ("uvicorn", 1) else workers
+            wait_until(lambda: len(workers_of(server.pid, runs.name)) >= children, what="workers")
             yield server
 
 

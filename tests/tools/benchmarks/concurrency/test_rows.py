@@ -3,6 +3,7 @@
 import re
 import shutil
 from collections import Counter
+from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
@@ -11,7 +12,7 @@ from tests.support.load import Result
 from tests.tools.benchmarks.concurrency import kills, rates, streams
 from tests.tools.benchmarks.concurrency.servers import Setting
 
-SMALL = Setting(clients=4, rounds=1, turn_s=1, kills=1, streams=(10,), silence_s=0.1)
+SMALL = Setting(workers=1, clients=4, rounds=1, turn_s=1, kills=1, streams=(10,), silence_s=0.1)
 
 
 @pytest.mark.skipif(shutil.which("wrk") is None, reason="wrk is not installed")
@@ -25,7 +26,7 @@ def test_a_row_of_rates_has_a_ratio_for_each_cluster(row, count):
 
 
 def test_the_row_of_kills_shows_no_lost_get_or_call_and_no_repeated_post_or_once():
-    head, *lines = kills.kills(SMALL)
+    head, *lines = kills.kills(replace(SMALL, workers=2))
     columns = re.split(r"\s\s+", head.strip())
     rows = {}
     for name, *cells in (re.split(r"\s\s+", line) for line in lines):
