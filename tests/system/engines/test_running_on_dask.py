@@ -16,7 +16,7 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.handlers import jobs
 from tests.support.handlers import remote_worker_jobs as keyed_jobs
 from tests.support.load import Load, plain_sender
-from tests.support.machines.dask_cluster import dask_cluster, processes
+from tests.support.machines.dask_cluster import LESS_MONITORING, dask_cluster, processes
 from tests.support.machines.dask_commands import worker_command
 from tests.support.ports import free_port
 from tests.support.processes import is_alive, process_tree, running
@@ -169,9 +169,10 @@ def test_a_dask_worker_that_is_retired_lets_its_call_finish(project):
 def test_a_stopped_dask_worker_finishes_a_long_call_while_its_successor_serves(dask, project):
     scheduler = dask.on.removeprefix("dask://")
     command = worker_command("127.0.0.1", scheduler, project / "dask", "--nanny")
+    env = os.environ | LESS_MONITORING
     runs = Record(project / "runs")
     with (
-        running(command, cwd=project, stderr=subprocess.DEVNULL) as nanny,
+        running(command, cwd=project, env=env, stderr=subprocess.DEVNULL) as nanny,
         Cluster("jobs:work", "--on", dask.on, "-w", "2", *LONG_TIMEOUTS, cwd=project) as cluster,
         asker(cluster.address) as client,
     ):
