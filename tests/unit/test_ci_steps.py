@@ -1,5 +1,6 @@
 """The steps of ``.ci/run``, and how they choose their tests."""
 
+import os
 import re
 import subprocess
 
@@ -8,8 +9,9 @@ from tests.support.markers import has_marker
 from tests.support.processes import PROJECT
 
 
-def ci(*words):
-    return subprocess.run(["bash", PROJECT / ".ci/run", *words], capture_output=True, text=True)
+def ci(*words, env=None):
+    command = ["bash", PROJECT / ".ci/run", *words]
+    return subprocess.run(command, env=env, capture_output=True, text=True)
 
 
 def test_the_list_of_steps_begins_with_style():
@@ -21,6 +23,13 @@ def test_an_unknown_step_is_refused_before_any_runs():
     done = ci("style", "stile")
     assert (done.returncode, done.stdout) == (2, "")
     assert "stile" in done.stderr
+
+
+def test_a_run_that_a_signal_ends_does_not_say_that_all_passed(tmp_path):
+    (tmp_path / "python3").write_text("#!/bin/sh\nkill $PPID\n")
+    (tmp_path / "python3").chmod(0o700)
+    done = ci("style", env=os.environ | {"PATH": f"{tmp_path}:{os.defpath}"})
+    assert done.stdout.splitlines()[-1] == "== installer FAILED"
 
 
 def test_the_tests_of_private_parts_of_python_run_on_the_newest():
