@@ -1,6 +1,5 @@
 """Handlers that start programs, write files and use memory, and then end badly."""
 
-import asyncio
 import itertools
 import mmap
 import os
@@ -255,21 +254,6 @@ class Jobs:
         return os.getpid() if kept else None
 
 
-class AsyncJobs:
-    @task
-    async def hang(self, folder, how):
-        _upload = Upload(folder)
-        with working(folder):
-            if how == "blocks":
-                hang("")
-            await asyncio.Event().wait()
-
-    async def list_temp_dir(self, folder):
-        write_temp_file(folder)
-        await asyncio.sleep(0.05)
-        return os.listdir(current().temp_dir)
-
-
 def wsgi(environ, start_response):
     _upload = Upload(environ["QUERY_STRING"])
     with working(environ["QUERY_STRING"]):
@@ -277,14 +261,3 @@ def wsgi(environ, start_response):
             hang("")
     start_response("200 OK", [])
     return [b"ok"]
-
-
-async def asgi(scope, receive, send):
-    if scope["type"] != "http":
-        return
-    _upload = Upload(scope["query_string"].decode())
-    with working(scope["query_string"].decode()):
-        if scope["path"] == "/hang":
-            await asyncio.Event().wait()
-    await send({"type": "http.response.start", "status": 200})
-    await send({"type": "http.response.body", "body": b"ok"})

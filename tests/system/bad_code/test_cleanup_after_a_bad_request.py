@@ -20,6 +20,9 @@ from tests.system.bad_code.request_folder import programs, running_programs, tem
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
 
+ASYNC_JOBS = "tests.system.bad_code.async_jobs"
+HANDLERS = {"Jobs": f"{JOBS}:Jobs", "AsyncJobs": f"{ASYNC_JOBS}:AsyncJobs"}
+APPS = {"wsgi": f"{JOBS}:wsgi", "asgi": f"{ASYNC_JOBS}:asgi"}
 RLIMIT_LOCKS = 10
 PRELOADED = pytest.mark.parametrize("site", ["preload"], indirect=True)
 
@@ -123,7 +126,7 @@ def test_a_remote_supervisor_lets_a_run_unwind_after_its_deadline(tmp_path):
 
 
 def test_an_async_handler_unwinds_whether_it_waits_or_blocks(tmp_path):
-    with local(f"{JOBS}:AsyncJobs") as site:
+    with local(HANDLERS["AsyncJobs"]) as site:
         for how in ("waits", "blocks"):
             (folder := tmp_path / how).mkdir()
             call = site.client.submit({"folder": str(folder), "how": how}, route="hang")
@@ -134,11 +137,11 @@ def test_an_async_handler_unwinds_whether_it_waits_or_blocks(tmp_path):
             assert not any(folder.glob("*.upload"))
 
 
-@pytest.mark.parametrize("app", ["wsgi", "asgi"])
+@pytest.mark.parametrize("app", APPS)
 def test_an_application_unwinds_and_loses_its_temp_dir(tmp_path, app):
     address = f"127.0.0.1:{free_port()}"
     get = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
-    options = "--app", f"{JOBS}:{app}", "-w", "1", "--http", address, "--deadline", "2s"
+    options = "--app", APPS[app], "-w", "1", "--http", address, "--deadline", "2s"
     with Cluster(*options) as cluster:
         cluster.wait_for_workers(1)
         assert get(f"http://{address}/?{tmp_path}", timeout=PATIENCE_S).read() == b"ok"
@@ -177,7 +180,7 @@ def test_a_forked_child_can_use_a_temp_dir_but_not_make_it(site):
     [("Jobs", "--batch-max"), ("Jobs", "--concurrency"), ("AsyncJobs", "--concurrency")],
 )
 def test_requests_in_a_batch_or_in_lanes_share_no_temp_dir(tmp_path, handler, option):
-    with local(f"{JOBS}:{handler}", option, "8") as site:
+    with local(HANDLERS[handler], option, "8") as site:
         assert all(site.client.map([str(tmp_path)] * 40, route="list_temp_dir"))
         assert len(set(temp_dirs(tmp_path))) == 40
         assert not any(map(Path.exists, temp_dirs(tmp_path)))

@@ -1,43 +1,13 @@
 """A call with ``once`` uses up its id only if it may have entered its function."""
 
-from collections.abc import AsyncIterator, Iterator
-from typing import Annotated, Any
+from collections.abc import Iterator
+from typing import Any
 
 import pytest
-from pydantic import AfterValidator
 
-from balancer import BadRequest, Cluster, errors, task
+from balancer import Cluster, errors
 from tests.support.waiting import PATIENCE_S
-
-REFUSAL = BadRequest("not this amount")
-
-
-def _not_zero(amount: int) -> int:
-    if not amount:
-        raise REFUSAL
-    return amount
-
-
-Amount = Annotated[int, AfterValidator(_not_zero)]
-
-
-@task(validate=True, unpack=True)
-def pay(amount: Amount) -> int:
-    if amount < 0:
-        raise REFUSAL
-    return amount
-
-
-@task(validate=True, unpack=True)
-async def pay_in_parts(amount: Amount) -> AsyncIterator[int]:
-    yield pay(amount)
-
-
-class PayAll:
-    @task(validate=True)
-    def batch(self, orders: list[dict[str, Amount]]) -> list[int]:
-        return [pay(**order) for order in orders]
-
+from tests.system.clients.payments import PayAll, pay, pay_in_parts
 
 POOLS: dict[str, dict[str, Any]] = {
     "plain": {"handler": pay},

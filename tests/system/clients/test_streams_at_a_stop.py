@@ -27,8 +27,9 @@ def key(request, tmp_path, monkeypatch):
     return write_keys(tmp_path / "cluster.key", new_secret()) if request.param == "key" else None
 
 
-def counting(key=None, limits=LONG_LIMITS):
-    return Cluster(COUNT, "-w", "3", *limits, *(["--key", key] if key else []))
+def counting(key=None, limits=LONG_LIMITS, *, workers):
+    """Each open stream takes a worker, and other calls need one more."""
+    return Cluster(COUNT, "-w", str(workers), *limits, *(["--key", key] if key else []))
 
 
 def is_refused(client):
@@ -41,7 +42,7 @@ def stop_until_refused(cluster, client):
 
 
 def test_streams_get_all_chunks_while_other_calls_are_refused(key):
-    with counting(key) as cluster, Client(cluster.address, key=key) as client:
+    with counting(key, workers=3) as cluster, Client(cluster.address, key=key) as client:
         first, second = client.stream(30), client.stream(30, timeout=PATIENCE_S)
         assert [next(first), next(second)] == [0, 0]
         stop_until_refused(cluster, client)
@@ -63,12 +64,12 @@ def test_an_async_stream_gets_all_chunks_while_other_calls_are_refused(key):
                 pass
             return [chunk async for chunk in chunks]
 
-    with counting(key) as cluster:
+    with counting(key, workers=2) as cluster:
         assert asyncio.run(read(cluster)) == list(range(1, 30))
 
 
 def test_a_stream_stays_with_its_cluster_while_new_calls_go_to_the_next_address():
-    with counting() as first, counting() as second, ExitStack() as stack:
+    with counting(workers=2) as first, counting(workers=2) as second, ExitStack() as stack:
         client = stack.enter_context(Client([first.address, second.address]))
         old = client.stream(30)
         assert next(old) == 0
@@ -83,7 +84,7 @@ def test_a_stream_stays_with_its_cluster_while_new_calls_go_to_the_next_address(
 
 
 def test_a_stream_that_is_closed_early_lets_the_cluster_stop(key):
-    with counting(key) as cluster, Client(cluster.address, key=key) as client:
+    with counting(key, workers=3) as cluster, Client(cluster.address, key=key) as client:
         kept = client.stream(30)  # it keeps the connection open
         with closing(client.stream(30)) as left:
             assert [next(kept), next(left)] == [0, 0]
@@ -95,7 +96,7 @@ def test_a_stream_that_is_closed_early_lets_the_cluster_stop(key):
 
 def test_a_stream_that_outlasts_its_cluster_ends_without_waiting_for_another(key):
     with (
-        counting(key, ("--drain-timeout", "100ms")) as cluster,
+        counting(key, ("--drain-timeout", "100ms"), workers=1) as cluster,
         Client(cluster.address, key=key, timeout=PATIENCE_S) as client,
     ):
         chunks = client.stream(30)

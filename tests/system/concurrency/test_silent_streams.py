@@ -1,51 +1,19 @@
 """A silent event stream sends no messages, and still ends when it must."""
 
-import asyncio
 import http.client
-import os
-import time
-from pathlib import Path
 
 import pytest
 
-from balancer.worker.app.exchange import SILENCE_S, Exchange
+from balancer.worker.app.exchange import SILENCE_S
 from tests.support.cluster import LONG_TIMEOUTS, command_here
 from tests.support.processes import is_alive
-from tests.support.waiting import NEVER_S, wait_until, wait_until_async
+from tests.support.waiting import wait_until
 from tests.support.web.event_streams import event_streams, next_event
 from tests.support.web.servers import cluster
 
-APP = f"{__name__}:app"
+APP = "tests.system.concurrency.silent_streams_app:app"
 LANES = "--concurrency", "4"
 NO_RENEWAL = "--deadline-max", "2h"
-
-
-async def app(scope, receive, send):
-    """Send the pid. After the seconds in the query, send how many messages have left meanwhile."""
-
-    async def event(value):
-        body = f"data: {value}\n\n".encode()
-        await send({"type": "http.response.body", "body": body, "more_body": True})
-
-    assert scope["type"] == "http"
-    await receive()
-    if scope["path"] == "/busy":
-        return await wait_without_listening(receive, Path(scope["query_string"].decode()))
-    await send({"type": "http.response.start", "status": 200})
-    await event(os.getpid())
-    sent, original = [], Exchange._send
-    Exchange._send = lambda *arguments: (sent.append(1), original(*arguments))
-    await asyncio.sleep(float(scope["query_string"]))
-    if scope["path"] == "/blocks":
-        time.sleep(NEVER_S)
-    await event(len(sent))
-    await receive()
-
-
-async def wait_without_listening(receive, file):
-    file.touch()
-    await wait_until_async(lambda: receive.__self__._exchange.client_has_left)
-    file.write_text((await receive())["type"])
 
 
 def test_a_request_knows_that_its_client_has_left_before_it_asks(tmp_path):

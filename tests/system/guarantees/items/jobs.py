@@ -1,6 +1,5 @@
 """The handlers. They write a journal, and the test steers them with files in the same folder."""
 
-import asyncio
 import os
 import time
 from pathlib import Path
@@ -24,6 +23,8 @@ class Plain:
 
 class Async(Plain):
     async def __call__(self, item):
+        import asyncio  # a plain worker starts faster without it
+
         for _ in _run(**item):
             await asyncio.sleep(POLL_S)
         return f"result {item['number']}"
