@@ -51,6 +51,9 @@ RUNNERS = 4
 LONG_FILES = (
     "tests/system/manual/test_examples.py",
     "tests/system/bad_code/test_every_kind_of_worker.py",
+    "tests/system/scaling/test_background_work.py",
+    "tests/system/web_apps/test_serving_through_faults.py",
+    "tests/system/preload/",
     "tests/system/packaging/",
     "tests/faults/simulation/test_many_seeds.py",
     "tests/faults/chaos/",
@@ -131,6 +134,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     number, runners = (os.environ.get(f"PYTEST_XDIST_WORKER{end}") for end in ("", "_COUNT"))
     if number is None or runners is None or not _names_all_tests(session.config):
         return
+    gc.disable()  # until the tests are collected, which makes many objects and little garbage
     files = sorted(TESTS.rglob("test_*.py"))
     files = [file for file in files if not pytest_ignore_collect(file, session.config)]
     begin, end = (len(files) * (int(number[2:]) + i) // int(runners) for i in (0, 1))
@@ -191,6 +195,7 @@ def pytest_collection_finish() -> None:
     # Some tests collect garbage hundreds of times, and need not look through 4,000 tests for it.
     gc.collect()
     gc.freeze()
+    gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)
