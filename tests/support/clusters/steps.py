@@ -1,6 +1,7 @@
 """Steps that the tests of real clusters share."""
 
 import os
+import shutil
 import signal
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -84,3 +85,9 @@ def paused(pid):
 def _is_stopped(pid):
     stats = (path.read_text() for path in Path(f"/proc/{pid}/task").glob("*/stat"))
     return all(stat.rpartition(")")[2].split()[0] == "T" for stat in stats)
+
+
+def remove_directory(path):
+    """Remove a directory in one step. A launcher writes its missing files again each second, so a
+    plain ``rmtree`` may find that the directory is not empty."""
+    shutil.rmtree(path.rename(path.with_name(f"{path.name}.gone")))

@@ -1,7 +1,6 @@
 """The runtime directory is removed, or the project's directory is replaced, under a cluster."""
 
 import os
-import shutil
 import signal
 import stat
 import sys
@@ -17,7 +16,7 @@ from balancer.control.runtime_directory import RuntimeDirectory, path_of
 from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
-from tests.support.clusters.steps import balancer_pid
+from tests.support.clusters.steps import balancer_pid, remove_directory
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -32,12 +31,6 @@ def runtime_dir():
     """A directory whose path is short enough for sockets, and whose parent is ours, too."""
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         yield Path(folder, "run")
-
-
-def remove(path):
-    """Remove a directory in one step, so that the cluster creates no file in it meanwhile."""
-    gone = path.rename(path.with_name(f"{path.name}.gone"))
-    shutil.rmtree(gone)
 
 
 def remove_files(path):
@@ -73,11 +66,11 @@ def test_a_removed_runtime_directory_is_created_again(runtime_dir, what):
         cluster.wait_for_log("its buttons want the token")
         path = path_of(cluster.name, str(runtime_dir))
         token, pid = (path / "dashboard.token").read_text(), cluster.worker("echo-1")["pid"]
-        remove(path_of(cluster.name))
+        remove_directory(path_of(cluster.name))
         if what == "files":
             remove_files(path)
         else:
-            remove(path if what == "directory" else runtime_dir)
+            remove_directory(path if what == "directory" else runtime_dir)
         wait_for_commands(cluster)
         assert (answer(cluster), cluster.worker("echo-1")["pid"]) == ("hello", pid)
         assert (path / "dashboard.token").read_text() == token
@@ -95,7 +88,7 @@ def test_a_new_balancer_gets_workers_although_their_sockets_were_removed(options
     with Cluster(ECHO, "-w", "2", *LONG_TIMEOUTS, *options) as cluster:
         cluster.wait_for_workers(2)
         old_pid = balancer_pid(cluster)
-        remove(path_of(cluster.name))
+        remove_directory(path_of(cluster.name))
         os.kill(old_pid, signal.SIGKILL)
         cluster.wait_for_log("its socket was removed")
         assert answer(cluster) == "hello"
@@ -106,7 +99,7 @@ def test_a_new_balancer_gets_workers_although_their_sockets_were_removed(options
 def test_new_clients_with_a_key_are_served_after_the_removal(tmp_path):
     create_key_file(key := str(tmp_path / "key"))
     with Cluster(ECHO, "-w", "1", "--key", key) as cluster:
-        remove(path_of(cluster.name))
+        remove_directory(path_of(cluster.name))
         with balancer.Client(cluster.address, key=key, timeout=PATIENCE_S) as client:
             assert client.call("hello") == "hello"
 
@@ -114,7 +107,7 @@ def test_new_clients_with_a_key_are_served_after_the_removal(tmp_path):
 @on_linux
 def test_a_program_keeps_its_cluster_and_its_address():
     with balancer.Cluster(ECHO, workers=1) as cluster:
-        remove(path_of(cluster.name))
+        remove_directory(path_of(cluster.name))
         assert cluster.status()["workers"][0]["state"] == "idle"
         with balancer.Client(cluster.address, timeout=PATIENCE_S) as client:
             assert client.call("hello") == "hello"
@@ -125,13 +118,13 @@ def test_a_runtime_path_that_is_taken_is_left_alone_until_it_is_free(runtime_dir
     with Cluster(ECHO, "-w", "1", "--runtime-dir", str(runtime_dir)) as cluster:
         path, pid = path_of(cluster.name, str(runtime_dir)), cluster.worker("echo-1")["pid"]
         cluster.launcher.send_signal(signal.SIGSTOP)
-        remove(path)
+        remove_directory(path)
         if obstacle == "link":
             (runtime_dir / "elsewhere").mkdir()
             path.symlink_to(runtime_dir / "elsewhere")
             free = path.unlink
         else:
-            remove(path_of(cluster.name))
+            remove_directory(path_of(cluster.name))
             free = RuntimeDirectory(cluster.name, str(runtime_dir)).close
         (path / "w0.1").touch()
         before = sorted(path.iterdir())
@@ -149,7 +142,7 @@ def test_a_runtime_path_that_is_taken_is_left_alone_until_it_is_free(runtime_dir
 
 def test_the_end_of_a_cluster_leaves_the_next_owner_of_its_path_alone():
     first = RuntimeDirectory(f"moved-{os.getpid()}")
-    remove(first.path)
+    remove_directory(first.path)
     with closing(RuntimeDirectory(first.path.name)) as second:
         first.close()
         assert (second.path / "pid").exists()
@@ -181,7 +174,7 @@ def shop(project, *options):
     return Cluster("--config", "cluster.toml", *options, cwd=project)
 
 
-@pytest.mark.parametrize("take_away", [remove, rename])
+@pytest.mark.parametrize("take_away", [remove_directory, rename])
 @pytest.mark.parametrize("options", [[], PRELOAD])
 def test_new_workers_start_in_the_new_directory_and_a_reload_runs_its_code(
     project, take_away, options
@@ -199,7 +192,7 @@ def test_new_workers_start_in_the_new_directory_and_a_reload_runs_its_code(
 @pytest.mark.parametrize("options", [[], PRELOAD])
 def test_a_restart_runs_the_new_code(project, options):
     with shop(project, *options) as cluster:
-        remove(project)
+        remove_directory(project)
         unpack(project, "new")
         assert command_here("restart", "--wait", "--name", cluster.name).returncode == 0
         assert answer(cluster) == ["new", "new"]
@@ -208,7 +201,7 @@ def test_a_restart_runs_the_new_code(project, options):
 @pytest.mark.parametrize("options", [[], pytest.param(["--preload"], marks=on_linux)])
 def test_a_cluster_outlasts_a_missing_project(project, options):
     with shop(project, "--runtime-dir", os.path.relpath("/tmp", project), *options) as cluster:
-        remove(project)
+        remove_directory(project)
         cluster.launcher.send_signal(signal.SIGHUP)
         cluster.wait_for_log("reload refused")
         os.kill(balancer_pid(cluster), signal.SIGKILL)
@@ -221,12 +214,12 @@ def test_a_cluster_outlasts_a_missing_project(project, options):
 
 def test_a_relative_address_is_bound_in_the_new_directory(project):
     with Cluster("shop:price", "-w", "1", cwd=project, bind="ipc://clients"):
-        remove(project)
+        remove_directory(project)
         unpack(project, "new")
         wait_until((project / "clients").is_socket)
 
 
-@pytest.mark.parametrize("take_away", [remove, rename])
+@pytest.mark.parametrize("take_away", [remove_directory, rename])
 def test_reload_on_save_follows_the_path(project, take_away):
     with shop(project, "--reload") as cluster:
         cluster.wait_for_log("reload on save")
@@ -240,7 +233,7 @@ def test_reload_on_save_follows_the_path(project, take_away):
 def test_the_workers_of_a_program_start_in_the_new_directory(project, monkeypatch):
     monkeypatch.chdir(project)
     with balancer.Cluster("shop:price", workers=1, timeout=PATIENCE_S) as cluster:
-        remove(project)
+        remove_directory(project)
         unpack(project, "new")
         cluster.restart()
         wait_until(lambda: cluster.send("hello").body == ["new", "new"])

@@ -2,7 +2,6 @@
 
 import http.client
 import os
-import shutil
 import signal
 import socket
 import subprocess
@@ -16,6 +15,7 @@ import pytest
 from balancer.config.cluster import from_options, load, to_toml
 from balancer.control.runtime_directory import path_of
 from tests.support.cluster import LONG_TIMEOUTS
+from tests.support.clusters.steps import remove_directory
 from tests.support.handlers.large_bodies import Summary, blocks, content
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, process_tree
@@ -137,7 +137,7 @@ def test_a_new_gateway_takes_uploads(server, disk):
 def test_an_upload_survives_the_removal_of_the_runtime_directory():
     with cluster(APP, workers=1) as server:
         upload(server, MB)
-        shutil.rmtree(path_of(server.cluster.name))
+        remove_directory(path_of(server.cluster.name))
         upload(server, MB)
 
 
