@@ -6,22 +6,31 @@ import sys
 from functools import partial
 
 from balancer.cli import compiled_check
-from balancer.cli.arguments import (
-    BAD_CONFIGURATION,
-    FAILED,
-    OK,
-    NothingToRun,
-    fail,
-    parse_cluster,
-    ways_to_install,
-)
-from balancer.cli.check_command import check_handlers
-from balancer.cli.help_texts import COMMANDS
-from balancer.cli.key_command import print_key
-from balancer.config.cluster import Config, load, to_toml
-from balancer.config.config_error_and_checks import ConfigError
-from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.text.run_and_install_commands import PROGRAM, how_to_get_dependencies
+
+try:
+    from balancer.cli.arguments import (
+        BAD_CONFIGURATION,
+        FAILED,
+        OK,
+        NothingToRun,
+        fail,
+        parse_cluster,
+        ways_to_install,
+    )
+    from balancer.cli.check_command import check_handlers
+    from balancer.cli.help_texts import COMMANDS
+    from balancer.cli.key_command import print_key
+    from balancer.config.cluster import Config, load, to_toml
+    from balancer.config.config_error_and_checks import ConfigError
+    from balancer.process.descriptor_limit import raise_descriptor_limit
+except ImportError:
+    # These modules import a part of the core. If an old compiled module hides its source, the
+    # import may fail before any command has looked for such modules.
+    if complaint := compiled_check.complaint():
+        print(f"{PROGRAM}: error: {complaint}", file=sys.stderr)
+        sys.exit(2)
+    raise
 
 
 def main(argv: list[str]) -> int:

@@ -12,12 +12,20 @@ from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
 
-@pytest.mark.parametrize("words", [("--name", "outdated"), ("check",), ("worker",)])
-def test_a_compiled_module_refuses_the_start_and_the_named_fix_works(tmp_path, words):
+@pytest.mark.parametrize(
+    ("module", "words"),
+    [
+        ("requests/queue", ("--name", "outdated")),
+        ("requests/queue", ("check",)),
+        ("requests/queue", ("worker",)),
+        ("pool_settings", ("stop",)),  # the command line itself imports this module
+    ],
+)
+def test_a_compiled_module_refuses_the_start_and_the_named_fix_works(tmp_path, module, words):
     checkout = tmp_path / "my checkout"
     shutil.copytree(PROJECT / "balancer", checkout / "balancer")
     shutil.copy(PROJECT / "run_cluster.py", checkout)
-    name = f"balancer/core/requests/queue{EXTENSION_SUFFIXES[0]}"
+    name = f"balancer/core/{module}{EXTENSION_SUFFIXES[0]}"
     (checkout / name).touch()
     command = [
         sys.executable,
