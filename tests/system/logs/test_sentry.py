@@ -86,6 +86,12 @@ def test_an_error_is_one_event_with_its_stack_and_its_request(sentry, path, opti
     assert event["extra"]["request_id"] == answer.headers["x-request-id"]
 
 
+def test_the_integrations_of_installed_frameworks_add_no_second_event(sentry):
+    answer, event = fail_once(sentry, "/plain", "sentry_jobs:plain", "--preload")
+    assert "django" in event["sdk"]["integrations"]
+    assert event["extra"]["request_id"] == answer.headers["x-request-id"]
+
+
 @pytest.mark.parametrize("options", ["flask()", "fastapi()", "fastapi() --preload"])
 def test_an_error_that_a_framework_has_reported_is_not_sent_again(sentry, options):
     fail_once(sentry, "/", "--app", *f"sentry_jobs:{options}".split())
