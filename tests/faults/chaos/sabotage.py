@@ -39,9 +39,11 @@ _HURRY = Edit("tests/faults/chaos/run.py", "\nGOODS = 1000\n", "\nGOODS = 200\n"
 _IMPATIENT = Edit(
     "tests/faults/chaos/run.py", "HEAL_TIMEOUT_S = PATIENCE_S", "HEAL_TIMEOUT_S = 4.0"
 )
-_GIVES_UP = Edit(
-    "tests/faults/chaos/client.py", "GIVE_UP_AFTER_S = PATIENCE_S", "GIVE_UP_AFTER_S = 1.0"
+_GIVE_UP = (
+    Edit("tests/faults/chaos/configuration.py", "PATIENT_S = 120.0", "PATIENT_S = 10.0"),
+    Edit("tests/faults/chaos/client.py", "GIVE_UP_AFTER_S = PATIENCE_S", "GIVE_UP_AFTER_S = 1.0"),
 )
+"""For a bug that loses replies: every kind of client gives up before the run stops waiting."""
 _JOBS = "tests/faults/chaos/jobs.py"
 _RELOADING = "tests/faults/chaos/reloading.py"
 _FAILOVER = "balancer/core/outcomes/failover.py"
@@ -90,7 +92,7 @@ SABOTAGES: dict[str, Sabotage] = {
                 "                self._queue_reply(connection, envelope, body)\n"
                 "            if not connection.has_ended:\n",
             ),
-            _GIVES_UP,  # the last reply that is held may never be sent
+            *_GIVE_UP,  # the last reply that is held may never be sent
         ),
     ),
     "two-at-a-time": Sabotage(
@@ -201,9 +203,7 @@ SABOTAGES: dict[str, Sabotage] = {
             ),
             # All workers are busy, so each kill hits a request.
             Edit("tests/faults/chaos/request_kinds.py", "WORK_MAX_S = 0.008", "WORK_MAX_S = 0.2"),
-            # These only shorten the wait for what is forgotten.
-            Edit("tests/faults/chaos/configuration.py", "PATIENT_S = 120.0", "PATIENT_S = 10.0"),
-            _GIVES_UP,
+            *_GIVE_UP,
         ),
     ),
     "poison-for-all": Sabotage(
