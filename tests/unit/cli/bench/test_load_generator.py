@@ -44,15 +44,12 @@ def running_bench(address, **options):
 
 @pytest.fixture
 def hurry(monkeypatch):
-    """A function after which ``NEVER_S`` pass for the bench in a tenth of a second."""
+    """A function that puts the bench's clock forward by ``NEVER_S``.
 
-    def hurry():
-        since = monotonic()
-        monkeypatch.setattr(
-            load_generator, "monotonic", lambda: since + (monotonic() - since) * NEVER_S * 10
-        )
-
-    return hurry
+    The clock jumps once and does not run faster. With a fast clock the client would check for
+    heartbeats more often than they come, and take the balancer for frozen.
+    """
+    return lambda: monkeypatch.setattr(load_generator, "monotonic", lambda: monotonic() + NEVER_S)
 
 
 def answering(number):
