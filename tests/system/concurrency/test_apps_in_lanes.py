@@ -44,7 +44,7 @@ def test_a_death_costs_only_the_post(tmp_path, app):
 
 
 def test_a_request_past_its_deadline_is_cancelled_and_the_process_stays(tmp_path):
-    limits = "--deadline", "1s"
+    limits = "--deadline", "3s"  # the request must begin in this time, even on a busy machine
     with served(tmp_path, "asgi", *limits, workers=1) as (_, submit, calls):
         assert submit("GET").result().status == 504
         calls.wait_for("cancelled", 1)
