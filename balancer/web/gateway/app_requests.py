@@ -229,7 +229,9 @@ class AppRequests:
         if reply.reason == "exhausted" and reply.may_have_run and method not in self._repeatable:
             error = f"its worker died or timed out, and a {method} runs at most once"
             reply = replace(reply, error=f"{error}; --retry-post lets POST and PATCH run again")
-        elif reply.reason == "deadline" and not reply.attempts:
+        # If the balancer is late, the gateway makes the 504 itself. That has no request id, and
+        # lists no attempts even if a worker runs the request.
+        elif reply.reason == "deadline" and reply.request and not reply.attempts:
             self._log.warn("a request timed out in the queue", ALL_BUSY)
             reply = replace(reply, error=f"{reply.error} ({ALL_BUSY})")
         return to_response(reply)

@@ -115,5 +115,6 @@ def test_a_request_behind_streams_that_use_all_of_the_concurrency_is_told_the_fi
         event_streams(server, "/events", 8) as responses,
     ):
         assert len({next_event(response) for response in responses}) == 2
-        assert "raise --concurrency" in server.get("/").json["error"]
+        # Only the balancer's 504 tells why. If that is late, the gateway sends its own.
+        wait_until(lambda: "raise --concurrency" in server.get("/").json["error"])
         assert_all_end_well(responses, gate)

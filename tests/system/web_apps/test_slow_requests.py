@@ -5,7 +5,7 @@ import signal
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
@@ -114,9 +114,22 @@ def test_a_worker_that_hangs_is_replaced_after_the_deadline(threads, tmp_path):
     ):
         answer = held.answer.result()
         assert (answer.status, len(held.runs())) == (504, 1)
-        assert "raise --deadline" in answer.json["error"]
+        if "request" in answer.json:  # else the balancer was late, and the gateway has answered
+            assert "raise --deadline" in answer.json["error"]
         server.cluster.wait_for_log("in wait_for")
         wait_until(lambda: held.runs()[0] not in pids(server))
+
+
+def test_a_request_that_ran_is_not_said_to_have_waited_if_the_balancer_is_late(threads, tmp_path):
+    with cluster(APP, "--deadline", "3s", workers=1) as server:
+        balancer = pid_of(server.cluster, "balancer.server")
+        with holding(threads, server, "DELETE", "/slow", tmp_path / "file") as held:
+            os.kill(balancer, signal.SIGSTOP)
+            answer = held.answer.result().json
+            with suppress(ProcessLookupError):  # the launcher replaces a frozen balancer
+                os.kill(balancer, signal.SIGCONT)
+    assert answer["may_have_run"]
+    assert "no worker was free" not in answer["error"] + server.cluster.log()
 
 
 def test_a_delete_and_its_worker_outlast_the_balancer(threads, tmp_path):
