@@ -114,10 +114,11 @@ def test_a_worker_that_hangs_is_replaced_after_the_deadline(threads, tmp_path):
     ):
         answer = held.answer.result()
         assert (answer.status, len(held.runs())) == (504, 1)
-        if "request" in answer.json:  # else the balancer was late, and the gateway has answered
-            assert "raise --deadline" in answer.json["error"]
         server.cluster.wait_for_log("in wait_for")
         wait_until(lambda: held.runs()[0] not in pids(server))
+        # Only the balancer's 504 has this advice. If that is late, the gateway sends its own.
+        path = f"/slow?{held.file}"
+        wait_until(lambda: "raise --deadline" in server.request("DELETE", path).json["error"])
 
 
 def test_a_request_that_ran_is_not_said_to_have_waited_if_the_balancer_is_late(threads, tmp_path):
