@@ -11,6 +11,9 @@ import time
 from balancer import Executor
 
 LIMIT_BYTES = 100 << 20
+TOO_MANY_BYTES = 120 << 20
+"""Well above the limit, because a forked worker may free some of the memory that it has inherited,
+and may then use that much more."""
 kept = []
 
 
@@ -36,5 +39,5 @@ def kill_inner_workers():
 
 
 def keep_memory(seconds):
-    kept.append(b"x" * LIMIT_BYTES)
+    kept.append(b"x" * TOO_MANY_BYTES)
     time.sleep(seconds)

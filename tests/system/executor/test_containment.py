@@ -1,5 +1,6 @@
 """What ends with a worker of an Executor, its limit on memory, and what its calls have printed."""
 
+import gc
 import os
 import sys
 import time
@@ -13,6 +14,7 @@ from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.executor.containment_calls import (
     LIMIT_BYTES,
+    TOO_MANY_BYTES,
     give_lock_to_program_and_exit,
     in_inner_executor,
     keep_memory,
@@ -58,8 +60,9 @@ def test_a_worker_takes_the_programs_of_inner_executors_with_it_but_not_of_outer
 
 @each_method
 def test_only_the_calls_that_pass_the_memory_limit_fail(method):
-    _inherited_by_a_fork = b"x" * LIMIT_BYTES
-    program = f"import time; data = b'x' * {LIMIT_BYTES}; time.sleep({PATIENCE_S})"
+    gc.collect()  # A forked worker would get more room by freeing the garbage of earlier tests.
+    _inherited_by_a_fork = b"x" * TOO_MANY_BYTES
+    program = f"import time; data = b'x' * {TOO_MANY_BYTES}; time.sleep({PATIENCE_S})"
     calls = (
         (keep_memory, PATIENCE_S),
         *[(keep_memory, 0)] * 3,  # These mostly end between two checks.
