@@ -75,6 +75,8 @@ def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, capl
     monkeypatch.setattr("balancer.client.connection.several_addresses.FIRST_WAIT_S", PATIENCE_S)
     with Client([plain.address, keyed.address], key=keyed.key) as client:
         assert client.call("a") == "a"
+        # The client warns when a second handshake is refused, which may be after the first answer.
+        wait_until(lambda: client.call("a") and caplog.text, what="a warning")
     assert caplog.text.count(f"{plain.address} has no key") == 1
     with Client([plain.address, keyed.address], key=wrong) as client:
         assert client.send("a").error.count("The cluster at") == 2
