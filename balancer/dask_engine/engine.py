@@ -113,12 +113,12 @@ class Engine:
         """Obey the launcher until it says stop, then stop the workers and disconnect the hosts."""
         await self._load(self._settings)
         self._launcher.listen()
+        self._watch.start()
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(self._watch.run()), group.create_task(self._run_rounds())]
+            rounds = group.create_task(self._run_rounds())
             while (command := await self._launcher.receive())["op"] != "stop":
                 await self._obey(command)
-            for task in tasks:
-                task.cancel()
+            rounds.cancel()
         for worker in self._workers.values():
             worker.stop()
         while any(worker.host.is_responsive for worker in self._workers.values()):

@@ -141,7 +141,22 @@ class SchedulerWatch:
         """
         self._is_closed = False
 
-    async def run(self) -> None:
+    def start(self) -> None:
+        """Begin to poll the scheduler, until this process exits.
+
+        The task is never cancelled, because it might not end: Dask's client can drop a
+        cancellation, and so can ``asyncio.wait_for`` on Python 3.11.
+        """
+        self._polling = asyncio.create_task(self._poll_and_reconnect())
+
+    def close(self) -> None:
+        """Have the agent in each Dask worker remove the project's files and disconnect. Connect to
+        no further Dask worker."""
+        self._is_closed = True
+        for host in self.hosts:
+            host.send("end")
+
+    async def _poll_and_reconnect(self) -> None:
         """Poll the scheduler, and connect again after an error. If no scheduler has ever answered,
         end the cluster instead.
 
@@ -160,12 +175,6 @@ class SchedulerWatch:
                     return
                 self._log(self._address, f"{text}; still trying", "warning")
             await asyncio.sleep(POLL_S)
-
-    def close(self) -> None:
-        """Have the agent in each Dask worker remove the project's files and disconnect."""
-        self._is_closed = True
-        for host in self.hosts:
-            host.send("end")
 
     async def _poll_scheduler(self) -> None:
         client: Any = Client(self._address, timeout=TIMEOUT_S, asynchronous=True)
@@ -206,6 +215,8 @@ class SchedulerWatch:
             )
 
     def _connect(self, client: Any, threads: Mapping[str, int]) -> None:
+        if self._is_closed:
+            return
         text = f"the scheduler has {plural(len(threads), 'Dask worker')}"
         fix = "" if threads else f": waiting for 'dask worker {self._address}'"
         self._log(self._address, text + fix, "info")
