@@ -72,10 +72,12 @@ def answer(
         if len(frames) > worker_messages.LONE_FRAMES_MAX:
             batch = worker_messages.decode_batch(frames)
             respond = _respond_together if handler.is_batch_handler else _respond_each
+            allowed = batch[:requests_left]
             stopwatch = Stopwatch()
-            replies = respond(batch[:requests_left], handler, max_body_bytes)
+            replies = respond(allowed, handler, max_body_bytes)
+            needed_s = stopwatch.needed_s()
             replies += [worker_messages.EXPIRED_REPLY] * (len(batch) - len(replies))
-            return worker_messages.encode_batch_reply(replies, stopwatch.needed_s())
+            return worker_messages.encode_batch_reply(replies, needed_s)
         task = worker_messages.decode_task(frames)
     except encoding.WireError as error:
         return worker_messages.encode_error(400, str(error))
@@ -139,9 +141,11 @@ def _respond_each(batch: list[Task], handler: Handler, max_body_bytes: int) -> l
             replies.append(respond(task, handler, max_body_bytes))
         else:
             replies.append(_NOT_BEGUN_REPLY)
-        # If the handler has forked, only the parent may run the rest of the batch.
-        handler_forks.exit_if_forked()
-        current_request.remove_temp_dir()
+        # If the handler has forked, only the parent may run the rest of the batch. The condition
+        # only saves the two calls: the time of this loop decides how large batches become.
+        if not handler_forks.is_original[0] or current_request.temp_dir_owner is not None:
+            handler_forks.exit_if_forked()
+            current_request.remove_temp_dir()
     return replies
 
 

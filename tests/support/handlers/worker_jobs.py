@@ -528,6 +528,10 @@ def interrupt_children(request: Any) -> list[int]:
     return [program.wait(), child.exitcode or 0]
 
 
+def name_temp_dir(request: Any) -> str:
+    return str(workers.current().temp_dir)
+
+
 def fork_and_say_so(request: Any) -> int:
     """The parent says what it was asked for; the child comes back in silence."""
     child = os.fork()

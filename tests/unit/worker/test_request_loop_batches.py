@@ -1,5 +1,6 @@
 """Batches in a real worker process: its pong, its wear, its stop, and children that are forked."""
 
+import os
 from typing import Any
 
 import msgpack
@@ -58,6 +59,14 @@ def test_sigterm_in_a_batch_lets_it_finish_and_its_whole_reply_arrives() -> None
         worker.release()
         assert [len(reply.value) for reply in receive_batch(req, 2)] == [1_000_005] * 2
         assert worker.exit_code() == 0
+
+
+def test_each_request_of_a_batch_has_its_own_temp_dir_which_is_removed() -> None:
+    with serving("tests.support.handlers.worker_jobs:name_temp_dir") as (_, req):
+        send_batch(req, 1, 2)
+        first, second = (encoding.decode_payload(reply.value) for reply in receive_batch(req, 2))
+        assert first != second
+        assert not any(map(os.path.exists, (first, second)))
 
 
 def test_a_child_that_is_forked_in_a_batch_does_not_serve() -> None:
