@@ -5,7 +5,6 @@ the cluster's events.
 import json
 import os
 import select
-import signal
 import sys
 import threading
 import time
@@ -165,7 +164,11 @@ class Console:
         self._wake = threading.Condition()
         self._is_held_back = True
         self._is_closing = False
-        self._thread = start_launcher_thread(self._run, "console")
+        # If the cluster runs in the background of a terminal with `stty tostop`, each write would
+        # raise SIGTTOU. The launcher takes that signal as a request for one worker less, so each
+        # log line would remove a worker. This thread blocks all signals, so it may write without
+        # raising that one (tty_ioctl(4)).
+        self._thread = start_launcher_thread(self._write_lines, "console")
 
     def write(self, source: str, text: str, level: str = "info", **fields: Any) -> None:
         """Write a message to the log. In a text log, each line of the message after the first is
@@ -212,14 +215,6 @@ class Console:
             self._is_closing = True
             self._wake.notify()
         self._thread.join(timeout_s)
-
-    def _run(self) -> None:
-        # If the cluster runs in the background of a terminal with `stty tostop`, each write would
-        # raise SIGTTOU. The launcher takes that signal as a request for one worker less, so each
-        # log line would remove a worker. A thread that blocks the signal may write without raising
-        # it (tty_ioctl(4)).
-        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTTOU})
-        self._write_lines()
 
     def _write_lines(self) -> None:
         while True:

@@ -98,11 +98,15 @@ def start_launcher_thread(target: Callable[[], None], name: str) -> threading.Th
     thread, and the kernel kills each worker's whole process group. With a shared table, the sockets
     would stay open until the last thread has ended. The parent-death signal would then come first,
     and that signal kills only the worker itself.
+
+    The thread blocks all signals. Python reports a signal to the event loop by writing to a
+    descriptor, which the thread's copy of the table may lack, so the loop would miss the signal.
     """
     has_copy = threading.Event()
 
     def run() -> None:
         try:
+            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
             if sys.platform == "linux":
                 import ctypes
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from tests.support.processes import is_alive
+from tests.support.processes import PROJECT, is_alive
 from tests.support.waiting import PATIENCE_S
 from tests.support.worker_process import (
     ask,
@@ -206,3 +206,24 @@ def test_no_worker_outlives_a_launcher_that_is_killed(
             assert ask(req, "x").status == 200
     kill_launcher(launcher)
     wait_until_gone(pids[0])
+
+
+def test_a_signal_reaches_the_loop_although_a_thread_has_other_descriptors() -> None:
+    """The kernel gives a signal to any thread that can take it. The main thread cannot while it
+    starts a process, and after a SIGCONT the thread that wakes first takes it."""
+    program = """
+        import os, signal, sys, threading, time
+        from balancer.process.event_loop import Loop
+        from balancer.process.parent_death import start_launcher_thread
+
+        start_launcher_thread(threading.Event().wait, "waits")
+        loop = Loop()
+        loop.on_signal(signal.SIGTERM, sys.exit)
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+        os.kill(os.getpid(), signal.SIGTERM)
+        time.sleep(0.1)  # time for the other thread to take it
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+        loop.after(0, lambda: sys.exit("the signal was lost"))
+        loop.turn()
+    """
+    subprocess.run([sys.executable, "-c", textwrap.dedent(program)], cwd=PROJECT, check=True)
