@@ -27,6 +27,8 @@ from balancer.executor.pickling import Deferred, Reducers
 from balancer.executor.worker_main import DUMP_SIGNAL, TICKET
 from balancer.process.process_state import descendants, exit_cause, is_frozen
 
+FROZEN_CHECKS_MAX = 2
+"""A worker that is found suspended, as by SIGSTOP, in this many checks in a row is killed."""
 _SENT_BY_OTHERS = (-signal.SIGKILL, -signal.SIGTERM, -signal.SIGINT)
 
 
@@ -65,7 +67,9 @@ class ExecutorWorker:
     def __init__(self, start: Start, sender: CallSender, slot: int) -> None:
         """Start the process, and return before it is ready."""
         self.is_connected, self.is_ready, self.start_error = True, False, ""
-        self._tickets_sent, self._was_frozen, self._is_retired = 0, False, False
+        self._tickets_sent = 0
+        self._frozen_checks = 0
+        self._is_retired = False
         self.mark, self.kill_reason, self.meter = marks.new_mark(), "", start.new_meter()
         with ExitStack() as theirs, ExitStack() as ours:
             own_end, their_end = socket.socketpair()
@@ -172,9 +176,9 @@ class ExecutorWorker:
             sleep(0.001)
 
     def kill_if_still_frozen(self) -> None:
-        """Kill the worker if it is suspended, as by SIGSTOP, and was at the previous check, too."""
-        was_frozen, self._was_frozen = self._was_frozen, is_frozen(self.pid)
-        if was_frozen and self._was_frozen:
+        """Check whether the worker is suspended, and kill it at FROZEN_CHECKS_MAX."""
+        self._frozen_checks = self._frozen_checks + 1 if is_frozen(self.pid) else 0
+        if self._frozen_checks >= FROZEN_CHECKS_MAX:
             self.kill()
 
     def send_signal(self, number: int) -> bool:

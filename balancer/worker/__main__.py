@@ -43,6 +43,7 @@ from balancer.text.app_names import without_arguments
 from balancer.worker import stack_output, temp_dir
 from balancer.worker.arguments import parse_arguments
 from balancer.worker.handler import (
+    ALARM_DELAY_S,
     Handler,
     build,
     current,
@@ -71,12 +72,6 @@ from balancer.worker.project_modules import HiddenModule, install
 from balancer.worker.request_loop import serve
 from balancer.worker.sockets.inbox import Poll
 from balancer.worker.unwinding import unwind_on_signal
-
-ALARM_DELAY_S = 1.0
-"""How long after a ``@task(try_timeout=…)`` a worker that the launcher started ends itself by
-SIGALRM, unless it has ``--concurrency``. Normally the balancer has the worker killed at that
-timeout. The alarm is for the case that the balancer is down.
-"""
 
 
 def main() -> int:

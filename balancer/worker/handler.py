@@ -116,6 +116,13 @@ def owned_by(owner: TempDirOwner, described: Current) -> Current:
     return owned
 
 
+ALARM_DELAY_S = 1.0
+"""How long after a ``@task(try_timeout=…)`` a worker that the launcher started ends itself by
+SIGALRM, unless it has ``--concurrency``. Normally the balancer has the worker killed at that
+timeout. The alarm is for the case that the balancer is down.
+"""
+
+
 def set_alarm(seconds: float, delay_s: float = 0.0) -> None:
     """Have SIGALRM end this process after ``seconds`` plus ``delay_s``. That works even while C
     code holds the GIL. If ``seconds`` is 0, cancel the alarm."""

@@ -22,6 +22,8 @@ REPLY_BYTES_MAX = 1024 * 1024 * 1024
 """The largest reply that a client accepts; far above any sensible max_body."""
 REPLY_FRAMES = 3
 """The frames of a reply: the call's id, an empty frame and the answer."""
+HANDSHAKE_TIMEOUT_S = 2.0
+CURVE_HANDSHAKE_TIMEOUT_S = 5.0
 HEARTBEAT_INTERVAL_S = 1
 HEARTBEAT_TIMEOUT_S = 3
 HEARTBEAT_TIMEOUT_MAX_S = 60
@@ -50,7 +52,7 @@ SocketAddress = tuple[socket.AddressFamily, str | tuple[str, int]]
 def handshake_limit_s(has_key: bool) -> float:
     """Return how long a handshake may take. With a key it takes four round trips, perhaps to a
     distant machine; without a key it takes two."""
-    return 5.0 if has_key else 2.0
+    return CURVE_HANDSHAKE_TIMEOUT_S if has_key else HANDSHAKE_TIMEOUT_S
 
 
 def heartbeat_timeout_s(call_timeout_s: float) -> float:
