@@ -17,8 +17,9 @@ VALUE = {"größe": ["€ \x85 ソ \U0001f680"]}
 
 
 def output(encoding: str, *arguments: str) -> bytes:
-    variables = {**os.environ, "PYTHONIOENCODING": encoding}
-    command = [sys.executable, *arguments]
+    """Return what Python prints in this encoding. Its arguments are UTF-8 in every locale."""
+    variables = {**os.environ, "PYTHONIOENCODING": encoding, "PYTHONUTF8": "1"}
+    command = [sys.executable, *map(str.encode, arguments)]
     return subprocess.check_output(command, cwd=PROJECT, env=variables, timeout=PATIENCE_S)
 
 

@@ -1,5 +1,6 @@
 """Which addresses a cluster may listen on."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -64,6 +65,7 @@ def test_an_ipc_address_needs_a_path(address: str) -> None:
 
 
 def test_an_ipc_path_may_be_107_bytes_long_and_no_longer() -> None:
-    fits = "ipc:///" + "é" * 53
+    two_bytes = os.fsdecode("é".encode())  # one letter, if the locale has UTF-8
+    fits = "ipc:///" + two_bytes * 53
     assert configure(bind=fits).bind == fits
-    assert "109 bytes long; the system's limit is 107" in refusal(bind=f"{fits}é")
+    assert "109 bytes long; the system's limit is 107" in refusal(bind=fits + two_bytes)

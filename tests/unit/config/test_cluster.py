@@ -1,6 +1,7 @@
 """The configuration of a cluster: its defaults, what follows from them, and what is refused."""
 
 import json
+import sys
 from pathlib import Path
 
 import pytest
@@ -74,11 +75,12 @@ def test_json_brings_back_the_same_configuration(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("deadline", ["6s", "5s", "2ms", "168h"])
 def test_the_written_file_brings_back_the_same_configuration(tmp_path: Path, deadline: str) -> None:
+    letters = "ü😀" if sys.getfilesystemencoding() == "utf-8" else ""  # a path must fit the locale
     for config in (
         every_setting(tmp_path),
         configure(**{name: text for name, (text, _) in APP_EXAMPLES.items()}),
         configure(JOB, deadline=deadline, deadline_max="168h"),
-        configure(name="007", bind='ipc:///tmp/"ü😀"\\', retry_budget="110.7%"),
+        configure(name="007", bind=f'ipc:///tmp/"{letters}"\\', retry_budget="110.7%"),
     ):
         assert from_file(tmp_path, to_toml(config)) == config
 

@@ -1,5 +1,6 @@
 """Configuration and piped requests mean the same however they were saved."""
 
+import os
 import subprocess
 
 import pytest
@@ -64,8 +65,9 @@ def test_variables_may_come_from_a_file_with_windows_line_ends():
 def test_piped_requests_are_decoded_and_an_undecodable_line_is_named(data, error):
     with balancing() as up:
         command = [*COMMAND, "--connect", up.address]
+        in_utf_8 = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "1"}
         ended = subprocess.run(
-            command, input=data, cwd=PROJECT, capture_output=True, timeout=PATIENCE_S
+            command, input=data, env=in_utf_8, cwd=PROJECT, capture_output=True, timeout=PATIENCE_S
         )
     assert (ended.returncode, ended.stdout.decode()) == (bool(error), "é\nb\n")
     assert error in ended.stderr.decode()

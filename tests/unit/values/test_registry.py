@@ -11,8 +11,12 @@ from tests.unit.values.sending import Unregistered, sent
 def test_a_registration_that_cannot_work_is_refused():
     with pytest.raises(TypeError, match="pass both functions"):
         register_type(range)
-    with pytest.raises(ValueError, match="pass another name"):
-        register_type(Unregistered, name="Box")
+    register_type(slice, lambda part: part.stop, slice, name="taken")
+    try:
+        with pytest.raises(ValueError, match="pass another name"):
+            register_type(Unregistered, name="taken")
+    finally:
+        del registry.by_class[slice], registry.by_name["taken"]
 
 
 def test_an_object_of_a_registered_class_is_sent_by_its_two_functions():
