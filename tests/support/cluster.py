@@ -15,6 +15,7 @@ from typing import Any
 
 from balancer.cli.main import main
 from balancer.control.queries import ask
+from tests.support.cluster_logs import SHOWN_CHARACTERS_MAX, ShownLog
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
@@ -25,7 +26,6 @@ LONG_TIMEOUTS = (
     *("--stop-grace", f"{NEVER_S}s"),
 )
 """No timeout of the cluster ends during a test. A later option replaces one of these."""
-SHOWN_CHARACTERS_MAX = 20_000
 _numbers = count(1)
 
 
@@ -65,6 +65,7 @@ class Cluster:
         self._cwd = cwd
         self._env = {**os.environ, **(env or {})}
         self._log_lines: list[str] = []
+        self._shown_log: ShownLog | None = None
 
     def __enter__(self) -> "Cluster":
         self.start()
@@ -85,6 +86,7 @@ class Cluster:
         os.set_blocking(read_end, False)
         self._log_pipe = read_end
         self._partial = b""
+        self._shown_log = self._shown_log or ShownLog(f"cluster {self.name}", self.log)
         arguments = [*self._arguments, "--name", self.name, "--bind", self.address]
         self.launcher = subprocess.Popen(
             [*self._prefix, *run_cluster_command(*arguments)],
@@ -109,6 +111,9 @@ class Cluster:
         wait_until(lambda: not any(map(is_alive, tree)), what="the end of every process")
         self.log()
         os.close(self._log_pipe)
+        self._log_pipe = -1  # its number may become that of another file
+        self._shown_log.close()
+        self._shown_log = None
 
     def log(self) -> str:
         """Everything that it has printed so far."""
@@ -139,7 +144,7 @@ class Cluster:
 
         try:
             return wait_until(find, what=f"{text!r} in the log")
-        except AssertionError as error:
+        except AssertionError as error:  # the longer runs have no report that shows the log
             raise AssertionError(f"{error}\n{self.log()[-SHOWN_CHARACTERS_MAX:]}") from None
 
     def look(self) -> dict[str, Any]:

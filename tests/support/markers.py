@@ -3,6 +3,7 @@
 from pathlib import Path
 
 MARKERS = {
+    "style": "checks the shape of the repository, not what the product does",
     "newest_python": "depends on the version of Python, so it also runs on the newest",
     "req_rep": "a worker fails with a request, or its messages differ with --req-rep-only",
     "oldest_dependencies": "uses private parts of a package, so it also runs on the oldest allowed",

@@ -92,15 +92,6 @@ def test_the_readme_and_the_error_name_the_pythons_of_the_package() -> None:
     assert f"Python {PYTHONS_TESTED}" in README.text
 
 
-def test_the_readme_has_at_most_1000_words() -> None:
-    assert len(README.text.split()) <= 1000
-
-
-def test_the_manual_has_at_most_42000_words_in_31_pages() -> None:
-    assert len(MANUAL) <= 31
-    assert sum(len(one.text.split()) for one in MANUAL) <= 42_000
-
-
 def test_the_index_lists_every_page_of_the_manual_once() -> None:
     listed = re.findall(r"^\| \[.*?\]\((.*?)\) \|", INDEX.text, re.M)
     pages = [INDEX.path.parent / name for name in listed]

@@ -10,6 +10,8 @@ from tests.faults.chaos.faults import FAULTS, LANE_FAULTS, TEMPLATE_FAULTS
 from tests.faults.chaos.pauses import PERIOD_S
 from tests.faults.chaos.run import run
 
+pytestmark = pytest.mark.real_limits
+
 SECONDS = 3.0
 
 

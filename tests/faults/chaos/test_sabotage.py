@@ -1,6 +1,10 @@
 """The checker finds a bug that was put into a real cluster; all of them by ``--sabotage all``."""
 
+import pytest
+
 from tests.faults.chaos.sabotage import play
+
+pytestmark = pytest.mark.real_limits
 
 
 def test_a_bug_in_the_cluster_is_found_by_what_clients_saw() -> None:

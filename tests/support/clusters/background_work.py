@@ -42,7 +42,7 @@ def without_workers(notes, *arguments):
             yield cluster
         finally:
             notes.open_gate()
-            print(cluster.log(), notes.read("answers")[-3:])
+            print(notes.read("answers")[-3:])
         assert "Traceback" not in cluster.log()
 
 

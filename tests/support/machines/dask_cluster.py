@@ -4,6 +4,7 @@ import os
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
 
+from tests.support.cluster_logs import log_file
 from tests.support.machines.dask_commands import runs_handler, scheduler_command, worker_command
 from tests.support.ports import free_port
 from tests.support.processes import process_tree, running
@@ -23,7 +24,7 @@ def dask_cluster(folder, *worker_options, env=os.environ):
     env = {**env, **LESS_MONITORING}
     port, log = free_port(), folder / "log"
     worker = [*worker_command("127.0.0.1", f"127.0.0.1:{port}", folder), *worker_options]
-    with log.open("w") as output, ExitStack() as stack:
+    with log_file(log) as output, ExitStack() as stack:
         for command in (scheduler_command("127.0.0.1", port), worker):
             process = stack.enter_context(running(command, cwd=folder, stderr=output, env=env))
         wait_until(lambda: "Registered to" in log.read_text())

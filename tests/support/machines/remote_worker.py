@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from balancer import Client
 from balancer.net.keys.curve import new_secret
 from tests.support.cluster import Cluster
+from tests.support.cluster_logs import shown_file
 from tests.support.machines.key_files import write_keys
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -28,6 +29,8 @@ class Worker:
         self.key, self._log = folder / "worker.key", folder / "worker.log"
         options = ["--key", write_keys(self.key, *secrets)] if secrets else []
         command = [sys.executable, "-m", "workers", handler, *arguments]
+        self._shown_log = shown_file(self._log)
+        self._shown_log.close()  # without ``with``, the worker belongs to one test
         with self._log.open("w") as log:
             self.process = subprocess.Popen(
                 [*prefix, *command, "--bind", "tcp://127.0.0.1:*", *options],
@@ -41,6 +44,7 @@ class Worker:
         except BaseException:
             self.process.kill()
             raise
+        self._shown_log.is_closed = False
         self.address, port = re.match(r".* on (tcp://.*:(\d+))\n", self.log()).groups()
         self.port = int(port)
         return self
@@ -51,7 +55,7 @@ class Worker:
             self.process.wait(PATIENCE_S)
         finally:
             self.process.kill()
-            print(self.log())
+            self._shown_log.close()
 
     def log(self):
         """Return the complete lines. Unbuffered, ``print`` writes the line feed separately."""
@@ -76,7 +80,6 @@ def cluster_for(folder, address, *options, secrets=(SECRET,)):
             yield cluster
     finally:
         cluster.close()
-        print(cluster.log())
 
 
 @contextmanager

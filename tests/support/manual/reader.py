@@ -21,6 +21,7 @@ from pathlib import Path
 import pytest
 
 from balancer.text.ignored_settings import NO_EFFECT
+from tests.support.cluster_logs import ShownLog
 from tests.support.manual.pages import Block, Page
 from tests.support.processes import is_alive, process_tree
 from tests.support.top.terminals import Terminal as Screen
@@ -49,6 +50,8 @@ class Terminal:
                 stderr=subprocess.STDOUT,
                 start_new_session=True,
             )
+        # No terminal is shared between tests.
+        ShownLog(command.strip().splitlines()[0], self.output).close()
 
     def output(self) -> str:
         return self._output.read_text(errors="replace")

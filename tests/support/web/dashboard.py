@@ -9,7 +9,7 @@ import sys
 
 from balancer.web.address import Address, listen, parse_address, send_listener
 from tests.support.http import HttpClient
-from tests.support.processes import PROJECT
+from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 POLL_INTERVAL = "balancer.web.dashboard.cluster_watcher.POLL_INTERVAL_S"
@@ -65,7 +65,7 @@ class Dashboard(HttpClient):
                 *(sys.executable, "-P", "-m", *self._module),
                 *("--launcher-fd", str(fd), "--launcher-pid", str(os.getpid())),
             ],
-            env={**os.environ, "PYTHONPATH": os.pathsep.join([str(PROJECT), *path])},
+            env={**os.environ, "PYTHONPATH": python_path(PROJECT, *path)},
             pass_fds=(fd,),
             start_new_session=True,
         )

@@ -8,8 +8,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-import psutil
-
 from tests.support.cluster import Cluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
@@ -53,6 +51,8 @@ class Gateway(HttpClient):
 
 def pid_of(cluster: Cluster, module: str) -> int:
     """The child of the launcher that runs this module, or 0."""
+    import psutil  # only here, so that a file with a test of HTTP can be imported without it
+
     for child in psutil.Process(cluster.launcher.pid).children():
         with contextlib.suppress(psutil.NoSuchProcess):  # it has ended since
             if module in " ".join(child.cmdline()):

@@ -10,11 +10,11 @@ from unittest.mock import Mock
 
 from balancer.net.keys.certificate import Certificate
 from balancer.net.listener import listen_tcp, listen_unix
-from balancer.web import connection_limits, http_protocol, tls_acceptor
+from balancer.web import connection_limits, http_protocol
 from balancer.web.connection_limits import HttpServer
 from balancer.web.dashboard.asgi_handler import answer_with
 from balancer.web.gateway.http_connection import GatewayProtocol
-from tests.support.waiting import NEVER_S, PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
 
 class Served(ExitStack):
@@ -26,7 +26,6 @@ class Served(ExitStack):
         self._clients, self.handler = [], None
         for module in (connection_limits, http_protocol):
             monkeypatch.setattr(module, "monotonic", lambda: self.now)
-        monkeypatch.setattr(tls_acceptor, "HANDSHAKE_TIMEOUT_S", NEVER_S)
         self._server = HttpServer(self._answer, protocol)
         self.connections = self._server.state.connections
         self.path = path

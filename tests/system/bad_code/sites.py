@@ -3,9 +3,11 @@
 import os
 import re
 import sys
+from contextlib import closing
 
 from balancer import Client, Executor
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster_logs import log_file, shown_file
 from tests.support.containment.clusters import next_worker
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET
@@ -91,9 +93,8 @@ class RemoteSite(ClusterSite):
         key = "--key", write_keys(self.folder / "key", SECRET)
         command = [sys.executable, "-m", "workers", *pool, *key, "--bind", "tcp://127.0.0.1:*"]
         place = {"cwd": self._current, "env": os.environ | {"PWD": str(self._current)}}
-        with (self.folder / "log").open("w") as log:
-            process = running(command, stdout=log, stderr=log, **place)
-            self.owner = self._stack.enter_context(process)
+        log = self._stack.enter_context(log_file(self.folder / "log"))
+        self.owner = self._stack.enter_context(running(command, stdout=log, stderr=log, **place))
         self._stack.callback(self.owner.wait, PATIENCE_S)
         self._stack.callback(self.owner.terminate)
         wait_until(lambda: len(self._endpoints()) == self._workers, what="the workers' addresses")
@@ -116,6 +117,7 @@ class ExecutorSite:
 
     def __init__(self, stack, folder, *, max_requests=None, stop_grace=None, **options):
         self.folder = folder
+        stack.enter_context(closing(shown_file(folder / "log")))
         options.pop("strict_recycling", None)  # it is always strict
         self._executor = Executor(
             1,

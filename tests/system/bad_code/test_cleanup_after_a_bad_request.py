@@ -117,6 +117,7 @@ def test_a_cancelled_handler_is_replaced_whatever_it_does(site, folder, how, unw
     assert not any(map(Path.exists, temp_dirs(folder)))
 
 
+@pytest.mark.short_limit
 def test_a_remote_supervisor_lets_a_run_unwind_after_its_deadline(tmp_path):
     with linked(tmp_path, handler=f"{JOBS}:Jobs") as (worker, cluster):
         request = {"folder": str(tmp_path), "how": ""}
@@ -137,6 +138,7 @@ def test_an_async_handler_unwinds_whether_it_waits_or_blocks(tmp_path):
             assert not any(folder.glob("*.upload"))
 
 
+@pytest.mark.short_limit
 @pytest.mark.parametrize("app", APPS)
 def test_an_application_unwinds_and_loses_its_temp_dir(tmp_path, app):
     address = f"127.0.0.1:{free_port()}"

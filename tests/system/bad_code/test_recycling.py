@@ -76,6 +76,7 @@ def test_a_replaced_worker_finishes_what_it_holds(tmp_path):
         wait_until(lambda: not is_alive(old), what="the old one has ended")
 
 
+@pytest.mark.short_limit
 def test_a_request_that_takes_long_does_not_keep_others_from_being_replaced(tmp_path):
     times = ("--try-timeout", "500ms", "--hang-kill-after", "200ms", "--overtime")
     with (

@@ -26,6 +26,7 @@ def has_unwound(folder):
     return (folder / "unwound").exists()
 
 
+@pytest.mark.short_limit
 @pytest.mark.parametrize(
     "options", [(), ("--preload", "--hedge-after", "0.1s")], ids=["slow", "hedged"]
 )
@@ -43,6 +44,7 @@ def test_a_local_run_is_killed_after_a_call_an_item_and_a_stream(tmp_path, optio
         assert not [*filter(has_unwound, folders)]
 
 
+@pytest.mark.short_limit
 @pytest.mark.parametrize("end", [None, signal.SIGTERM], ids=["cluster runs", "cluster stops"])
 def test_a_remote_run_does_not_unwind_at_the_limit_of_its_supervisor(tmp_path, end):
     with ExitStack() as stack:
@@ -59,6 +61,7 @@ def test_a_remote_run_does_not_unwind_at_the_limit_of_its_supervisor(tmp_path, e
         assert not has_unwound(tmp_path)
 
 
+@pytest.mark.short_limit
 def test_a_run_on_dask_is_killed_before_the_limit_of_its_supervisor(tmp_path):
     (project := tmp_path / "project").mkdir()
     shutil.copy(jobs.__file__, project)

@@ -10,6 +10,7 @@ from tests.system.clients.held_requests import Requests
 TIMEOUT_S = 2
 
 
+@pytest.mark.short_limit
 def test_items_that_wait_for_longer_than_their_timeout_run_once(tmp_path):
     requests = Requests(tmp_path)
     with Cluster(jobs.note_and_wait, workers=1, **jobs.LONG_LIMITS) as cluster:

@@ -15,7 +15,6 @@ from starlette.responses import PlainTextResponse, StreamingResponse
 from starlette.routing import Route
 
 from balancer import replace_worker
-from balancer.worker.app import asgi_call
 from tests.support.waiting import NEVER_S
 
 GATE_CHECK_S = 0.02
@@ -74,9 +73,6 @@ async def respond(request):
 @asynccontextmanager
 async def lifespan(_):
     gc.disable()  # a collection would close a generator that the cancellation has missed
-    # A busy machine may pause the worker for longer than the time in which a generator must reach
-    # its next ``await``. The cancellation would then miss the generator.
-    asgi_call.GRACE_S = NEVER_S
     yield
     note("lifespan", "shutdown")
 

@@ -43,6 +43,7 @@ def test_a_death_costs_only_the_post(tmp_path, app):
     assert {one["is_main"] for one in results} == {app == "asgi"}
 
 
+@pytest.mark.short_limit
 def test_a_request_past_its_deadline_is_cancelled_and_the_process_stays(tmp_path):
     limits = "--deadline", "3s"  # the request must begin in this time, even on a busy machine
     with served(tmp_path, "asgi", *limits, workers=1) as (_, submit, calls):

@@ -89,6 +89,7 @@ CAUSES = {
 }
 
 
+@pytest.mark.short_limit
 @pytest.mark.parametrize(
     ("cause", "app"),
     [
@@ -121,6 +122,7 @@ def test_a_download_may_begin_after_the_grace_of_a_spoilt_worker(tmp_path, app):
         assert len(late.result(PATIENCE_S).body) == LENGTH
 
 
+@pytest.mark.short_limit
 def test_a_stop_ends_a_download_after_its_drain_timeout(tmp_path):
     with served(tmp_path, "wsgi", *LIMITS) as (cluster, site):
         download = site.open("/download")
@@ -129,6 +131,7 @@ def test_a_stop_ends_a_download_after_its_drain_timeout(tmp_path):
         assert cluster.launcher.wait(PATIENCE_S) == 0
 
 
+@pytest.mark.short_limit
 def test_a_worker_with_a_key_finishes_its_download_before_it_is_replaced(tmp_path):
     with ExitStack() as stack:
         worker = stack.enter_context(Worker(tmp_path, f"{APPS}:wsgi", arguments=("--app", *LANES)))

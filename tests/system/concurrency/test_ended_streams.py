@@ -114,9 +114,10 @@ def site_with_requests(folder, cause, has_lanes):
         (kill_balancer, "lanes", CANCELLED, DISCONNECTED),
         (kill_balancer, "plain", CANCELLED, DISCONNECTED),
         (lose_balancer, "lanes", CANCELLED, DISCONNECTED),
-        (restart, "lanes", CANCELLED, DISCONNECTED),  # one deadline has passed, so it has a 504
+        # One deadline has passed, so it has a 504.
+        pytest.param(restart, "lanes", CANCELLED, DISCONNECTED, marks=pytest.mark.short_limit),
         (restart, "plain", RUNS_ON, RUNS_ON),
-        (replace_worker, "lanes", CANCELLED, RUNS_ON),
+        pytest.param(replace_worker, "lanes", CANCELLED, RUNS_ON, marks=pytest.mark.short_limit),
         (replace_worker, "plain", RUNS_ON, RUNS_ON),
     ],
     ids=lambda value: (value or ["runs on"])[0] if isinstance(value, list) else None,

@@ -48,6 +48,7 @@ def test_a_task_is_cancelled_beside_others(tmp_path, secrets):
         assert [one["attempt"] for one in calls.finish(others)] == [1, 1, 1]
 
 
+@pytest.mark.short_limit
 def test_a_worker_with_a_key_in_which_all_requests_hang_is_killed_under_load(tmp_path):
     limits = "--try-timeout", "0.5s", "--hang-kill-after", "0.5s"
     with linked(tmp_path, (SECRET,), *limits) as (_, cluster, calls):
@@ -71,6 +72,7 @@ def test_a_worker_that_gets_sigterm_finishes_its_requests(tmp_path, secrets):
         assert worker.process.wait(PATIENCE_S) == 0
 
 
+@pytest.mark.short_limit
 def test_a_hung_thread_is_killed_by_its_supervisor_after_the_other_requests(tmp_path):
     limits = "--hang-kill-after", "0.3s", "--try-timeout", "20s"
     with linked(tmp_path, (SECRET,), *limits) as (worker, cluster, calls):

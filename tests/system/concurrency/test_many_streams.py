@@ -109,12 +109,12 @@ def test_a_stream_above_the_hard_limit_of_open_files_is_refused_with_the_fix(gat
         wait_until(lambda: server.get("/").status == 200, what="room for a connection")
 
 
+@pytest.mark.short_limit
 def test_a_request_behind_streams_that_use_all_of_the_concurrency_is_told_the_fix(gate):
     with (
         cluster(APP, "--concurrency", "4", "--deadline", "3s", "--try-timeout", "2.9s") as server,
         event_streams(server, "/events", 8) as responses,
     ):
         assert len({next_event(response) for response in responses}) == 2
-        # Only the balancer's 504 tells why. If that is late, the gateway sends its own.
-        wait_until(lambda: "raise --concurrency" in server.get("/").json["error"])
+        assert "raise --concurrency" in server.get("/").json["error"]
         assert_all_end_well(responses, gate)

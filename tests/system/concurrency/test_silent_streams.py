@@ -33,6 +33,7 @@ def test_a_silent_stream_sends_nothing():
         assert next_event(response) == "0"
 
 
+@pytest.mark.short_limit
 @pytest.mark.parametrize("options", [(), ("--try-timeout", "1.5s")])
 def test_it_outlasts_every_time_limit(options):
     limits = "--deadline", "2s", "--deadline-max", "4.5s", *options
@@ -45,6 +46,7 @@ def test_it_outlasts_every_time_limit(options):
         assert "timed out" not in server.cluster.log()
 
 
+@pytest.mark.real_limits
 def test_it_does_not_keep_a_blocked_worker_alive():
     with (
         cluster(APP, *LANES, *NO_RENEWAL, "--deadline", "2s", workers=1) as server,
@@ -56,6 +58,7 @@ def test_it_does_not_keep_a_blocked_worker_alive():
         wait_until(lambda: not is_alive(pid))
 
 
+@pytest.mark.short_limit
 def test_it_ends_one_deadline_after_a_restart():
     with (
         cluster(APP, *LANES, *NO_RENEWAL, "--deadline", "2s", workers=1) as server,

@@ -26,6 +26,7 @@ def behind_proxy(folder, lanes, secrets):
         yield proxy, cluster, Calls(cluster.client, folder)
 
 
+@pytest.mark.real_limits
 def test_a_job_outlasts_a_stall_that_an_idle_worker_does_not(tmp_path):
     with behind_proxy(tmp_path, 1, ()) as (proxy, cluster, calls):
         jobs = calls.hold("wait", 1)
@@ -37,6 +38,7 @@ def test_a_job_outlasts_a_stall_that_an_idle_worker_does_not(tmp_path):
         cluster.wait_for_log("answers no heartbeats")
 
 
+@pytest.mark.real_limits
 def test_a_silent_worker_with_lanes_gets_no_request_and_is_not_blocked(tmp_path):
     with behind_proxy(tmp_path, 4, (SECRET,)) as (proxy, cluster, calls):
         jobs = calls.hold("wait", 2)

@@ -51,6 +51,7 @@ def test_the_log_names_the_option_when_streams_hold_all_workers(concurrency):
         assert waiting.result(PATIENCE_S) == pids[:1]
 
 
+@pytest.mark.short_limit
 def test_a_task_that_hangs_is_cancelled_and_its_process_stays():
     cluster = Cluster(WAIT, "-w", "1", *EIGHT, *SHORT_TRY)
     with cluster, asker(cluster.address) as client:
@@ -61,6 +62,7 @@ def test_a_task_that_hangs_is_cancelled_and_its_process_stays():
         assert client.ask({}).body == pid
 
 
+@pytest.mark.short_limit
 def test_a_thread_that_hangs_has_its_process_replaced(tmp_path):
     gate = Gate(tmp_path / "gate")
     cluster = Cluster(WORK, "-w", "1", *EIGHT, *SHORT_TRY)
@@ -75,6 +77,7 @@ def test_a_thread_that_hangs_has_its_process_replaced(tmp_path):
         assert "cannot cancel request" in cluster.wait_for_log("its stack follows")
 
 
+@pytest.mark.real_limits
 def test_a_blocked_loop_is_named_until_its_process_is_killed():
     cluster = Cluster(WAIT, "-w", "1", *EIGHT, *SHORT_TRY)
     with cluster, asker(cluster.address) as client:

@@ -32,6 +32,7 @@ class NeverReady:
         return request
 
 
+@pytest.mark.short_limit
 def test_each_pool_has_its_own_try_timeout_and_max_requests():
     pools = [
         {"handler": thumbnail, "try_timeout": "1s", "max_requests": 2},

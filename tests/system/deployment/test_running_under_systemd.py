@@ -15,6 +15,7 @@ import pytest
 from balancer import Client
 from balancer.net.keys.key_file import create_key_file
 from tests.support.cluster import LONG_TIMEOUTS, run_cluster_command
+from tests.support.cluster_logs import log_file
 from tests.support.clusters.systemd_units import (
     reload,
     settings_of,
@@ -174,7 +175,7 @@ def test_a_passed_socket_that_cannot_be_used_is_refused(project, has_http, fix):
 @pytest.mark.parametrize("is_journal", [True, False])
 def test_errors_and_warnings_have_their_priority_only_in_the_journal(project, is_journal):
     address, log = free_address(), project / "log"
-    with log.open("w") as file:
+    with log_file(log) as file:
         inode = log.stat().st_ino + (not is_journal)
         env = os.environ | {"JOURNAL_STREAM": f"{log.stat().st_dev}:{inode}"}
         command = run_cluster_command(*cluster_options(address))

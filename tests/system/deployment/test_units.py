@@ -10,6 +10,7 @@ import pytest
 from balancer import Client
 from balancer.net.keys.key_file import create_key_file
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster_logs import log_file
 from tests.support.clusters.systemd_units import settings_of, unit_in
 from tests.support.ports import free_address
 from tests.support.processes import running
@@ -76,7 +77,7 @@ def test_the_service_of_a_worker_finishes_its_request_at_a_stop(tmp_path):
     options = ("--config", "cluster.toml", "--key", key.name, *LONG_TIMEOUTS)
     command, log = shlex.split(unit["ExecStart"]), tmp_path / "worker.log"
     with (
-        log.open("w") as file,
+        log_file(log) as file,
         running(command, cwd=unit["WorkingDirectory"], env={}, stderr=file) as service,
         Cluster(*options, cwd=tmp_path) as cluster,
         Client(cluster.address, key=key, timeout=NEVER_S) as client,

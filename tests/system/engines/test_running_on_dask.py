@@ -85,6 +85,7 @@ def test_scale_and_restart_disturb_no_request_and_the_end_leaves_nothing(dask, p
         assert leftovers(dask) == []
 
 
+@pytest.mark.short_limit
 def test_restart_ships_new_code_and_workers_return_with_the_last_good_code(dask, project):
     cluster = Cluster("jobs:work", "--on", dask.on, "-w", "1", cwd=project)
     with cluster, asker(cluster.address) as client:
@@ -103,6 +104,7 @@ def test_restart_ships_new_code_and_workers_return_with_the_last_good_code(dask,
         assert client.ask({}, timeout_ms=300_000).body == "new"
 
 
+@pytest.mark.short_limit
 def test_a_worker_that_hangs_is_replaced_when_its_client_has_left(dask, project):
     options = (*LONG_TIMEOUTS, "--try-timeout", "300ms", "--overtime")
     with Cluster("jobs:work", "--on", dask.on, "-w", "1", *options, cwd=project) as cluster:

@@ -260,6 +260,7 @@ def test_the_death_of_a_client_closes_the_generator(cluster: Cluster, tmp_path: 
     assert end.read_text() in ("closed after 2", "closed after 3")
 
 
+@pytest.mark.short_limit
 def test_a_client_that_stops_reading_loses_its_stream_after_stream_idle(tmp_path: Path) -> None:
     with Cluster(Jobs, workers=1, timeout=PATIENCE_S, stream_idle="200ms") as cluster:
         end = tmp_path / "end"

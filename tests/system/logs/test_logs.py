@@ -12,6 +12,7 @@ import pytest
 from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import plain_client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster_logs import log_file
 from tests.support.http import HttpClient
 from tests.support.machines.dask_cluster import dask_cluster
 from tests.support.ports import free_address, free_port
@@ -93,7 +94,7 @@ def own_worker(project, *arguments):
     command = run_cluster_command("worker", *arguments, *JSON)
     env = os.environ | {"LOGGING": "basic"}
     with (
-        path.open("w") as file,
+        log_file(path) as file,
         running(command, cwd=project, stdout=file, stderr=file, env=env) as process,
     ):
         yield process, lambda: path.read_text().rpartition("\n")[0]

@@ -20,7 +20,7 @@ from tests.support.fixtures.keyed_cluster import keyed_cluster
 from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import wait_until
 
 WORK = "tests.support.handlers.curve_gateway_jobs:work"
 
@@ -71,8 +71,7 @@ def test_a_corrected_file_is_used_with_each_of_its_secrets(keyed, wrong, tmp_pat
         assert client.call("a") == "a"
 
 
-def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, caplog, monkeypatch):
-    monkeypatch.setattr("balancer.client.connection.several_addresses.FIRST_WAIT_S", PATIENCE_S)
+def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, caplog):
     with Client([plain.address, keyed.address], key=keyed.key) as client:
         assert client.call("a") == "a"
         # The client warns when a second handshake is refused, which may be after the first answer.

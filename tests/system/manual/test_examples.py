@@ -12,6 +12,8 @@ from tests.support.manual.pages import MODELS, PAGES, README, Page
 from tests.support.manual.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_environment
 from tests.support.processes import PROJECT
 
+pytestmark = pytest.mark.real_limits  # a reader has no others
+
 PROGRAMS = {"balancer/docs/guides/bad-code.md": ("ffmpeg", "chromedriver")}
 """The programs that a page asks its reader to install."""
 

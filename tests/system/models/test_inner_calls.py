@@ -69,6 +69,7 @@ def test_a_stopping_cluster_refuses_the_handlers_of_another(gate):
         gate.open()
 
 
+@pytest.mark.short_limit
 @pytest.mark.parametrize(
     "options",
     [("-w", "2"), ("-w", "2", "--overtime"), ("-w", "1", "--concurrency", "2")],

@@ -20,7 +20,7 @@ SILENT = "the balancer does not answer"
 
 def status_without_balancer(cluster: Cluster, *, is_dead: bool = False) -> dict[str, Any]:
     """Return a status from the time in which the balancer is frozen or dead. The launcher may
-    replace it before it is asked, so this can take several balancers."""
+    replace a dead one before it is asked, so this can take several balancers."""
 
     def look() -> dict[str, Any] | None:
         pid = balancer_pid(cluster)

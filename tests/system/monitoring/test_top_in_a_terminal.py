@@ -15,6 +15,7 @@ from balancer.text.run_and_install_commands import TO_TYPE
 from tests.support.cluster import command_here
 from tests.support.fakes.answered_requests import answer
 from tests.support.fakes.fake_cluster import FakeCluster, event, worker
+from tests.support.processes import python_path
 from tests.support.top.terminals import DOWN, UP, top
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -214,7 +215,7 @@ def test_without_a_terminal_top_suggests_the_status_command() -> None:
 
 def test_without_rich_it_names_what_to_install(tmp_path: Path) -> None:
     (tmp_path / "rich.py").write_text("raise ModuleNotFoundError(name='rich')")
-    with top("any", env={"PYTHONPATH": str(tmp_path)}) as terminal:
+    with top("any", env={"PYTHONPATH": python_path(tmp_path)}) as terminal:
         assert terminal.wait_for_end() == 2
         # Where a line of the screen ends depends on the path of this environment.
         assert "theextraui:" in "".join(terminal.screen().split())

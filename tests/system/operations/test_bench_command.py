@@ -14,24 +14,16 @@ from typing import Any
 
 import pytest
 
-from balancer.cli.bench import schedule, worker_killer
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import running
-from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
     with Cluster("workers.demo:slow", "-w", "1", *LONG_TIMEOUTS) as cluster:
         yield cluster
-
-
-@pytest.fixture(autouse=True)
-def _patience(monkeypatch):
-    """A bench that is late still sends every request, and waits for the launcher's answers."""
-    monkeypatch.setattr(schedule, "CATCH_UP_S", NEVER_S)
-    monkeypatch.setattr(worker_killer, "ANSWER_TIMEOUT_S", PATIENCE_S)
 
 
 def bench(name: str, *arguments: str) -> tuple[int, str, str]:

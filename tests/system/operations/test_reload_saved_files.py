@@ -17,7 +17,7 @@ from balancer.launcher.reload.saved_files import source_folders
 from tests.support.clients import asker
 from tests.support.cluster import Cluster, command_here
 from tests.support.ports import free_address
-from tests.support.processes import PROJECT, is_alive, process_tree
+from tests.support.processes import PROJECT, is_alive, process_tree, python_path
 from tests.support.waiting import PATIENCE_S, wait_until
 
 ANSWER = "def answer(request):\n    return {!r}\n"
@@ -237,7 +237,7 @@ with balancer.Cluster(jobs.answer, workers=1, reload=True, **limits) as cluster:
     done = subprocess.run(
         [sys.executable, "program.py"],
         cwd=project,
-        env={**os.environ, "PYTHONPATH": str(PROJECT)},
+        env={**os.environ, "PYTHONPATH": python_path(PROJECT)},
         capture_output=True,
         text=True,
         timeout=PATIENCE_S,
@@ -253,7 +253,7 @@ def test_without_watchfiles_one_line_says_what_to_install(project: Path) -> None
     done = subprocess.run(
         [sys.executable, "-c", program, "jobs:answer", "--reload", "--bind", free_address()],
         cwd=project,
-        env={**os.environ, "PYTHONPATH": str(PROJECT)},
+        env={**os.environ, "PYTHONPATH": python_path(PROJECT)},
         capture_output=True,
         text=True,
         timeout=PATIENCE_S,

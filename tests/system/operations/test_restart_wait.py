@@ -5,7 +5,7 @@ import pytest
 from balancer import Client
 from balancer.control.queries import ask
 from tests.support.cluster import Cluster, command_here
-from tests.support.processes import is_alive
+from tests.support.processes import is_alive, python_path
 from tests.support.waiting import wait_until
 
 OLD_RELEASE = """
@@ -23,7 +23,7 @@ SLOW_IMPORT = "import time; time.sleep(0.2)\n"
 def cluster(tmp_path, workers):
     (tmp_path / "release.py").write_text(OLD_RELEASE)
     options = ("-w", str(workers), "--try-timeout", "200s", "--deadline", "300s")
-    with Cluster("release:handle", *options, env={"PYTHONPATH": str(tmp_path)}) as cluster:
+    with Cluster("release:handle", *options, env={"PYTHONPATH": python_path(tmp_path)}) as cluster:
         cluster.wait_for_workers(workers)
         yield cluster
 

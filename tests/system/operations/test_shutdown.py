@@ -82,6 +82,7 @@ def test_a_stop_is_not_kept_waiting_by_a_worker_that_ignores_it(record):
     assert "draining for at most 0.2 s" in cluster.log()
 
 
+@pytest.mark.real_limits
 def test_the_second_interrupt_shortens_the_drain(record):
     with ending_cluster("--stop-grace", "200ms") as (cluster, client):
         number = hold(client, record, sleep_s=NEVER_S)

@@ -16,7 +16,7 @@ from tests.support.clients import Record, asker
 from tests.support.cluster import Cluster, command_here
 from tests.support.clusters.cluster_processes import children_of
 from tests.support.load import Load
-from tests.support.processes import is_alive
+from tests.support.processes import is_alive, python_path
 from tests.support.waiting import PATIENCE_S, wait_until
 
 JOBS = ("tests.support.handlers.jobs:work", "--try-timeout", "200s", "--deadline", "300s")
@@ -288,7 +288,7 @@ def test_a_stopped_reload_marks_a_slot_that_it_never_started_as_failed(tmp_path)
     job.write_text("class Job:\n    def __call__(self, request): return request\n")
     config = tmp_path / "cluster.toml"
     config.write_text('[[pool]]\nname = "p"\nhandler = "job:Job"\nworkers = 2\n')
-    with Cluster("--config", str(config), env={"PYTHONPATH": str(tmp_path)}) as cluster:
+    with Cluster("--config", str(config), env={"PYTHONPATH": python_path(tmp_path)}) as cluster:
         cluster.wait_for_workers(2)
         job.write_text(job.read_text() + "    def setup(self): 1 / 0\n")
         config.write_text(config.read_text().replace("workers = 2", "workers = 3"))
@@ -309,7 +309,7 @@ def test_a_drained_worker_returns_with_the_current_configuration(tmp_path):
     config = tmp_path / "cluster.toml"
     config.write_text('[[pool]]\nname = "p"\nhandler = "jobs:old"\nworkers = 2\n')
     with (
-        Cluster("--config", str(config), env={"PYTHONPATH": str(tmp_path)}) as cluster,
+        Cluster("--config", str(config), env={"PYTHONPATH": python_path(tmp_path)}) as cluster,
         Client(cluster.address) as client,
     ):
         cluster.wait_for_workers(2)

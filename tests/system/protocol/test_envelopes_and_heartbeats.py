@@ -1,7 +1,7 @@
 """Clients that use more of ZeroMQ than most do are treated as a ROUTER socket treats them."""
 
 import socket
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import pytest
 import zmq
@@ -14,7 +14,7 @@ from balancer.wire.zmtp.zmtp_handshake import Peer
 from tests.support.clients import plain_client
 from tests.support.cluster import Cluster
 from tests.support.fakes.zmtp_dealer import GREETING, READY
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture(scope="module")
@@ -89,24 +89,21 @@ def test_a_client_need_not_name_its_socket_type(cluster):
         assert is_served(client)
 
 
+@pytest.mark.short_limit
 def test_only_a_client_that_outlasts_its_time_to_live_in_silence_is_disconnected(cluster):
-    """On a slow machine the client that talks may be too late, so one success is enough."""
-    short = READY + ping(0.3)
-
-    def only_the_silent_one_is_disconnected():
-        with (
-            raw_client(cluster, READY + ping(0)) as unlimited,
-            raw_client(cluster, READY + ping(600)) as patient,
-            raw_client(cluster, short + encode_message([b"", packb("soon")])) as hasty,
-            raw_client(cluster, short) as talking,
-            suppress(ConnectionError),
-        ):
-            if receives(hasty, b"soon") and receives(talking, b"PONG") and is_served(talking):
-                with raw_client(cluster, short) as silent:
-                    assert not receives(silent, b"anything more")
-                return all(map(is_served, [unlimited, patient, talking, hasty]))
-
-    wait_until(only_the_silent_one_is_disconnected)
+    short = READY + ping(2)
+    with (
+        raw_client(cluster, READY + ping(0)) as unlimited,
+        raw_client(cluster, READY + ping(600)) as patient,
+        raw_client(cluster, short + encode_message([b"", packb("soon")])) as hasty,
+        raw_client(cluster, short) as talking,
+    ):
+        assert receives(hasty, b"soon")
+        assert receives(talking, b"PONG")
+        assert is_served(talking)
+        with raw_client(cluster, short) as silent:
+            assert not receives(silent, b"anything more")
+        assert all(map(is_served, [unlimited, patient, talking, hasty]))
 
 
 def test_data_that_the_balancer_has_not_read_yet_keeps_a_client_connected():

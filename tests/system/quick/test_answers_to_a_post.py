@@ -10,6 +10,8 @@ import pytest
 from tests.support.cluster import LONG_TIMEOUTS, command_here
 from tests.support.web.gateway import API, Gateway, gateway
 
+pytestmark = pytest.mark.needs("httptools")
+
 
 @pytest.fixture(scope="module")
 def api() -> Iterator[Gateway]:

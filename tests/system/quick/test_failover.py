@@ -47,6 +47,19 @@ def test_a_zeromq_request_fails_over_when_its_worker_is_killed(pid_file):
     assert [attempt["why"] for attempt in reply["tried"]] == ["died"]
 
 
+def test_a_zeromq_request_gets_a_503_when_no_worker_is_left(pid_file):
+    with (
+        Cluster(WORK, "-w", "1", "--no-restart", *LONG_TIMEOUTS) as cluster,
+        plain_client(cluster.address) as client,
+    ):
+        client.send(str(pid_file))
+        kill_worker(pid_file)
+        reply = client.receive()
+    assert (reply["status"], reply["reason"]) == (503, "exhausted")
+    assert [attempt["why"] for attempt in reply["tried"]] == ["died"]
+
+
+@pytest.mark.needs("httptools")
 def test_an_http_request_fails_over_when_its_worker_is_killed(pid_file):
     with ThreadPoolExecutor() as threads, gateway(WORK, "-w", "2", *LONG_TIMEOUTS) as http:
         posted = threads.submit(http.post, "/work", str(pid_file))

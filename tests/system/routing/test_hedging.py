@@ -13,6 +13,7 @@ pytestmark = pytest.mark.req_rep
 TRIES_PER_HEDGE = Limits().tries_per_hedge
 
 
+@pytest.mark.short_limit
 def test_a_slow_request_is_answered_by_a_second_worker(record, tmp_path):
     options = ("-w", "2", "--hedge-after", "250ms", *LONG_TIMEOUTS)
     with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:

@@ -88,7 +88,7 @@ class SharedClusters:
             yield cluster, notes
         finally:
             notes.open_gate()
-            print(cluster.log(), notes.read("answers")[-3:])
+            print(notes.read("answers")[-3:])
         assert "Traceback" not in cluster.log()
 
 

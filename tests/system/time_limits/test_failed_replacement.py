@@ -1,5 +1,7 @@
 """The replacement of a slow worker is tried again if it cannot start."""
 
+import pytest
+
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 
@@ -13,6 +15,7 @@ def wait(request):
 """
 
 
+@pytest.mark.short_limit
 def test_a_slow_worker_is_replaced_when_its_code_starts_again(tmp_path):
     (tmp_path / "jobs.py").write_text(HANDLER)
     options = ("-w", "1", *LONG_TIMEOUTS, "--try-timeout", "1s", "--overtime")

@@ -21,27 +21,25 @@ SHORT_TRIES = (*LONG_TIMEOUTS, "--try-timeout", f"{TRY_TIMEOUT_S}s", "--overtime
 GATED_START = "tests.support.handlers.gated_start:work"
 
 
+@pytest.mark.short_limit
 def test_a_long_job_is_answered_by_its_first_run_and_the_next_one_runs_once(record, tmp_path):
     options = ("-w", "2", *SHORT_TRIES, "--hang-kill-after", f"{NEVER_S}s")
     with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
         number = client.send({"until": f"{tmp_path}/{{attempt}}", "record": record.path})
         record.wait_for_runs(2)
+        time.sleep(2)  # the longer this job takes, the more time the next one gets
         Gate(tmp_path / "1").open()
         reply = client.reply(number)
         Gate(tmp_path / "2").open()
         pids = {run["attempt"]: run["pid"] for run in record.runs()}
         assert (reply.status, reply.body["pid"]) == (200, pids[1])
-
-        def runs_once():
-            # A job that a slow machine delays beyond the learned timeout makes that longer.
-            wait_until_all(cluster, "idle")
-            reply = client.ask({"sleep_s": TRY_TIMEOUT_S + 0.1})
-            return (reply.status, reply.fields["attempts"]) == (200, 1)
-
-        wait_until(runs_once)
+        wait_until_all(cluster, "idle")
+        reply = client.ask({"sleep_s": TRY_TIMEOUT_S + 0.1})
+        assert (reply.status, reply.fields["attempts"]) == (200, 1)
 
 
+@pytest.mark.short_limit
 def test_a_long_job_frees_its_slot_and_goes_on_while_its_client_waits(record, gate):
     options = ("-w", "1", *SHORT_TRIES, "--hang-kill-after", "1s")
     with Cluster(WORK, *options) as cluster, asker(cluster.address) as other:
@@ -86,6 +84,7 @@ def test_a_crash_costs_only_its_own_call_where_workers_start_slowly(gate):
         assert Counter(client.reply(number).reason for number in numbers) == {"": 20, "poisoned": 1}
 
 
+@pytest.mark.short_limit
 def test_a_slow_step_of_a_stream_names_the_flag(tmp_path):
     source = f"import time\ndef steps(_):\n    yield 1\n    time.sleep({NEVER_S})\n"
     (tmp_path / "jobs.py").write_text(source)

@@ -140,9 +140,8 @@ def test_a_worker_that_declines_records_a_lost_attempt_for_good(collector):
     )
 
 
-def test_an_attempt_that_hangs_until_the_deadline_is_recorded(collector, monkeypatch):
-    # The next call must come after the balancer's own 504, even if that is late.
-    monkeypatch.setattr("balancer.client.call.GRACE_S", PATIENCE_S)
+@pytest.mark.short_limit
+def test_an_attempt_that_hangs_until_the_deadline_is_recorded(collector):
     with connected(collector, f"{JOBS}:Jobs", "--otel") as cluster:
         cluster.wait_for_workers(2)
         with caller() as trace_id:

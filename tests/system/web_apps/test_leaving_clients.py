@@ -36,6 +36,7 @@ def test_a_worker_that_dies_after_asking_fails_over_like_any_other(method, statu
     assert len(Path(tmp_path, "runs").read_text().split()) == runs
 
 
+@pytest.mark.short_limit
 def test_a_remote_worker_that_hangs_after_a_part_is_replaced_without_its_balancer(tmp_path):
     options = "--deadline", "4s", "--try-timeout", "2s"
     with with_remote_worker(tmp_path, f"{APPS}:hangs_after_a_part", options) as server:

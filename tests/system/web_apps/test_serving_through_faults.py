@@ -79,6 +79,7 @@ def test_an_option_lets_a_post_run_again(app, file):
     assert lines(file) == ["run", "run"]
 
 
+@pytest.mark.short_limit
 def test_after_a_timeout_a_get_runs_again_and_a_post_does_not(app, tmp_path):
     get, post = tmp_path / "get", tmp_path / "post"
     with cluster(app, *LONG_TIMEOUTS, "--try-timeout", "2s", "--drain-timeout", "0s") as server:
@@ -151,14 +152,15 @@ def test_a_stream_goes_at_its_clients_pace_and_ends_when_that_leaves(server, fil
     wait_until(lambda: lines(file)[-1] == "closed")
 
 
+@pytest.mark.short_limit
 def test_a_request_behind_open_streams_is_told_why_it_timed_out(app, file):
     with cluster(app, "--deadline", "3s", "--try-timeout", "2.9s", workers=1) as server:
         with opened(server, f"/endless?{file}"):
-            # Only the balancer's 504 tells why. If that is late, the gateway sends its own.
-            wait_until(lambda: "if they hold open streams" in server.get("/").json["error"])
+            assert "if they hold open streams" in server.get("/").json["error"]
         server.cluster.wait_for_log("if they hold open streams")
 
 
+@pytest.mark.short_limit
 def test_a_steady_reader_may_take_longer_for_a_chunk_than_stream_idle(app):
     size = 2 * MAX_BODY
     options = "--stream-idle", "3s", "--max-body", str(MAX_BODY)

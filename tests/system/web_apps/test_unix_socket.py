@@ -15,7 +15,7 @@ from balancer.config.cluster import load, to_toml
 from balancer.web.address import CannotBind, WebListener
 from tests.support.cluster import Cluster, command_here
 from tests.support.fixtures.secured_cluster import TOKEN, write_files
-from tests.support.processes import PROJECT
+from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import PATIENCE_S
 
 APP = "tests.system.web_apps.factory:create_app()"
@@ -99,7 +99,7 @@ def test_a_unit_creates_the_directory():
 def test_a_relative_socket_path_serves_after_a_reload_and_is_removed_at_the_stop(path):
     options = ["--app", APP, "-w", "1", "--http", f"unix:{path.name}", "--ipc-access", "group"]
     options += ["--trusted-proxies", "127.0.0.1"]
-    with Cluster(*options, cwd=path.parent, env={"PYTHONPATH": str(PROJECT)}) as cluster:
+    with Cluster(*options, cwd=path.parent, env={"PYTHONPATH": python_path(PROJECT)}) as cluster:
         cluster.wait_for_log("ready on unix:http.sock")
         cluster.wait_for_log(f"on unix:{path}")
         assert stat.S_IMODE(path.stat().st_mode) == 0o660

@@ -7,6 +7,8 @@ from tests.support.fixtures.dashboard import TOKEN
 from tests.support.web.dashboard import Dashboard
 from tests.unit.web.dashboard_requests import PAGES
 
+pytestmark = pytest.mark.needs("httptools", "starlette", "prometheus_client")
+
 ALL = (*PAGES, "/readyz", "/stream", "/worker/slow-1.json", "/nowhere")
 
 

@@ -53,7 +53,6 @@ class Deployment(ExitStack):
     def start_cluster(self):
         cluster = Cluster(*self._arguments, env=self._env, bind=f"ipc://{self._folder}/s")
         self.cluster = self.enter_context(cluster)
-        self.callback(lambda: print(cluster.log()))
         cluster.wait_for_workers(self._workers)
 
     def start_machine(self):

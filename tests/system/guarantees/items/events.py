@@ -107,3 +107,4 @@ EVENTS = (
     restart,
     stop_and_start,
 )
+EVENTS_WITH_SHORT_LIMITS = (death, hanging_neighbour, long_load, stop_and_start)

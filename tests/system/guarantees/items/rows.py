@@ -3,8 +3,15 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
+import pytest
+
 from tests.system.guarantees.items.deployment import KINDS, Kind
-from tests.system.guarantees.items.events import EVENTS, nothing
+from tests.system.guarantees.items.events import (
+    EVENTS,
+    EVENTS_WITH_SHORT_LIMITS,
+    hanging_neighbour,
+    nothing,
+)
 from tests.system.guarantees.items.senders import SENDERS
 
 
@@ -28,4 +35,11 @@ PAIRWISE = [
 def rows_of(sender):
     """Return its pairwise rows, and one in which it must fill 48 lanes before the first answer."""
     wide = Row(nothing, Kind("many_lanes", lanes=24), sender, once=False)
-    return [*(row for row in PAIRWISE if row.sender is sender), wide]
+    rows = [*(row for row in PAIRWISE if row.sender is sender), wide]
+    return [pytest.param(row, marks=_marks_of(row)) for row in rows]
+
+
+def _marks_of(row):
+    if row.event is hanging_neighbour and row.kind.lanes > 1:
+        return [pytest.mark.real_limits]  # the balancer must notice the blocked event loop
+    return [pytest.mark.short_limit] if row.event in EVENTS_WITH_SHORT_LIMITS else []

@@ -12,7 +12,7 @@ from balancer.wire.zmtp.curve_handshake import GREETING
 from tests.support.fixtures.keyed_cluster import keyed_cluster
 from tests.support.handlers.curve_gateway_jobs import is_served, receive, send
 from tests.support.machines.key_files import write_keys
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S
 
 
 def raw(cluster, host="127.0.0.1"):
@@ -53,6 +53,7 @@ def test_the_public_key_alone_is_not_enough(own_cluster, connect):
     assert "wrong or an old key" in own_cluster.wait_for_log("was refused")
 
 
+@pytest.mark.real_limits
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
@@ -70,15 +71,11 @@ def test_other_peers_are_disconnected(cluster, data, cause):
 
 
 def test_open_handshakes_keep_no_client_out(cluster, connect):
-    def has_reached_the_limit():
-        with ExitStack() as stack:
-            stack.enter_context(raw(cluster, "127.0.0.2"))  # the oldest, but alone on its host
-            for _ in range(HANDSHAKES_MAX + 50):
-                stack.enter_context(raw(cluster))
-            assert is_served(connect(cluster))
-        return "too many handshakes" in cluster.log()
-
-    wait_until(has_reached_the_limit)  # on a busy machine, the first ones may time out before
+    with ExitStack() as stack:
+        stack.enter_context(raw(cluster, "127.0.0.2"))  # the oldest, but alone on its host
+        for _ in range(HANDSHAKES_MAX + 50):
+            stack.enter_context(raw(cluster))
+        assert is_served(connect(cluster))
     assert "at 127.0.0.1" in cluster.wait_for_log("too many handshakes")
 
 

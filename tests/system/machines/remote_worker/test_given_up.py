@@ -2,6 +2,8 @@
 
 import socket
 
+import pytest
+
 from balancer.wire.zmtp.kill_order import encode_order, new_token
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS
@@ -15,6 +17,7 @@ SLOW_START = "tests.support.handlers.remote_worker_jobs:SlowStart"
 GIVEN_UP = "is busy with a request that the cluster has given up"
 
 
+@pytest.mark.short_limit
 def test_a_hung_remote_worker_is_replaced_after_the_try_timeout_of_the_call(tmp_path):
     with linked(tmp_path, *OVERTIME) as (worker, cluster):
         before = cluster.client.call.pid(0)
@@ -40,6 +43,7 @@ def test_a_cancelled_call_replaces_its_remote_worker_and_the_next_call_waits_for
         cluster.wait_for_log("remote-1 is lost: it hangs, or no client needs its result")
 
 
+@pytest.mark.short_limit
 def test_an_overdue_remote_worker_is_replaced_when_its_client_has_left(tmp_path):
     with linked(tmp_path, *OVERTIME) as (worker, cluster):
         before = cluster.client.call.pid(0)
@@ -51,6 +55,7 @@ def test_an_overdue_remote_worker_is_replaced_when_its_client_has_left(tmp_path)
         wait_until(lambda: not is_alive(before))
 
 
+@pytest.mark.short_limit
 def test_a_hung_remote_worker_is_replaced_when_another_has_answered(tmp_path):
     for name in "ab":
         (tmp_path / name).mkdir()

@@ -26,14 +26,14 @@ def test_a_slow_lookup_runs_once_and_blocks_no_other_address(monkeypatch):
         return [(0, 0, 0, "", (one, 0)) for one in ("::1", "127.0.0.2")]
 
     monkeypatch.setattr(socket, "getaddrinfo", name_server)
-    monkeypatch.setattr(host_names, "LOOKUP_TIMEOUT_S", 0.05)
     names = HostNames(lambda delay_s, call: timers.enter(delay_s, 0, call))
-    for address in ("tcp://slow.test:1", "tcp://slow.test:2", "tcp://127.0.0.1:3"):
-        names.resolve(address, results.append)
+    with monkeypatch.context() as patch:
+        patch.setattr(host_names, "LOOKUP_TIMEOUT_S", 0.05)
+        for address in ("tcp://slow.test:1", "tcp://slow.test:2", "tcp://127.0.0.1:3"):
+            names.resolve(address, results.append)
     timers.run()
     assert results == [["tcp://127.0.0.1:3"], [], []]
 
-    monkeypatch.setattr(host_names, "LOOKUP_TIMEOUT_S", PATIENCE_S)
     names.resolve("tcp://slow.test:1", results.append)
     may_answer.set()
     timers.run()

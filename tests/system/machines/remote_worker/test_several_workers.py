@@ -15,11 +15,12 @@ import pytest
 
 from balancer.config.cpus import THREAD_VARIABLES, usable_cpus
 from balancer.worker.arguments import parse_arguments
+from tests.support.cluster_logs import log_file
 from tests.support.fixtures.keyed_cluster import LONG_LIMITS
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, cluster_for, wait_for_links
 from tests.support.ports import two_free_ports
-from tests.support.processes import PROJECT, is_alive
+from tests.support.processes import PROJECT, is_alive, python_path
 from tests.support.waiting import PATIENCE_S, wait_until
 
 JOBS = """
@@ -73,10 +74,13 @@ def running(folder, port, *options, workers=2):
         path = stack.enter_context(tempfile.TemporaryDirectory(dir="/tmp")) + "/notify"
         systemd = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM))
         systemd.bind(path)
-        variables |= {"NOTIFY_SOCKET": path, "PYTHONPATH": str(PROJECT), "TMPDIR": str(folder)}
-        log = stack.enter_context((folder / "log").open("w"))
+        variables |= {
+            "NOTIFY_SOCKET": path,
+            "PYTHONPATH": python_path(PROJECT),
+            "TMPDIR": str(folder),
+        }
+        log = stack.enter_context(log_file(folder / "log"))
         process = subprocess.Popen(command, cwd=folder, env=variables, stdout=log, stderr=log)
-        stack.callback(lambda: print((folder / "log").read_text()))
         stack.callback(process.wait)
         stack.callback(process.kill)
         yield Command(folder, process, systemd)

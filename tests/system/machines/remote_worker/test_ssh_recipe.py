@@ -11,7 +11,7 @@ from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, cluster_for, wait_for_links
 from tests.support.manual.pages import page
 from tests.support.ports import free_port
-from tests.support.processes import PROJECT, is_alive, running
+from tests.support.processes import PROJECT, is_alive, python_path, running
 from tests.support.waiting import wait_until
 
 SSH, SSHD = shutil.which("ssh"), shutil.which("sshd")
@@ -48,7 +48,7 @@ def test_the_worker_answers_and_ends_with_ssh(tmp_path):
     subprocess.run(["sh", "-c", block.text], cwd=tmp_path, check=True)
     write_ssh(tmp_path)
     program = tmp_path / "venv/failover-cluster"
-    write_program(program, f"env PYTHONPATH={PROJECT} {sys.executable} -m run_cluster")
+    write_program(program, f"env PYTHONPATH={python_path(PROJECT)} {sys.executable} -m run_cluster")
     write_keys(tmp_path / "cluster.key", SECRET)
     port = free_port()
     command = [

@@ -42,6 +42,7 @@ def test_the_limit_of_a_task_holds_whatever_the_handler_does_with_signals(tmp_pa
         worker.wait_for_log(" in hang_without_alarm\n")
 
 
+@pytest.mark.short_limit
 def test_a_long_job_finishes_in_overtime(tmp_path):
     with linked(tmp_path, "--try-timeout", "200ms", "--overtime") as (worker, cluster):
         assert is_alive(cluster.client.call.sleep(1.8))

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has 
 MB = 1_000_000
 
 
+@pytest.mark.real_limits
 def test_a_slow_link_to_a_worker_is_kept_and_a_frozen_one_is_lost(tmp_path):
     with (
         Worker(tmp_path) as worker,
@@ -29,6 +30,7 @@ def test_a_slow_link_to_a_worker_is_kept_and_a_frozen_one_is_lost(tmp_path):
         cluster.wait_for_log("it answers no heartbeats")
 
 
+@pytest.mark.real_limits
 def test_a_slow_client_connection_is_kept_and_a_frozen_one_is_replaced(tmp_path):
     with (
         keyed_cluster(tmp_path) as cluster,

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import wait_until
 
 COMMAND = [sys.executable, "-m", "balancer"]
@@ -35,7 +36,7 @@ def worker_command(folder, count, pwd="current"):
     (link / "script").write_text("import runpy\nrunpy.run_module('balancer', run_name='__main__')")
     program = COMMAND if pwd == "current" else [sys.executable, link / "script"]
     command = [*program, "worker", "jobs:job", *flags]
-    variables = os.environ | {"PWD": str(folder / pwd)}
+    variables = os.environ | {"PWD": str(folder / pwd), "PYTHONPATH": python_path(PROJECT)}
     with (
         log.open("a") as file,
         subprocess.Popen(command, cwd=link, env=variables, stdout=file, stderr=file) as process,

@@ -11,6 +11,8 @@ from tests.support.fakes.fake_cluster import FakeCluster, event, worker
 from tests.support.waiting import NEVER_S, wait_until
 from tests.support.web.dashboard import POLL_INTERVAL, Dashboard, Reader
 
+pytestmark = pytest.mark.needs("httptools", "starlette", "prometheus_client")
+
 
 def test_the_stream_begins_with_the_history_and_continues_with_the_state(dashboard):
     with Reader(dashboard) as reader:

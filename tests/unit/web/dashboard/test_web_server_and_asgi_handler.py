@@ -10,6 +10,8 @@ from tests.support.waiting import wait_until
 from tests.support.web.dashboard import Dashboard
 from tests.unit.web.dashboard_requests import PAGES
 
+pytestmark = pytest.mark.needs("httptools", "starlette", "prometheus_client")
+
 # --- reading -----------------------------------------------------------------------------------
 
 

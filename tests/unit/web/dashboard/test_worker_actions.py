@@ -8,6 +8,8 @@ from tests.support.fakes.fake_cluster import FakeCluster
 from tests.support.fixtures.dashboard import TOKEN
 from tests.support.web.dashboard import Dashboard
 
+pytestmark = pytest.mark.needs("httptools", "starlette", "prometheus_client")
+
 
 @pytest.fixture(scope="module")
 def without_token(cluster: FakeCluster) -> Iterator[Dashboard]:

@@ -20,6 +20,7 @@ def test_a_list_fills_several_parameters_by_position_and_a_map_by_name(items):
     assert called_with(lambda a, b: a - b, items) == 2
 
 
+@pytest.mark.needs("pydantic")
 def test_a_validated_function_gets_converted_arguments_from_a_map_or_a_lone_value():
     @task(validate=True)
     def repeat(text: str, times: int = 1):

@@ -8,8 +8,11 @@ from pathlib import Path
 import pytest
 from importlinter.cli import lint_imports
 
+from tests.support.checkout import files_of_a_clone
 from tests.support.processes import PROJECT
-from tests.unit.product_sources import LOADS_NEITHER, SOURCES, tree_of
+from tests.system.style.product_sources import LOADS_NEITHER, SOURCES, tree_of
+
+pytestmark = pytest.mark.style
 
 ON_THE_PATH_OF_A_REQUEST = (
     "server",
@@ -114,6 +117,8 @@ ALLOWED_IN_TESTS = {
     # The quick tier plays a few seeds of the simulation.
     "tests.unit.core": ("tests.faults.simulation.",),
     "tests.unit.server.reports": ("tests.faults.simulation.",),
+    # The plugins are tested in runs of pytest on files outside tests/.
+    "tests.system.testing": ("tests.conftest",),
     # The generated parts of the manual are compared with what their generator writes.
     "tests.unit": ("tests.tools.manual.generate",),
 }
@@ -141,8 +146,9 @@ def may_import(importer, module):
 
 def test_tests_share_their_helpers_only_through_support():
     files = {
-        ".".join(path.relative_to(PROJECT).with_suffix("").parts): path
-        for path in PROJECT.glob("tests/**/*.py")
+        ".".join(path.with_suffix("").parts): PROJECT / path
+        for path in files_of_a_clone()
+        if path.parts[0] == "tests" and path.suffix == ".py"
     }
     # A pattern is several times as quick as parsing. It also finds a module that a string names.
     pattern = re.compile(r"(?<![`\w])(tests(?:\.\w+)+)(?: import (\([^)]*|.*))?")

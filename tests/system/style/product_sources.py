@@ -3,6 +3,7 @@
 import ast
 from functools import cache
 
+from tests.support.checkout import files_of_a_clone
 from tests.support.processes import PROJECT
 
 LOADS_NEITHER = {
@@ -23,9 +24,9 @@ LOADS_NEITHER = {
 
 
 SOURCES = {
-    ".".join(path.relative_to(PROJECT).with_suffix("").parts).removesuffix(".__init__"): path
-    for pattern in ("run_cluster.py", "balancer/**/*.py", "workers/**/*.py")
-    for path in PROJECT.glob(pattern)
+    ".".join(path.with_suffix("").parts).removesuffix(".__init__"): PROJECT / path
+    for path in files_of_a_clone()
+    if path.suffix == ".py" and path.parts[0] != "tests"
 }
 
 

@@ -3,9 +3,13 @@
 import ast
 import re
 
+import pytest
+
 import balancer
 from tests.support.checkout import files_of_a_clone
-from tests.unit.product_sources import LOADS_NEITHER, SOURCES, tree_of
+from tests.system.style.product_sources import LOADS_NEITHER, SOURCES, tree_of
+
+pytestmark = pytest.mark.style
 
 DOTTED_NAME = re.compile(r"(?<![\w./-])balancer(?:\.\w+)+")
 FILE_NAME = re.compile(r"``([\w/]+\.py)\b")

@@ -2,8 +2,12 @@
 
 from collections import Counter
 
+import pytest
+
 from tests.support.checkout import files_of_a_clone
 from tests.support.processes import PROJECT
+
+pytestmark = pytest.mark.style
 
 TOP_LEVEL = {"README.md", "balancer", "pyproject.toml", "run_cluster.py", "tests", "workers"}
 FILES_MAX = 20

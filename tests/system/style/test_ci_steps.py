@@ -4,9 +4,13 @@ import os
 import re
 import subprocess
 
+import pytest
+
 from tests.support.like_macos import depends_on_system
 from tests.support.markers import has_marker
 from tests.support.processes import PROJECT
+
+pytestmark = pytest.mark.style
 
 
 def ci(*words, env=None):
@@ -17,6 +21,14 @@ def ci(*words, env=None):
 def test_the_list_of_steps_begins_with_style():
     names = [line.split()[0] for line in ci("--list").stdout.splitlines()]
     assert names[:3] == ["step", "style", "quick_tier"]
+
+
+def test_the_gate_has_the_steps_that_have_found_bugs_of_the_product():
+    rows = map(str.split, ci("--list").stdout.splitlines())
+    assert {name for name, part, *_ in rows if part == "gate"} == {
+        *("style", "quick_tier", "quick_tier_on_newest_python", "system_tier"),
+        *("real_clusters_over_req_rep", "chaos", "simulations_and_planted_bugs"),
+    }
 
 
 def test_an_unknown_step_is_refused_before_any_runs():
