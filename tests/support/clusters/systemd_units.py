@@ -7,7 +7,7 @@ import subprocess
 from contextlib import contextmanager, suppress
 
 from tests.support.cluster import run_cluster_command
-from tests.support.processes import running
+from tests.support.processes import python_path, running
 from tests.support.waiting import PATIENCE_S
 
 
@@ -23,11 +23,12 @@ def settings_of(unit):
 
 @contextmanager
 def supervised(settings, **options):
-    """Run ExecStart in an empty environment. Yield the process and its notification socket."""
+    """Run ExecStart in a bare environment. Yield the process and its notification socket."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind("")
         manager.settimeout(PATIENCE_S)
         env = {"NOTIFY_SOCKET": "@" + manager.getsockname()[1:].decode()}
+        env["PYTHONPATH"] = python_path()
         command = shlex.split(settings["ExecStart"])
         with running(command, cwd=settings["WorkingDirectory"], env=env, **options) as service:
             yield service, manager

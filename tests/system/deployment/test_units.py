@@ -13,7 +13,7 @@ from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.cluster_logs import log_file
 from tests.support.clusters.systemd_units import settings_of, unit_in
 from tests.support.ports import free_address
-from tests.support.processes import running
+from tests.support.processes import python_path, running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 JOBS = """import os, time
@@ -76,9 +76,10 @@ def test_the_service_of_a_worker_finishes_its_request_at_a_stop(tmp_path):
     unit = settings_of(unit_in(tmp_path, "worker", "jobs:hold", "--bind", address, "--key", key))
     options = ("--config", "cluster.toml", "--key", key.name, *LONG_TIMEOUTS)
     command, log = shlex.split(unit["ExecStart"]), tmp_path / "worker.log"
+    bare = {"PYTHONPATH": python_path()}
     with (
         log_file(log) as file,
-        running(command, cwd=unit["WorkingDirectory"], env={}, stderr=file) as service,
+        running(command, cwd=unit["WorkingDirectory"], env=bare, stderr=file) as service,
         Cluster(*options, cwd=tmp_path) as cluster,
         Client(cluster.address, key=key, timeout=NEVER_S) as client,
     ):

@@ -84,7 +84,10 @@ def main(point, method, then):
     with suppress(*[KeyboardInterrupt] * (then != "ends")):
         for _ in range(WORKERS):
             futures.append(executor.submit(abs, -1))
-        time.sleep(600)
+        # After a pause of the process, another thread may take the signal. That does not end a
+        # sleep of the main thread.
+        for _ in range(6000):
+            time.sleep(0.1)
     if then == "submits":
         assert all(future.result() == 1 for future in futures)
         assert executor.submit(has_usual_signals).result()

@@ -90,6 +90,9 @@ LIMITS = {
     "worker.app.asgi_call": {"GRACE_S": NEVER_S},
     "worker.app.exchange": {"STOP_WAIT_S": LONG_S},
     "worker.handler": {"ALARM_DELAY_S": LONG_S},
+    "worker.lanes.sockets": {"REMOVED_KEY_GRACE_S": LONG_S},
+    "worker.sockets.keyed_inbox": {"REMOVED_KEY_GRACE_S": LONG_S},
+    "worker.sockets.keyed_sockets": {"REMOVED_KEY_GRACE_S": LONG_S},
     "worker.sockets.rep_socket": {"HANDSHAKE_IVL_MS": NEVER_MS, "LINGER_MS": 1000 * LONG_S},
 }
 """The limits by module of ``balancer``. A module that imports a limit by name has a row of its own.
