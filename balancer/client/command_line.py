@@ -11,7 +11,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from typing import Any, NoReturn
@@ -80,7 +80,7 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m balan
         fix = "select the cluster with --connect ADDRESS, and write the requests last"
         parser.error(f"unrecognized arguments: {excerpt(' '.join(unknown))}; {fix}")
     style = Style(options.json, options.verbose, options.route, options.session_key)
-    _accept_any_text()
+    accept_any_text()
     try:
         for text in options.requests:
             style.request(text)
@@ -158,12 +158,17 @@ def _run_prompt(client: Client, style: Style) -> int:
     with contextlib.suppress(ImportError):
         import readline  # noqa: F401  (lets input() edit its line)
     try:
-        while (text := input(_PROMPT).strip()) != _EXIT_WORD:
-            if text:
-                print(_REPLY_PREFIX + _send_text(client, style, text)[1], flush=True)
+        converse(client, style, input)
     except (EOFError, KeyboardInterrupt):
         print()
     return 0
+
+
+def converse(client: Client, style: Style, read_line: Callable[[str], str]) -> None:
+    """Send each line that ``read_line`` gets at the prompt, and print its answer, until "exit"."""
+    while (text := read_line(_PROMPT).strip()) != _EXIT_WORD:
+        if text:
+            print(_REPLY_PREFIX + _send_text(client, style, text)[1], flush=True)
 
 
 def _send_text(client: Client, style: Style, text: str) -> tuple[bool, str]:
@@ -255,7 +260,7 @@ def _default_addresses(environ: Mapping[str, str]) -> list[str]:
     return [environ.get("CLUSTER_BIND", "").rstrip("\r\n") or DEFAULT_ADDRESS]
 
 
-def _accept_any_text() -> None:
+def accept_any_text() -> None:
     """Set the standard streams to tolerate bytes and characters that their encoding lacks."""
     for stream in (sys.stdin, sys.stdout, sys.stderr):
         assert isinstance(stream, io.TextIOWrapper)

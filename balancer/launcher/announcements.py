@@ -5,6 +5,7 @@ import os
 from balancer.config.options import APP_ADDRESS
 from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
+from balancer.launcher.demo import Demo
 from balancer.process import systemd
 from balancer.process.descriptor_limit import raise_descriptor_limit, shortage_warning
 from balancer.process.event_loop import ResettableTimer
@@ -27,8 +28,9 @@ class Announcements:
     DNS.
     """
 
-    def __init__(self, context: LauncherContext) -> None:
+    def __init__(self, context: LauncherContext, demo: Demo | None = None) -> None:
         self._context = context
+        self._demo = demo
         self.is_ready = False
         self.notify_address = os.environ.pop("NOTIFY_SOCKET", "")
         """The address of systemd's notification socket, or "". It is removed from the environment,
@@ -101,6 +103,8 @@ class Announcements:
                 address = describe_address(config.web_scheme, http)
             text = f"ready on {address}"
             self._context.console.write("cluster", text, event="cluster", is_ready=True)
+            if self._demo is not None:
+                self._demo.on_ready(self._context.console)
         self._notify_if_started()
 
     def _notify_if_started(self) -> None:

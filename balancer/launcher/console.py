@@ -156,6 +156,7 @@ class Console:
         there.
         """
         self._descriptor = _stderr() if descriptor is None else descriptor
+        self._relay: int | None = None
         self._format = as_json if log_format == "json" else _as_text
         if log_format == "text" and _shows_colour(self._descriptor):
             self._format = _as_coloured_text
@@ -208,6 +209,11 @@ class Console:
             self._is_held_back = False
             self._wake.notify()
 
+    def relay_through(self, descriptor: int) -> None:
+        """Give the log to the process that reads this socket, for as long as it does. The socket
+        must be older than this object."""
+        self._relay = descriptor
+
     def close(self, timeout_s: float) -> None:
         """Write the remaining log lines and end the writer thread, within ``timeout_s``. Nothing is
         written unless ``release`` was called."""
@@ -228,9 +234,18 @@ class Console:
                 lost = f"{buffer.dropped} lines dropped: {_WHY_DROPPED}"
                 text += self._format("cluster", lost, "warning", {})
             try:
-                _write_all(self._descriptor, text.encode(errors="backslashreplace"))
+                self._write(text.encode(errors="backslashreplace"))
             except OSError:
                 return  # the reader of the log is gone, so stop writing
+
+    def _write(self, data: bytes) -> None:
+        if self._relay is not None:
+            try:
+                _write_all(self._relay, data)
+                return
+            except OSError:
+                self._relay = None
+        _write_all(self._descriptor, data)
 
     def _has_work(self) -> bool:
         return self._is_closing or (not self._buffer.is_empty and not self._is_held_back)

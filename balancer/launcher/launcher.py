@@ -25,6 +25,7 @@ from balancer.launcher.commands.control_server import ControlServer
 from balancer.launcher.commands.worker_commands import CommandRefused, Operations
 from balancer.launcher.console import Console, as_json
 from balancer.launcher.context import BAD_CONFIGURATION, LauncherContext
+from balancer.launcher.demo import Demo, is_demo
 from balancer.launcher.passed_socket import take_http_socket
 from balancer.launcher.reload.config_reload import Reload, missing_package
 from balancer.launcher.services.balancer_process import BalancerProcess
@@ -68,11 +69,14 @@ def run(
     except (ConfigError, NameTaken, PermissionError) as error:
         return _print_error(config, str(error), BAD_CONFIGURATION)
     clear_after_killed_launcher(directory.inherited_notes)
-    launcher = Launcher(config, read_again, directory, import_path, http_socket)
+    demo = Demo(config) if owner is None and is_demo(config) else None
+    launcher = Launcher(config, read_again, directory, import_path, http_socket, demo)
     if owner is not None:
         launcher.end_with(owner)
     exit_code = launcher.run()
     directory.close()
+    if demo is not None:
+        demo.close()
     if launcher.shutdown.failure:
         return _print_error(config, launcher.shutdown.failure, exit_code)
     return exit_code
@@ -107,6 +111,7 @@ class Launcher:
         directory: RuntimeDirectory,
         import_path: Sequence[str],
         http_socket: socket.socket | None,
+        demo: Demo | None,
     ) -> None:
         self._loop = Loop()
         self._console = Console(config.log_format)
@@ -132,7 +137,7 @@ class Launcher:
             self._on_balancer_message,
             self._on_balancer_started,
         )
-        self._announcements = Announcements(self._context)
+        self._announcements = Announcements(self._context, demo)
         self._dask = DaskProcess(self._context, self._supervisor)
         self._dns = DnsProcess(self._context, self._supervisor.reconfigure_balancer)
         self._reload = Reload(self._context, self._supervisor, self._dask, read_again)

@@ -118,7 +118,7 @@ class Process:
         if stack is not None:
             environment = {**(environment or os.environ), STACK_VARIABLE: str(stack)}
             passed.append(stack)
-        with _blocking(self._blocked_signals):
+        with blocking(self._blocked_signals):
             self._popen = subprocess.Popen(
                 [*self._command, *_launcher_arguments(connection)],
                 stdin=subprocess.DEVNULL if pipe else None,
@@ -268,7 +268,7 @@ def _read_output(
 
 
 @contextlib.contextmanager
-def _blocking(numbers: Sequence[int]) -> Iterator[None]:
+def blocking(numbers: Sequence[int]) -> Iterator[None]:
     """Block these signals. Processes that are started meanwhile keep them blocked."""
     before = signal.pthread_sigmask(signal.SIG_BLOCK, numbers)
     try:

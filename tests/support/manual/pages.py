@@ -48,6 +48,11 @@ class Block:
         return any(self.text == file.read_text(encoding="utf-8") for file in files)
 
     @property
+    def is_a_dialogue(self) -> bool:
+        """It shows the demo's prompt, at which ``operations/test_demo_prompt.py`` types it."""
+        return self.text.startswith("You: ")
+
+    @property
     def is_a_diagram(self) -> bool:
         return "──▶" in self.text
 

@@ -90,7 +90,9 @@ class Reader:
                 (self._directory / block.file_name).write_text(block.text)
             elif block.language == "bash" and not block.runs_for_minutes:
                 self._run(block)
-            elif block.language == "text" and not (block.is_a_diagram or block.is_a_transcript):
+            elif block.is_a_diagram or block.is_a_transcript or block.is_a_dialogue:
+                continue
+            elif block.language == "text":
                 self._compare(block)
         for terminal in self._terminals:
             assert NO_EFFECT not in terminal.output(), terminal.output()

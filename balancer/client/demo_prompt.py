@@ -1,0 +1,169 @@
+"""The process that shows the demo's prompt: ``demo_prompt LOG_FD LAUNCHER_PID ADDRESS [KEY_FILE]``.
+
+The launcher's log passes through this process, which writes it above the line that is being typed.
+The prompt appears with the first log line. When this process ends, the launcher writes its log to
+the terminal itself again.
+
+The process shares the launcher's process group, and starts with the terminal's signals blocked
+(``launcher/demo.py``). So Ctrl-Z does not stop it, and it raises no SIGTTIN or SIGTTOU, which would
+scale the cluster. It leaves the keys alone whenever its group is not in the foreground.
+"""
+
+import codecs
+import os
+import select
+import shutil
+import signal
+import socket
+import sys
+import termios
+from contextlib import closing, suppress
+from typing import Any
+
+from balancer.client.client import Client
+from balancer.client.command_line import Style, accept_any_text, converse
+from balancer.client.typed_line import TypedLine, width_of
+
+FOREGROUND_CHECK_S = 0.1
+"""How often to look who has the terminal. No signal tells that a shell has taken it."""
+_READ_BYTES = 64 * 1024
+_LOCAL_FLAGS, _CHARACTERS = 3, 6
+"""Places in the list from ``termios.tcgetattr``."""
+_ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+
+
+class Keyboard:
+    """The terminal's input, key by key and without echo."""
+
+    def __init__(self) -> None:
+        self._found: list[Any] = []
+        self._ours: list[Any] = []
+        self._decoder = codecs.getincrementaldecoder(sys.stdin.encoding)("replace")
+
+    def take_if_in_foreground(self) -> bool:
+        """Set the terminal's modes for us, or give them back. Return True if we have the keys."""
+        if os.tcgetpgrp(sys.stdin.fileno()) != os.getpgrp():
+            self.give_back()
+            return False
+        if (found := termios.tcgetattr(sys.stdin)) != self._ours:
+            self._found, modes = found, termios.tcgetattr(sys.stdin)
+            modes[_LOCAL_FLAGS] &= ~(termios.ICANON | termios.ECHO)
+            modes[_CHARACTERS][termios.VMIN], modes[_CHARACTERS][termios.VTIME] = 1, 0
+            termios.tcsetattr(sys.stdin, termios.TCSANOW, modes)
+            self._ours = termios.tcgetattr(sys.stdin)
+        return True
+
+    def give_back(self) -> None:
+        """Restore the terminal's modes, unless a shell has set its own since."""
+        if self._ours and termios.tcgetattr(sys.stdin) == self._ours:
+            termios.tcsetattr(sys.stdin, termios.TCSANOW, self._found)
+        self._ours = []
+
+    def read(self) -> str:
+        """Return what was typed. Raise EOFError if the terminal has closed."""
+        try:
+            data = os.read(sys.stdin.fileno(), _READ_BYTES)
+        except OSError:  # we have just been moved to the background
+            return ""
+        if not data:
+            raise EOFError
+        return self._decoder.decode(data)
+
+
+class Screen:
+    """The terminal's output: the log, and below it one row with the prompt."""
+
+    def __init__(self, log: socket.socket) -> None:
+        self._log = log
+        self._incomplete_line = b""
+        self._row = ""
+
+    def show_row(self, row: str) -> None:
+        erased = "" if row.startswith(self._row) else f"\r{' ' * width_of(self._row)}\r"
+        print(erased + (row if erased else row.removeprefix(self._row)), end="", flush=True)
+        self._row = row
+
+    def leave_row(self) -> None:
+        """Keep the row as it is, because what follows is not ours to erase."""
+        self._row = ""
+
+    def show_log(self) -> bool:
+        """Wait for more of the log, and show it in place of the row. Return False at its end."""
+        data = self._log.recv(_READ_BYTES)
+        lines, line_feed, self._incomplete_line = (self._incomplete_line + data).rpartition(b"\n")
+        self.show_row("")
+        sys.stdout.buffer.write(lines + line_feed)
+        sys.stdout.flush()
+        return bool(data)
+
+    def close(self) -> None:
+        """Take no more of the log, and show the rest."""
+        self._log.shutdown(socket.SHUT_RD)
+        while self.show_log():
+            pass
+
+
+class Prompt:
+    """Reads lines from the keyboard, and shows the log meanwhile."""
+
+    def __init__(self, log: socket.socket) -> None:
+        self._log = log
+        self._keyboard, self._screen, self._line = Keyboard(), Screen(log), TypedLine()
+
+    def read_line(self, prompt: str) -> str:
+        """Like ``input``. Raise KeyboardInterrupt if the launcher has ended."""
+        while (line := self._line.take()) is None:
+            has_keys = self._keyboard.take_if_in_foreground()
+            if has_keys:
+                self._screen.show_row(self._line.row(prompt, shutil.get_terminal_size().columns))
+            else:
+                self._screen.leave_row()
+            sources = [self._log, sys.stdin] if has_keys else [self._log]
+            ready = select.select(sources, [], [], FOREGROUND_CHECK_S)[0]
+            if self._log in ready and not self._screen.show_log():
+                raise KeyboardInterrupt
+            if sys.stdin in ready:
+                self._line.feed(self._keyboard.read())
+        self._screen.show_row(prompt + line)
+        self._screen.leave_row()
+        print()
+        return line
+
+    def wait_for_log(self) -> None:
+        if not self._screen.show_log():
+            raise KeyboardInterrupt
+
+    def close(self) -> None:
+        signal.pthread_sigmask(signal.SIG_BLOCK, _ENDING_SIGNALS)
+        self._keyboard.give_back()
+        self._screen.close()
+
+
+def main() -> None:
+    descriptor, launcher, address, *key_file = sys.argv[1:]
+    accept_any_text()
+    try:
+        with socket.socket(fileno=int(descriptor)) as log, closing(Prompt(log)) as prompt:
+            for number in _ENDING_SIGNALS:
+                signal.signal(number, _interrupt)
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, _ENDING_SIGNALS)
+            prompt.wait_for_log()
+            with Client(address, key=next(iter(key_file), None)) as client:
+                converse(client, Style(is_json=False, is_verbose=True), prompt.read_line)
+    except EOFError:
+        print("The prompt has ended. The cluster goes on until Ctrl-C.")
+    else:
+        if os.getppid() == int(launcher):  # the user has typed "exit"
+            os.kill(int(launcher), signal.SIGTERM)
+
+
+def _interrupt(*_: object) -> None:
+    """Raise KeyboardInterrupt, but only once: Ctrl-C and the launcher may both send a signal."""
+    for number in _ENDING_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+    raise KeyboardInterrupt
+
+
+if __name__ == "__main__":
+    with suppress(KeyboardInterrupt, OSError, termios.error):  # the latter two: no terminal is left
+        main()
