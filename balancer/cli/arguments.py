@@ -247,6 +247,7 @@ def _refuse_stray_word(word: str) -> None:
         raise ConfigError(
             f"{quoted(word)} is neither a command nor a handler (module:attribute)"
             f"{_hint_for_word(word) or hint or ', for example workers.demo:server1'}"
+            f" (see {TO_TYPE} --help)"
         )
 
 

@@ -39,6 +39,8 @@ def main(argv: list[str]) -> int:
     # terminal's encoding lacks, instead of failing with UnicodeEncodeError.
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
+    if argv[:1] == ["help"]:
+        argv = [*(word for word in argv[1:2] if word in COMMANDS), "--help"]
     try:
         if argv and argv[0] in COMMANDS:
             return _command(argv[0], argv[1:])
