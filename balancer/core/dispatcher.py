@@ -276,7 +276,7 @@ class Dispatcher:
 
     def _on_client_gone(self, event: ev.ClientGone, now: float) -> None:
         for request in self._requests.of(event.client):
-            self._requests.drop(request)
+            self._requests.drop(request, has_left=True)
         self._streams.on_client_gone(event, now)
 
     def _on_batch_wait_ended(self, event: ev.BatchWaitEnded, now: float) -> None:

@@ -827,6 +827,8 @@ class Forget:
     is_cancelled: bool = False
     """True if the client has cancelled the request. False if the client has disconnected, or has
     withdrawn the request without stopping its worker."""
+    was_left_waiting: bool = field(default=False, compare=False)
+    """True if the client has disconnected while the request waited for a worker."""
 
 
 @record
@@ -962,6 +964,8 @@ class AttemptFailed:
     has_other_attempt: bool = False
     """True if the request was sent to two workers at once (hedged), and the other worker still runs
     it."""
+    why_invalid: str = field(default="", compare=False)
+    """What was wrong with the worker's reply, if that was invalid."""
 
 
 @record

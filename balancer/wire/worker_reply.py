@@ -29,13 +29,14 @@ from balancer.wire.worker_messages import BACKGROUND_WORK_CHARACTERS_MAX, RETRY_
 
 _EMPTY = WorkerReply(Outcome.EMPTY)
 _EXPIRED = WorkerReply(Outcome.EXPIRED)
-_GARBLED = WorkerReply(Outcome.GARBLED)
 _WITHOUT_VALUE = {
     204: WorkerReply(Outcome.DONE),
     404: WorkerReply(Outcome.NOTHING),
     504: _EXPIRED,
 }
 """The replies that carry neither a result nor an error text, by the status in their header."""
+_ONE_FRAME = "reply with one frame, which is a msgpack value or empty"
+_ABOVE_MAX_BODY = "it is above max_body; reply with less, or raise max_body"
 UNKNOWN_WORK = "unknown, because the worker does not report it: upgrade failover-cluster there"
 
 
@@ -99,23 +100,35 @@ def decode_worker_reply(
     """
     value = frames[-1]
     if len(frames) > 2:
-        return _GARBLED
+        return _garbled(f"it has more than two frames; {_ONE_FRAME}")
     if len(value) > max_body_bytes:
         reply = decode_worker_reply(frames, len(value), is_trusted)
-        return reply if _fits(reply, value, max_body_bytes) else _GARBLED
+        return reply if _fits(reply, value, max_body_bytes) else _garbled(_ABOVE_MAX_BODY)
     if is_trusted and len(frames) == 1 and value and type(value) is bytes:
         return WorkerReply(Outcome.ANSWER, 200, value)
     try:
         if len(frames) == 1:
             return _read_value(value, is_trusted)
-        fields = decode_map(frames[0])
+        fields = _read_header(frames[0])
         if "took_us" in fields:
             return _read_value(value, is_trusted)
         if "stream" in fields:
             return _read_chunk(fields, value, is_trusted)
         return _read_error(fields, value)
+    except WireError as error:
+        return _garbled(str(error))
+
+
+def _garbled(cause: str) -> WorkerReply:
+    """Return an invalid reply. Its cause goes into the log and into the client's 503."""
+    return WorkerReply(Outcome.GARBLED, error=cause)
+
+
+def _read_header(frame: Blob) -> Mapping[str, Any]:
+    try:
+        return decode_map(frame)
     except WireError:
-        return _GARBLED
+        raise WireError(f"the first of its two frames is no msgpack map; {_ONE_FRAME}") from None
 
 
 def decode_batch_reply(
@@ -125,16 +138,16 @@ def decode_batch_reply(
     total duration if it is reported. If one reply is invalid, all count as invalid."""
     header, values = frames[0], frames[1:]
     if len(values) != count:
-        return (_GARBLED,) * count, None
+        return (_garbled("it must have a header, and one frame for each request"),) * count, None
     try:
         fields = decode_map(header, batch_header_bytes_max(count))
         replies = _read_batch(fields, values, is_trusted)
-    except WireError:
-        return (_GARBLED,) * count, None
+    except WireError as error:
+        return (_garbled(str(error)),) * count, None
     if max(map(len, values)) > max_body_bytes and not all(
         _fits(reply, value, max_body_bytes) for reply, value in zip(replies, values, strict=True)
     ):
-        return (_GARBLED,) * count, None
+        return (_garbled(_ABOVE_MAX_BODY),) * count, None
     if fields.get("last") is True:
         replies = [TurnedAway(Outcome.EXPIRED) if one is _EXPIRED else one for one in replies]
     return tuple(replies), _took_s(fields)
@@ -206,13 +219,15 @@ def _read_value(blob: Blob, is_trusted: bool) -> WorkerReply:
     plain = unpack_raw(blob).plain if is_raw(blob) else split(blob)[1]
     if _is_msgpack(view_of(plain)):
         return WorkerReply(Outcome.ANSWER, 200, value)
-    raise WireError("not msgpack")
+    looks_like_json = bytes(value[:1]) in (b"{", b"[", b'"')
+    problem = "it looks like JSON" if looks_like_json else "it is not exactly one msgpack value"
+    raise WireError(f"{problem}; encode the result with msgpack")
 
 
 def _read_chunk(fields: Mapping[str, Any], blob: Blob, is_trusted: bool) -> WorkerReply:
     """Read a chunk of a stream, or the end of the stream."""
     if fields["stream"] not in ("piece", "end") or not blob:
-        raise WireError("neither a chunk of a stream nor its end")
+        raise WireError("it is neither a chunk of a stream nor its end")
     value = _read_value(blob, is_trusted).value
     return WorkerReply(Outcome.ANSWER, _STREAM_STATUS[fields["stream"]], value)
 
@@ -222,7 +237,7 @@ _STREAM_STATUS = {"piece": CHUNK_STATUS, "end": END_STATUS}
 
 def _read_error(fields: Any, value: Blob) -> WorkerReply:
     if type(fields) is not dict:
-        raise WireError("not a map")
+        raise WireError("an entry of batch is neither nil nor a map")
     status, error = read_field(fields, "status", int, 0), read_field(fields, "error", str, "")
     if status in _WITHOUT_VALUE:
         return _WITHOUT_VALUE[status]
@@ -233,7 +248,9 @@ def _read_error(fields: Any, value: Blob) -> WorkerReply:
         return _read_bad_request(error, fields)
     if status == 500:
         return _read_exception(error, value)
-    raise WireError(f"status {status}")
+    if "status" not in fields and "attempt" in fields:
+        raise WireError(f"it begins with the header of the request; {_ONE_FRAME}")
+    raise WireError(f"its header has no status that a worker may send; {_ONE_FRAME}")
 
 
 def _read_bad_request(error: str, fields: Mapping[str, Any]) -> WorkerReply:

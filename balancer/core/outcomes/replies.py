@@ -16,6 +16,8 @@ requests at once, a reply comes from a *lane*, which has a ``Worker`` record of 
 worker itself.
 """
 
+from dataclasses import replace
+
 from balancer.core.core_state import CoreState
 from balancer.core.events import (
     ANSWER,
@@ -51,7 +53,7 @@ _FAILURES = {
     Outcome.GARBLED: AttemptFailure.GARBLED,
 }
 _RETURNED_NONE = {Outcome.NOTHING, Outcome.DONE}
-_GARBLED = WorkerReply(Outcome.GARBLED)
+_GARBLED = WorkerReply(Outcome.GARBLED, error="it does not answer each request of the batch")
 _SUCCESS = WorkerReply(Outcome.ANSWER)
 
 
@@ -143,6 +145,8 @@ class Replies:
         """Fail the attempt after a reply that is no answer: it is empty, invalid or expired."""
         failure = _FAILURES.get(reply.outcome, AttemptFailure.UNDELIVERED)
         _avoid_worker(request, worker, assignment, reply)
+        if reply.outcome is Outcome.GARBLED:
+            request.history = replace(request.history, invalid_reply=(worker.id.slot, reply.error))
         if worker.id in request.runs.overdue:
             is_alone = len(assignment.requests) == 1
             self._failover.end_overdue(request, worker.id, failure, now, is_alone=is_alone)

@@ -194,7 +194,8 @@ class Streams:
         request = self._requests.find(assignment.requests[0])
         stream = request.stream if request is not None else None
         if request is not None and stream is None:  # the client has not asked for a stream
-            self._replies.on_reply(ReplyArrived(event.worker, WorkerReply(Outcome.GARBLED)), now)
+            reply = WorkerReply(Outcome.GARBLED, error="it is a chunk, but no stream was asked for")
+            self._replies.on_reply(ReplyArrived(event.worker, reply), now)
         elif event.reply.status == END_STATUS:
             self._on_ended(worker, request, event, now)
         else:

@@ -54,11 +54,16 @@ def explain_empty_result(worker: str) -> str:
 def explain_last_attempt(request: Request, core: CoreState) -> str:
     """Return the hint for a request that has no worker left to try, or an empty string."""
     history = request.history
+    slot, why_invalid = history.invalid_reply
+    invalid = f"the reply of {slot} is invalid: {why_invalid}" if why_invalid else ""
     if request.placement.is_final and not request.arrival.once:
         return f"{history.tried[-1].worker} was cut off and may still run it: not sent to another"
     too_slow = explain_timeout(request, core)
     if request.placement.is_final:
-        return "; ".join(filter(None, ["marked once: not sent to another worker", too_slow]))
+        once = "marked once: not sent to another worker"
+        return "; ".join(filter(None, [once, too_slow, invalid]))
+    if invalid:
+        return invalid
     if history.returned_nothing:
         return explain_empty_result(history.returned_nothing[-1])
     if too_slow:

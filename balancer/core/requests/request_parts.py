@@ -206,6 +206,8 @@ class History:
     returned_nothing: tuple[str, ...] = ()
     """The slots whose handlers have run this request and returned None, although they return values
     for other requests."""
+    invalid_reply: tuple[str, str] = ("", "")
+    """The slot whose worker has most recently sent an invalid reply, and what was wrong with it."""
     lost_hosts: tuple[tuple[str, float], ...] = ()
     """For an item: each host that fell silent during one of its attempts, and when."""
     keeps_deadline: bool = False

@@ -251,10 +251,13 @@ class Requests:
             )
         )
 
-    def drop(self, request: Request, *, is_cancelled: bool = False) -> None:
-        """End the request without a reply. Its client has disconnected or cancelled it."""
+    def drop(self, request: Request, *, is_cancelled: bool = False, has_left: bool = False) -> None:
+        """End the request without a reply. Its client has cancelled it, has withdrawn it, or has
+        disconnected (``has_left``)."""
+        was_left_waiting = has_left and request.phase is not RUNNING
         self._close(request, Step.CLIENT_GONE)
-        self._core.actions.append(Forget(request.id, request.arrived_at, is_cancelled))
+        forget = Forget(request.id, request.arrived_at, is_cancelled, was_left_waiting)
+        self._core.actions.append(forget)
 
     def _close(self, request: Request, step: Step) -> None:
         """Remove an ended request and its timers. A worker that still runs it stays busy."""
@@ -337,6 +340,7 @@ class Requests:
         record_failure(
             request, worker_id, failure, took_s, is_overdue=is_overdue, is_silent=is_silent
         )
+        _, why_invalid = request.history.invalid_reply
         self._core.actions.append(
             AttemptFailed(
                 worker_id,
@@ -347,6 +351,7 @@ class Requests:
                 request.arrived_at,
                 is_overdue,
                 has_other_attempt=request.runs.worker is not None,
+                why_invalid=why_invalid if failure is AttemptFailure.GARBLED else "",
             )
         )
 

@@ -102,6 +102,8 @@ def failed_attempt(
     next actions, from which the message tells whether the request went to another worker."""
     slot, why = action.worker.slot, action.why
     text = f"request {name} {_FAILURE_TEXT[why].format(slot)} {log_duration(action.took_s)}"
+    if action.why_invalid:
+        text += f" ({action.why_invalid})"
     if action.is_overdue:
         text += " (try_timeout); the worker is still busy and may answer"
     for next_action in _forwards_in(following):
@@ -178,6 +180,14 @@ def dropped(name: str, took_s: float, *, is_cancelled: bool) -> LogMessage:
     reason = "cancelled it" if is_cancelled else "disconnected"
     text = f"request {name} dropped after {log_duration(took_s)}: its client {reason}"
     return LogMessage("info", text, {"request": name, "ms": ms(took_s)})
+
+
+def left_with_waiting_requests() -> LogMessage:
+    text = (
+        "a client has left with waiting requests, which were dropped: a request runs only while "
+        "its client stays connected"
+    )
+    return LogMessage("info", text, {})
 
 
 def overtime(slot: str, request: str, is_deadlocked: bool, usual_fix: str) -> LogMessage:

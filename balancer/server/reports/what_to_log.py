@@ -116,11 +116,8 @@ class ActionLog:
                 return self._about_failed_attempt(action, following)
             case Refuse():
                 return self._about_refusal(now, action)
-            case Forget() if self.config.access_log:
-                name = self._request_name(action.request)
-                took_s = now - action.arrived_at
-                message = log_messages.dropped(name, took_s, is_cancelled=action.is_cancelled)
-                return [self._with_path(message, action.request)]
+            case Forget():
+                return self._about_dropped_request(now, action)
             case Cancel(_, requests, is_unneeded=False, is_blocked=False):
                 name = self._names(requests) or ""
                 is_deadlocked = self._was_deadlocked(requests)
@@ -184,6 +181,16 @@ class ActionLog:
         if action.is_overload and self._once_a_minute.allows("overload", now):
             messages.append(log_messages.overloaded())
         return messages
+
+    def _about_dropped_request(self, now: float, action: Forget) -> list[LogMessage]:
+        if self.config.access_log:
+            name = self._request_name(action.request)
+            took_s = now - action.arrived_at
+            message = log_messages.dropped(name, took_s, is_cancelled=action.is_cancelled)
+            return [self._with_path(message, action.request)]
+        if action.was_left_waiting and self._once_a_minute.allows("left", now):
+            return [log_messages.left_with_waiting_requests()]
+        return []
 
     def _replacement_message(self, action: Replace) -> LogMessage:
         slot = action.worker.slot

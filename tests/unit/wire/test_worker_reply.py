@@ -1,6 +1,7 @@
 """The balancer classifies a worker's reply."""
 
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 
@@ -10,7 +11,7 @@ from balancer.wire.reply import decode_reply
 from balancer.wire.worker_reply import decode_worker_reply
 from tests.unit.wire.samples import LIMIT_BYTES, classified, nested, pack
 
-GARBLED = WorkerReply(Outcome.GARBLED)
+GARBLED = WorkerReply(Outcome.GARBLED, error=ANY)
 
 
 @pytest.mark.parametrize("is_trusted", [False, True])

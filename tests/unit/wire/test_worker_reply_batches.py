@@ -1,6 +1,7 @@
 """A worker's reply to a batch: its values, its errors, and what garbles it."""
 
 from typing import Any
+from unittest.mock import ANY
 
 import msgpack
 import pytest
@@ -11,7 +12,7 @@ from balancer.wire.worker_reply import decode_batch_reply
 from tests.unit.wire.samples import pack
 
 LIMIT_BYTES = 1000
-EMPTY, GARBLED = WorkerReply(Outcome.EMPTY), WorkerReply(Outcome.GARBLED)
+EMPTY, GARBLED = WorkerReply(Outcome.EMPTY), WorkerReply(Outcome.GARBLED, error=ANY)
 EXPIRED = WorkerReply(Outcome.EXPIRED)
 
 

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import ANY
 
 import msgpack
 import pytest
@@ -129,9 +130,9 @@ def test_a_task_is_sent_and_its_reply_read(dial: Dial, worker: Peer) -> None:
     ("frames", "reply"),
     [
         ([b""], WorkerReply(Outcome.EMPTY)),
-        ([b"\xc1"], WorkerReply(Outcome.GARBLED)),
-        ([b"a", b"b", b"c"], WorkerReply(Outcome.GARBLED)),
-        ([msgpack.packb(bytes(MAX_BODY_BYTES))], WorkerReply(Outcome.GARBLED)),
+        ([b"\xc1"], WorkerReply(Outcome.GARBLED, error=ANY)),
+        ([b"a", b"b", b"c"], WorkerReply(Outcome.GARBLED, error=ANY)),
+        ([msgpack.packb(bytes(MAX_BODY_BYTES))], WorkerReply(Outcome.GARBLED, error=ANY)),
         (worker_messages.encode_error(500, "no"), WorkerReply(Outcome.ANSWER, 500, error="no")),
     ],
 )

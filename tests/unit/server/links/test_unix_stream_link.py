@@ -3,6 +3,7 @@
 import select
 import sys
 from contextlib import closing
+from unittest.mock import ANY
 
 import msgpack
 import pytest
@@ -68,8 +69,8 @@ def test_a_request_sent_by_the_stream_arrives_with_its_id_expiry_and_payload(
         ([b""], WorkerReply(Outcome.EMPTY)),
         ([b"x"], WorkerReply(Outcome.ANSWER, value=b"x")),
         ([bytes(MAX_BODY_BYTES)], WorkerReply(Outcome.ANSWER, value=bytes(MAX_BODY_BYTES))),
-        ([bytes(MAX_BODY_BYTES + 1)], WorkerReply(Outcome.GARBLED)),
-        ([b"a", b"b", b"c"], WorkerReply(Outcome.GARBLED)),
+        ([bytes(MAX_BODY_BYTES + 1)], WorkerReply(Outcome.GARBLED, error=ANY)),
+        ([b"a", b"b", b"c"], WorkerReply(Outcome.GARBLED, error=ANY)),
         (worker_messages.encode_error(500, "no"), WorkerReply(Outcome.ANSWER, 500, error="no")),
     ],
 )
@@ -109,7 +110,7 @@ def test_a_single_reply_to_a_batch_is_garbled(streaming: Streaming) -> None:
     stream.receive()
     stream.send([ANSWER])
     [event] = read_until(link, BatchReplied)
-    assert event == BatchReplied(WORKER, (WorkerReply(Outcome.GARBLED),) * 2)
+    assert event == BatchReplied(WORKER, (WorkerReply(Outcome.GARBLED, error=ANY),) * 2)
 
 
 def test_the_ping_goes_by_the_stream(dial: Dial, worker: Peer, beside: StreamPeer) -> None:
