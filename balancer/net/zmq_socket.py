@@ -48,6 +48,15 @@ def has_message(socket: zmq.Socket[bytes]) -> bool:
     return bool(int(socket.getsockopt(zmq.EVENTS)) & _POLLIN)
 
 
+def _socket_type_of_sender(frame: zmq.Frame) -> bytes:
+    """Return the socket type from the sender's handshake. Naming one is optional, and a sender
+    without one counts as a DEALER."""
+    try:
+        return str(frame.get("Socket-Type")).encode()
+    except zmq.ZMQError:
+        return b"DEALER"
+
+
 class ZmqSocket:
     """Send and receive multipart messages without blocking.
 
@@ -55,7 +64,7 @@ class ZmqSocket:
     left (zmq_getsockopt(3), ZMQ_FD).
     """
 
-    __slots__ = ("_poll_items", "_receive_frame", "_send")
+    __slots__ = ("_poll_items", "_receive_frame", "_send", "peer_socket_type")
 
     def __init__(self, socket: zmq.Socket[bytes]) -> None:
         self._receive_frame: Callable[[], zmq.Frame] = partial(
@@ -63,6 +72,8 @@ class ZmqSocket:
         )
         self._send: Callable[..., None] = MethodType(Socket.send, socket)
         self._poll_items = [(socket, _POLLIN)]
+        self.peer_socket_type = b""
+        """The socket type of the peer that has sent the first message from ``receive_all``."""
 
     def receive(self, frames_max: int) -> list[Part] | None:
         """Return the next message, or None. Keep only its first ``frames_max`` frames."""
@@ -90,6 +101,7 @@ class ZmqSocket:
             if len(parts) < frames_max:
                 parts.append(frame.bytes)
             if not frame.more:
+                self.peer_socket_type = self.peer_socket_type or _socket_type_of_sender(frame)
                 messages.append(parts)
                 parts = []
         return messages

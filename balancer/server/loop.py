@@ -71,6 +71,9 @@ possible cluster, because libzmq cannot raise the limit later, and an unused pla
 bytes.
 """
 
+KEPT_REPLIES_TIMEOUT_S = 1.0
+"""The longest wait at a stop for REQ sockets that have reconnected. It must be above
+``REQ_SILENCE_S``, and below the launcher's ``DRAIN_MARGIN_S``."""
 _LINK_EVENTS = {WorkerConnected, WorkerReady, WorkerLost}
 """The events that report a change of the connection (link) to a worker. ``WorkerChanges`` needs
 only these. They are in a set, so that the frequent events, requests and replies, cost just one
@@ -219,9 +222,18 @@ class Server:
             self._transport.perform(actions)
             self._launcher.log(self._monitoring.record(now, None, actions))
 
+    def _deliver_kept_replies(self) -> None:
+        """Go on for a moment if a client that has reconnected has yet to get its last reply."""
+        ends_at = time.monotonic() + KEPT_REPLIES_TIMEOUT_S
+        self._transport.flush()
+        while self._transport.frontend.is_holding_back and time.monotonic() < ends_at:
+            for event in self._transport.poll(ends_at):
+                self._handle(event)
+
     def _shut_down(self) -> None:
         # Send the last replies first, because sending the last log lines may have to wait for the
         # launcher.
+        self._deliver_kept_replies()
         self._transport.flush()
         self._launcher.log(self._monitoring.log.last_lines())
         self._launcher.finish(timeout_s=1.0)

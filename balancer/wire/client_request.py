@@ -85,10 +85,14 @@ def decode_request(frames: Sequence[Any]) -> tuple[Header, Blob] | Unreadable:
         payload = frames[3]
         if payload and 0 < len(frames[0]) <= ENVELOPE_FRAME_BYTES_MAX:
             return _latest.header, payload
+    elif count == 1 and frames[0]:  # a DEALER's request without an envelope
+        return NO_HEADER, frames[0]
     sizes = list(map(len, frames))
     end = count_frames(sizes)
     if not end:
-        return Unreadable("no empty frame between envelope and body")
+        # Two placeholders stand for one oversized frame.
+        too_large = _find_too_large(frames) if count == 2 and frames[0] is TOO_LARGE else None
+        return too_large or Unreadable("no empty frame between envelope and body")
     body = frames[end:]
     if end > ENVELOPE_FRAMES_MAX + 1:
         return Unreadable(f"too many frames: an envelope may have {ENVELOPE_FRAMES_MAX}")

@@ -28,6 +28,9 @@ class Proxy:
         self.latency_s = 0.0
         self.is_slicing = False
         self.copied_bytes = 0
+        self.accepted = 0
+        self.is_holding_back = False
+        self._held_back_after_bytes: int | None = None
         self._target = ("127.0.0.1", int(target.rpartition(":")[2]))
         self._is_thawed = asyncio.Event()
         self._is_thawed.set()
@@ -57,6 +60,10 @@ class Proxy:
         """Hold back all bytes until ``thaw``. The connections stay open."""
         self._run(self._set_frozen(True))
 
+    def hold_back_after(self, size_bytes: int) -> None:
+        """Pass on only so many bytes of the next client until ``thaw``, but all of the server's."""
+        self._held_back_after_bytes = size_bytes
+
     def thaw(self) -> None:
         self._run(self._set_frozen(False))
 
@@ -69,6 +76,7 @@ class Proxy:
 
     async def _set_frozen(self, is_frozen: bool) -> None:
         self._is_thawed.clear() if is_frozen else self._is_thawed.set()
+        self.is_holding_back = False
 
     async def _reset(self) -> None:
         for connection in self._connections:
@@ -78,6 +86,7 @@ class Proxy:
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
             client, _ = self._listener.accept()
+            self.accepted += 1
             connection = self._loop.create_task(self._serve(client))
             # A task that is cancelled before its start runs none of its code.
             connection.add_done_callback(lambda _: client.close())
@@ -93,13 +102,24 @@ class Proxy:
             try:
                 await self._loop.sock_connect(server, self._target)
                 async with asyncio.TaskGroup() as directions:
-                    directions.create_task(self._copy(client, server))
+                    directions.create_task(self._copy_from_client(client, server))
                     directions.create_task(self._copy(server, client))
             except* OSError:
                 pass  # one end is gone, so the other is reset
             else:
                 for end in (client, server):
                     end.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 0, 0))
+
+    async def _copy_from_client(self, client: socket.socket, server: socket.socket) -> None:
+        left_bytes, self._held_back_after_bytes = self._held_back_after_bytes, None
+        if left_bytes is not None:
+            while left_bytes and (data := await self._loop.sock_recv(client, left_bytes)):
+                await self._loop.sock_sendall(server, data)
+                left_bytes -= len(data)
+            self.is_holding_back = True
+            while self.is_holding_back:
+                await asyncio.sleep(0.01)
+        await self._copy(client, server)
 
     async def _copy(self, source: socket.socket, target: socket.socket) -> None:
         while data := await self._loop.sock_recv(source, CHUNK_BYTES):

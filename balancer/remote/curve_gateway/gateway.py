@@ -24,15 +24,19 @@ from balancer.remote.curve_gateway.tunnel import CurveRouter, GatewayContext, Tu
 from balancer.wire.encoding import WireError
 from balancer.wire.zmtp.curve_handshake import (
     CLUSTER_GREETING,
-    TIMEOUT_S,
+    INVALID,
     TOO_MANY,
-    TOO_SLOW,
     CurveHandshake,
 )
 from balancer.wire.zmtp.zmtp_client import OPENING
 from balancer.wire.zmtp.zmtp_frames import encode_command
+from balancer.wire.zmtp.zmtp_handshake import FIX_FOR_WORKER
 
 HANDSHAKES_MAX = 256
+HANDSHAKE_TIMEOUT_S = 30.0
+"""As in libzmq, and as for a client without a key."""
+SLOW_HANDSHAKE_S = 5.0
+"""If there is no room for a new connection, a handshake of this age makes room."""
 CHECK_INTERVAL_S = 0.25
 FROZEN_AFTER_S = 3.0
 """The balancer counts as frozen after it has been silent this long. ``Client`` has the same timeout
@@ -41,6 +45,8 @@ for its heartbeats.
 REMOVED_KEY_GRACE_S = 30.0
 """Time that a client with a removed key gets for its open requests."""
 
+TOO_SLOW = f"it did not complete its handshake within {HANDSHAKE_TIMEOUT_S:g} s"
+IN_THE_WAY = "its handshake was slow, and another client needed its room"
 FROZEN = "the balancer does not respond"
 KEY_REMOVED = "its key was removed from the key file"
 NO_DESCRIPTORS = "no file descriptors are left: raise `ulimit -n`"
@@ -66,6 +72,7 @@ class Gateway:
         self._handshakes = HandshakeLimit[ClientHandshake](
             min(HANDSHAKES_MAX, connections_max // 2)
         )
+        self._connections_max = connections_max
         self._context = context
         self._keys = keys
         self._after = after
@@ -77,11 +84,20 @@ class Gateway:
             listener,
             context.selector,
             after,
-            room=lambda: connections_max - len(self.tunnels) - len(self._handshakes),
+            room=self._make_room,
             on_full=lambda: log(f"new clients wait, because {NO_DESCRIPTORS}"),
             on_accepted=self._on_connected,
         )
         self._check()
+
+    def _make_room(self) -> int:
+        """Return how many connections may be accepted, now that one is waiting. If there is no room
+        for it, first end the oldest of the slow handshakes."""
+        room = self._connections_max - len(self.tunnels) - len(self._handshakes)
+        if room <= 0 and (slow := self._handshakes.older_than(SLOW_HANDSHAKE_S, monotonic())):
+            slow[0].refuse(IN_THE_WAY)
+            return room + 1
+        return room
 
     def _on_connected(self, connection: socket.socket) -> None:
         try:
@@ -130,7 +146,7 @@ class Gateway:
         removed, and disconnect all clients if the balancer is frozen.
         """
         now, secrets = monotonic(), self._keys.secrets()
-        for handshake in self._handshakes.older_than(TIMEOUT_S, now):
+        for handshake in self._handshakes.older_than(HANDSHAKE_TIMEOUT_S, now):
             handshake.refuse(TOO_SLOW)
         removed = [one for one in self.tunnels if one.secret not in secrets]
         self._removed_at = {one: self._removed_at.get(one, now) for one in removed}
@@ -219,7 +235,8 @@ class ClientHandshake:
             yield
         except WireError as error:
             self.client.send(self._curve.take_output())
-            self.refuse(str(error))
+            fix = f"; {FIX_FOR_WORKER}" if str(error) == INVALID else ""
+            self.refuse(f"{error}{fix}")
         else:
             self.client.send(self._curve.take_output())
 

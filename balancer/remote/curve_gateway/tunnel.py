@@ -17,7 +17,7 @@ from balancer.net.byte_stream import READ_BYTES, ByteStream
 from balancer.net.keys.curve import protect_server
 from balancer.net.zmq_socket import ZmqSocket
 from balancer.wire.client_frames import RETURNED_FRAMES_MAX
-from balancer.wire.zmtp.zmtp_client import ReplyDecoder, encode_message, encode_opening
+from balancer.wire.zmtp.zmtp_client import OPENING, ReplyDecoder, encode_message, encode_opening
 
 ENCRYPTING_BYTES_MAX = 1024 * 1024
 """No further replies are read from the balancer while libzmq has more than this to encrypt."""
@@ -107,7 +107,7 @@ class Tunnel:
         self._routing_id = b""
         self._incomplete_bytes = self._encrypting_bytes = 0
         self._is_closed = self._is_collecting = False
-        self._connect(b"")
+        self._connect(OPENING)
         client.on_data, router.encrypted.on_data = self._decrypt, self._send_to_client
         client.on_sent = router.encrypted.on_sent = self._limit_flow
         context.selector.register(router.socket.fileno(), EVENT_READ, self._send_to_balancer)
@@ -120,10 +120,10 @@ class Tunnel:
         """Return True if all requests are answered, and the answers have left this process."""
         return not (self._open_requests or self._encrypting_bytes or self._client.unsent)
 
-    def _connect(self, identity: bytes) -> None:
+    def _connect(self, opening: bytes) -> None:
         self._balancer = ByteStream.connect(self._context.balancer_path, self._context.selector)
         self._balancer.on_data, self._balancer.on_sent = self._encrypt, self._limit_flow
-        self._balancer.send(encode_opening(identity))
+        self._balancer.send(opening)
         self._replies = ReplyDecoder(_FRAMES_MAX)
 
     def _limit_flow(self) -> None:
@@ -162,14 +162,14 @@ class Tunnel:
         """Pass the client's ZeroMQ identity on to the balancer. Return False if the tunnel is
         closed.
 
-        libzmq reveals the identity only with the client's first message. If the client has chosen
-        its own identity, the tunnel connects to the balancer again under that identity.
+        libzmq reveals the identity and the socket type only with the client's first message. If the
+        client has chosen its own identity, the tunnel connects to the balancer again with both.
         """
         self._routing_id = routing_id
         if routing_id[0]:  # the client has chosen this id; those that libzmq generates begin with 0
             self._balancer.close()
             try:
-                self._connect(routing_id)
+                self._connect(encode_opening(routing_id, self._messages.peer_socket_type))
             except OSError:
                 self.close()
         return not self._is_closed

@@ -3,7 +3,8 @@
 This module deals with sockets and with the messages of ZMTP, ZeroMQ's protocol. What a message
 means is decided in ``frontend.py``. A connection passes through these steps:
 
-1. It is accepted, and has GREETING_TIMEOUT_S to complete the ZMTP handshake.
+1. It is accepted, and has GREETING_TIMEOUT_S to complete the ZMTP handshake. If there is no room
+   for a new connection, it has only SLOW_GREETING_S.
 2. Whenever epoll reports its socket, it joins the end of ``readable``.
 3. ``read`` takes connections from the front of ``readable``, until it has read MESSAGES_PER_TURN
    messages. A connection with more input joins the end again, so that no client can keep the others
@@ -41,7 +42,10 @@ uses up the budget by its size."""
 LEAST_SHARE = 0.25
 """The least that reading one connection costs of the budget of ``read``, counted in messages. It is
 charged even if no complete message has arrived."""
-GREETING_TIMEOUT_S = 2.0
+GREETING_TIMEOUT_S = 30.0
+"""As in libzmq. A client may send its first request before we have read the end of its handshake,
+so a shorter limit would lose that request whenever the network or the balancer stalls."""
+SLOW_GREETING_S = 2.0
 LINGER_S = 0.5
 """How long ``close`` waits for replies that are still on their way to clients."""
 UNREAD_ANSWERS_MAX = 65_536
@@ -93,6 +97,9 @@ class ClientConnections:
         self._heartbeats = ClientHeartbeats(after)
         self._accepted_count = 0
         self._connections: set[ClientConnection] = set()
+        self._slow_greetings: dict[ClientConnection, None] = {}
+        """The connections whose handshake has taken SLOW_GREETING_S and is still not complete, the
+        oldest first. The dict serves as an ordered set."""
         self.incomplete: set[ClientConnection] = set()
         """The connections from which more input is due, because the client is in the middle of its
         handshake or of a large request."""
@@ -112,7 +119,7 @@ class ClientConnections:
             self._listener,
             self._selector,
             self._after,
-            room=lambda: self._connections_max - len(self._connections),
+            room=self._make_room,
             on_full=lambda: self._on_full(len(self._connections)),
             on_accepted=self._on_accepted,
         )
@@ -122,6 +129,13 @@ class ClientConnections:
         """The bound address, with the actual port if the port was a wildcard."""
         assert self._listener is not None
         return self._listener.address
+
+    def _make_room(self) -> int:
+        """Return how many connections may be accepted, now that one is waiting. If there is no room
+        for it, first close the oldest of the slow handshakes."""
+        if len(self._connections) >= self._connections_max and self._slow_greetings:
+            self._close(next(iter(self._slow_greetings)))
+        return self._connections_max - len(self._connections)
 
     def _on_accepted(self, accepted: socket.socket) -> None:
         self._accepted_count += 1
@@ -134,10 +148,16 @@ class ClientConnections:
         self.incomplete.add(connection)
         callback = partial(self._on_ready, connection)
         self._selector.register_low_priority(connection, selectors.EVENT_READ, callback)
-        self._after(GREETING_TIMEOUT_S, partial(self._close_if_silent, connection))
+        self._after(SLOW_GREETING_S, partial(self._note_if_slow, connection))
+
+    def _note_if_slow(self, connection: ClientConnection) -> None:
+        if not connection.is_greeted and connection in self._connections:
+            self._slow_greetings[connection] = None
+            left_s = GREETING_TIMEOUT_S - SLOW_GREETING_S
+            self._after(left_s, partial(self._close_if_silent, connection))
 
     def _close_if_silent(self, connection: ClientConnection) -> None:
-        if not connection.is_greeted and connection in self._connections:
+        if connection in self._slow_greetings:
             self._close(connection)
 
     # --- polling ----------------------------------------------------------------------------------
@@ -191,6 +211,8 @@ class ClientConnections:
             self.incomplete.add(connection)
         else:
             self.incomplete.discard(connection)
+        if self._slow_greetings and connection.is_greeted:
+            self._slow_greetings.pop(connection, None)
         if connection.has_ended:
             self._on_ended(connection)
             self._close(connection)
@@ -216,6 +238,7 @@ class ClientConnections:
 
     def _close(self, connection: ClientConnection) -> None:
         self._connections.discard(connection)
+        self._slow_greetings.pop(connection, None)
         self.incomplete.discard(connection)
         self.to_flush.pop(connection, None)
         self.readable.pop(connection, None)

@@ -12,6 +12,7 @@ last frame (its flags and length), and the *body*.
 import contextlib
 import socket
 import time
+from collections.abc import Callable
 
 from balancer.core.events import ClientId
 from balancer.wire.client_frames import FrameTooLarge
@@ -63,10 +64,12 @@ class ClientConnection:
         "_unread_max",
         "_unsent",
         "_unsent_bytes",
+        "has_asked",
         "has_ended",
         "id",
         "is_known_to_core",
         "is_write_blocked",
+        "number",
         "read_bytes",
         "refusal",
     )
@@ -75,6 +78,11 @@ class ClientConnection:
         """Take over ``accepted``, a non-blocking socket. After ``unread_max`` unread replies, the
         client has to read before more requests are read from it."""
         self.id = id
+        self.number = 0
+        """For a client with an identity: which of its connections this is, counted in the order in
+        which their handshakes have ended."""
+        self.has_asked = False
+        """True once the client has sent a request over this connection."""
         self.is_known_to_core = False
         """True once the scheduling core may have heard of this client, and so must be told when the
         client leaves. The frontend sets this at the client's first message."""
@@ -113,6 +121,11 @@ class ClientConnection:
     def is_greeted(self) -> bool:
         """Return True if the client has completed the ZeroMQ handshake."""
         return self._peer.is_ready
+
+    @property
+    def is_req(self) -> bool:
+        """Return True for a REQ socket, which takes any reply for that to its latest request."""
+        return self._peer.is_req
 
     @property
     def has_partial_input(self) -> bool:
@@ -158,6 +171,15 @@ class ClientConnection:
         if peer.to_send:
             self._send_protocol_bytes()
         return messages
+
+    def when_caught_up(self, callback: Callable[[], None]) -> None:
+        """Call back when all that the client has sent until now has arrived. A PING finds that out,
+        because its PONG comes after those bytes. For a client without PINGs, call back at once."""
+        if self._peer.answers_pings:
+            self._peer.ping(callback)
+            self._send_protocol_bytes()
+        else:
+            callback()
 
     def _chunk_bytes(self, missing_bytes: int) -> int:
         """Return how many bytes of a large frame to read at once. A frame that is too large is

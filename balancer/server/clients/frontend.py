@@ -151,6 +151,11 @@ class Frontend:
         """Number of replies that could not be delivered to any client."""
         return self._returning.lost
 
+    @property
+    def is_holding_back(self) -> bool:
+        """Return True if a client that has reconnected has yet to get a reply that is ready."""
+        return self._returning.is_holding_back
+
     # --- from messages to events ------------------------------------------------------------------
 
     def read(self) -> list[Event]:
@@ -175,7 +180,8 @@ class Frontend:
             self._on_unreadable(connection, envelope, decoded)
             return
         request = next(self._request_ids)
-        connection.is_known_to_core = True
+        if not connection.has_asked:
+            self._on_first_request(connection)
         header, payload = decoded
         if header.caller_id or header.begins_stream:
             self.recent.keep(request, header.caller_id, payload)
@@ -201,7 +207,7 @@ class Frontend:
             header.priority,
             once_id_digest(header) if header.once else None,
             header.route,
-            header.item_of or frames[0],
+            header.item_of or (envelope and frames[0]),
             header.key,
             header.exclusive,
             None if header.outer is None else number_in(header.outer, self._boot),
@@ -210,6 +216,10 @@ class Frontend:
             header.by_name,
         )
         self._arrivals.append(arrival)
+
+    def _on_first_request(self, connection: ClientConnection) -> None:
+        connection.has_asked = connection.is_known_to_core = True
+        self._returning.on_first_request(connection)
 
     def _on_control_message(
         self, request: RequestId, message: ClientRequest, frames: Sequence[Blob]
@@ -239,7 +249,8 @@ class Frontend:
             # no reply.
             return
         request = next(self._request_ids)
-        connection.is_known_to_core = True
+        if not connection.has_asked:
+            self._on_first_request(connection)
         header = client_request.Header(id=message.id)
         self.open_requests[request] = ClientRequest(connection, envelope, header, b"")
         if message.is_too_large:

@@ -6,6 +6,10 @@ each other with the same identity are one client.
 
 Two connections that have the same identity at the same time are two clients. Each gets only its own
 replies, and no replies are kept for either after it has disconnected.
+
+A REQ socket takes any reply for that to its latest request. Its identity does not tell whether it
+is the old socket, which still waits, or a new one, as in a script that was started again. Only a
+request tells that. So a REQ socket gets a reply of an earlier connection only while it is silent.
 """
 
 import select
@@ -23,6 +27,11 @@ short error is kept in place of each reply that is not small."""
 AWAY_ANSWERS_MAX = 65_536
 CHECK_INTERVAL_S = 1.0
 """Interval at which disconnected clients are checked for expired replies."""
+REQ_SILENCE_S = 0.7
+"""For how long a REQ socket must be silent after its handshake to get an earlier connection's
+reply. libzmq drops that reply if it arrives before the socket's next request, so only a request
+that crosses the reply on the wire can get it. This wait lets the request of a new script come
+first. It is no round number, because a script may sleep for one before it sends."""
 _HUNG_UP = getattr(select, "POLLRDHUP", 0) | select.POLLHUP | select.POLLERR
 
 Identity = tuple[bool, bytes]
@@ -36,7 +45,15 @@ KeptReply = tuple[float, bytes, bytes]
 class IdentifiedClient:
     """A client that names itself (ZMQ_IDENTITY), so that it is recognised when it reconnects."""
 
-    __slots__ = ("answers", "connection", "id", "key")
+    __slots__ = (
+        "answers",
+        "connected_at",
+        "connection",
+        "id",
+        "key",
+        "oldest_wanted",
+        "reconnects",
+    )
 
     def __init__(self, key: Identity, connection: ClientConnection) -> None:
         self.key = key
@@ -45,6 +62,16 @@ class IdentifiedClient:
         """The client's current connection, or None while it is disconnected."""
         self.answers: deque[KeptReply] = deque()
         """Replies to send when the client reconnects."""
+        self.connected_at = monotonic()
+        self.reconnects = 0
+        self.oldest_wanted = 0
+        """The number of the latest connection over which a REQ socket has sent a request. Replies
+        to the requests of earlier connections are dropped."""
+
+    def has_missed(self, ends_at: float) -> bool:
+        """Return True if the client has not come back before a reply expires at ``ends_at``."""
+        is_connected = self.connection is not None and not self.connection.has_ended
+        return ends_at <= (self.connected_at if is_connected else monotonic())
 
 
 class ReturningClients:
@@ -89,16 +116,22 @@ class ReturningClients:
         if not all(map(_has_hung_up, others)):
             self._clients.pop(key, None)
         elif client is not None:
-            connection.id = client.id
+            client.reconnects += 1
+            connection.id, connection.number = client.id, client.reconnects
             connection.is_known_to_core = True
-            client.connection = connection
-            # Send the kept replies in the next iteration of the main loop, because the rest of the
-            # handshake has to be sent first.
-            self._after(0.0, lambda: self._send_kept(client))
+            client.connection, client.connected_at = connection, monotonic()
+            self._offer_kept(client, connection)
         else:
             self._clients[key] = self._by_id[connection.id] = IdentifiedClient(key, connection)
         others.append(connection)
         self._identities[connection] = key
+
+    def on_first_request(self, connection: ClientConnection) -> None:
+        """Drop the replies of earlier connections if a REQ socket has sent a new request."""
+        client = self._by_id.get(connection.id)
+        if client is not None and connection.is_req and connection.number > client.oldest_wanted:
+            client.oldest_wanted = connection.number
+            self._drop_kept(client)
 
     def remove_connection(self, connection: ClientConnection, resend_until: float) -> bool:
         """Remove a connection that has ended. Return True if its client may reconnect, so that its
@@ -126,6 +159,11 @@ class ReturningClients:
 
     # --- replies ----------------------------------------------------------------------------------
 
+    @property
+    def is_holding_back(self) -> bool:
+        """Return True if a client that is connected has yet to get a kept reply."""
+        return any(one.answers and one.connection for one in self._by_id.values())
+
     def queue_reply(
         self,
         connection: ClientConnection,
@@ -138,10 +176,13 @@ class ReturningClients:
         If the client cannot return, as without an identity, the reply is counted as lost."""
         client = self._by_id.get(connection.id)
         current = client.connection if client is not None else None
-        if client is None:
+        if client is None or connection.number < client.oldest_wanted:
             self.lost += 1
         elif current is None or current.has_ended:
             self._keep(client, envelope, body, ends_at)
+        elif current.is_req and current is not connection:
+            self._keep(client, envelope, body, ends_at)
+            self._offer_kept(client, current)
         else:
             self._queue_now(current, envelope, body)
 
@@ -151,7 +192,7 @@ class ReturningClients:
         self._on_reply_queued(connection)
 
     def _keep(self, client: IdentifiedClient, envelope: bytes, body: bytes, ends_at: float) -> None:
-        if self._kept >= AWAY_ANSWERS_MAX or ends_at <= monotonic():
+        if self._kept >= AWAY_ANSWERS_MAX or client.has_missed(ends_at):
             self.lost += 1
             return
         if self._kept_bytes >= AWAY_BYTES_MAX and len(body) > SMALL_ANSWER_BYTES:
@@ -166,15 +207,35 @@ class ReturningClients:
         self._kept_bytes -= len(kept[2])
         return kept
 
-    def _send_kept(self, client: IdentifiedClient) -> None:
-        """Send a client that has reconnected the replies that arrived while it was away."""
-        now = monotonic()
-        while client.answers and client.connection is not None and not client.connection.has_ended:
+    def _offer_kept(self, client: IdentifiedClient, connection: ClientConnection) -> None:
+        """Send the kept replies over the client's new connection as soon as that is safe."""
+
+        def send_in_next_turn() -> None:
+            # The rest of the handshake has to be sent first, and requests that were read together
+            # with a PONG have to be handled first.
+            self._after(0.0, lambda: self._send_kept(client, connection))
+
+        def send_if_silent() -> None:
+            if client.answers and not connection.has_ended:
+                connection.when_caught_up(send_in_next_turn)
+
+        if connection.is_req:
+            self._after(max(0.0, client.connected_at + REQ_SILENCE_S - monotonic()), send_if_silent)
+        else:
+            send_in_next_turn()
+
+    def _send_kept(self, client: IdentifiedClient, connection: ClientConnection) -> None:
+        while client.answers and client.connection is connection and not connection.has_ended:
             ends_at, envelope, body = self._take(client)
-            if ends_at <= now:
+            if client.has_missed(ends_at):
                 self.lost += 1
             else:
-                self._queue_now(client.connection, envelope, body)
+                self._queue_now(connection, envelope, body)
+
+    def _drop_kept(self, client: IdentifiedClient) -> None:
+        while client.answers:
+            self._take(client)
+            self.lost += 1
 
     # --- clients that do not reconnect ------------------------------------------------------------
 
@@ -203,9 +264,7 @@ class ReturningClients:
         del self._by_id[client.id]
         if self._clients.get(client.key) is client:
             del self._clients[client.key]
-        while client.answers:
-            self._take(client)
-            self.lost += 1
+        self._drop_kept(client)
 
 
 def _has_hung_up(connection: ClientConnection) -> bool:

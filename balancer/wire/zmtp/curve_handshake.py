@@ -28,8 +28,8 @@ REFUSAL = encode_command(b"ERROR", b"\x03400")
 HANDSHAKE_FAILED_AUTH."""
 
 TIMEOUT_S = 5.0
-"""The time limit for a handshake. It must allow four round trips, which take 600 ms each over a
-satellite link."""
+"""The time limit for a handshake with a worker. It must allow four round trips, which take 600 ms
+each over a satellite link."""
 BYTES_MAX = 4096
 """The most bytes that a peer may send during its handshake. A handshake needs about 600, and more
 if it has an identity or other metadata."""

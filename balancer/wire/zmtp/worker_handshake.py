@@ -17,6 +17,7 @@ from balancer.wire.zmtp.zmtp_handshake import (
     CLUSTER_ANSWER,
     CLUSTER_QUESTION,
     GREETING,
+    SOCKET_TYPES_2,
     encode_ready,
 )
 
@@ -26,7 +27,6 @@ OPTIONAL_TIMEOUT_S = 0.25
 
 _SIGNATURE_BYTES = 10
 _COMMAND_BYTES_MAX = 64 * 1024
-_SOCKET_TYPES_2 = b"PAIR PUB SUB REQ REP DEALER ROUTER PULL PUSH XPUB XSUB".split()
 _IDENTITY_FLAGS_1 = (0x00, 0x7E)
 """The valid flags of the identity frame with which a peer of ZMTP 1 begins. 0x7E occurs because
 libzmq 2 sets the reserved bits."""
@@ -158,9 +158,9 @@ def _examine_1(start: bytes) -> Generator[HandshakeStep, bytes, Capabilities]:
 
 def _examine_2() -> Generator[HandshakeStep, bytes, Capabilities]:
     (number,) = yield HandshakeStep(1)
-    if number >= len(_SOCKET_TYPES_2):
+    if number >= len(SOCKET_TYPES_2):
         raise WireError(_NOT_ZMTP)
-    _check_socket_type(_SOCKET_TYPES_2[number])
+    _check_socket_type(SOCKET_TYPES_2[number])
     return _BEFORE_ZMTP_3
 
 

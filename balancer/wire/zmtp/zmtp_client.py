@@ -17,9 +17,9 @@ _CALL = b"\x01%c%b\x01\x00\x01%c%b%b%b"
 _HEADS = [FRAMING.write(MORE, size_bytes) for size_bytes in range(SMALL_BYTES)]
 
 
-def encode_opening(identity: bytes) -> bytes:
+def encode_opening(identity: bytes, socket_type: bytes = b"DEALER") -> bytes:
     """Return the ZeroMQ handshake that a client sends first. Requests may follow at once."""
-    return GREETING + encode_ready(b"DEALER", identity)
+    return GREETING + encode_ready(socket_type, identity)
 
 
 OPENING = encode_opening(b"")

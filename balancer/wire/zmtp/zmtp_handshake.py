@@ -35,8 +35,11 @@ _HTTP_METHODS = (b"GET ", b"POST ", b"HEAD ", b"PUT ", b"OPTIONS ", b"DELETE ", 
 """The first bytes by which an HTTP client is recognized. HTTP/2, and so gRPC, begins with PRI."""
 _TLS_HANDSHAKE = b"\x16\x03"
 _SOCKET_TYPES = {b"REQ", b"DEALER", b"ROUTER"}
-_SOCKET_TYPES_2 = {3, 5, 6}
-"""The numbers by which version 2.0 names the socket types REQ, DEALER and ROUTER."""
+SOCKET_TYPES_2 = b"PAIR PUB SUB REQ REP DEALER ROUTER PULL PUSH XPUB XSUB".split()
+"""Version 2.0 names a socket type by its place in this list."""
+FIX_FOR_WORKER = (
+    "a worker must call bind in place of connect, and a pool must name its address in endpoints"
+)
 
 
 def _encode_property(name: bytes, value: bytes) -> bytes:
@@ -51,7 +54,7 @@ def encode_ready(socket_type: bytes, identity: bytes = b"") -> bytes:
 
 _READY = encode_ready(b"ROUTER")
 _IDENTITY_BYTES_MAX = 255
-_PING = b"\x04PING"
+_PING, _PONG = b"\x04PING", b"\x04PONG"
 _PING_CONTEXT_AT = len(_PING) + 2
 """The position of the context in a PING: the bytes that the PONG must repeat. It follows the two
 bytes of the time to live, which is in tenths of a second."""
@@ -72,10 +75,13 @@ class Peer:
         "_limits",
         "_queued_bytes",
         "_version",
+        "answers_pings",
         "framing",
         "is_quiet_since_ping",
         "is_ready",
+        "is_req",
         "on_identity",
+        "on_pong",
         "on_time_to_live",
         "to_send",
     )
@@ -88,6 +94,12 @@ class Peer:
         them."""
         self.is_ready = False
         """True once the handshake is complete. Only messages and commands follow then."""
+        self.is_req = False
+        """True if the client says that it is a REQ socket. Version 1.0 names no socket type."""
+        self.answers_pings = False
+        """True if the client speaks version 3.1 or later, which has PING and PONG."""
+        self.on_pong: Callable[[], None] | None = None
+        """Called at the client's next PONG."""
         self.on_identity: Callable[[bytes], None] | None = None
         """Called with the client's identity, if it has one, before its first message."""
         self.on_time_to_live: Callable[[Peer, float], None] | None = None
@@ -152,7 +164,7 @@ class Peer:
         if self._version == 3 and not self.is_ready:
             raise WireError(
                 "it disconnected in the handshake, perhaps because its socket type is not REQ or "
-                "DEALER"
+                f"DEALER; {FIX_FOR_WORKER}"
             )
 
     # --- greeting ---------------------------------------------------------------------------------
@@ -182,6 +194,7 @@ class Peer:
         if not greeting.startswith(_MECHANISM, _MECHANISM_AT):
             mechanism = greeting[_MECHANISM_AT : _MECHANISM_AT + 20].rstrip(b"\0")
             raise WireError(f"its security mechanism is {_quoted(mechanism)}, not NULL")
+        self.answers_pings = greeting[_VERSION_AT:_MECHANISM_AT] >= b"\x03\x01"
         self._queue_greeting(GREETING + _READY)
         self._begin(3, FRAMING, greeting[_GREETING_BYTES:])
 
@@ -189,8 +202,8 @@ class Peer:
         self._queue_greeting(_GREETING_2)
         if len(greeting) < _GREETING_2_BYTES:
             return
-        if greeting[_GREETING_2_BYTES - 1] not in _SOCKET_TYPES_2:
-            raise WireError("its socket type cannot send requests")
+        number = greeting[_GREETING_2_BYTES - 1]
+        self._check_socket_type(SOCKET_TYPES_2[number] if number < len(SOCKET_TYPES_2) else b"")
         self._begin(2, FRAMING, greeting[_GREETING_2_BYTES:])
 
     def _queue_greeting(self, greeting: bytes) -> None:
@@ -216,7 +229,10 @@ class Peer:
         elif messages:
             raise WireError("expected a READY command")
         elif decoder.commands:
-            identity = _read_ready(decoder.commands.pop())
+            socket_type, identity = _read_ready(decoder.commands.pop())
+            # A missing socket type is accepted, because specification 37 makes it optional.
+            if socket_type is not None:
+                self._check_socket_type(socket_type)
             self.is_ready = True
         if self.is_ready:
             on_identity, self.on_identity = self.on_identity, None
@@ -225,10 +241,28 @@ class Peer:
             if on_identity is not None and identity and identity[0]:
                 on_identity(identity[:_IDENTITY_BYTES_MAX])
 
+    def _check_socket_type(self, socket_type: bytes) -> None:
+        """Note the client's socket type. Raise WireError if that cannot send requests."""
+        if socket_type not in _SOCKET_TYPES:
+            fix = f"; {FIX_FOR_WORKER}" if socket_type == b"REP" else ""
+            raise WireError(f"its socket type {_quoted(socket_type)} cannot send requests{fix}")
+        self.is_req = socket_type == b"REQ"
+
+    # --- commands ---------------------------------------------------------------------------------
+
+    def ping(self, on_pong: Callable[[], None]) -> None:
+        """Queue a PING, unless one is still unanswered. The PONG calls the latest ``on_pong``."""
+        if self.on_pong is None:
+            self.to_send += encode_command(b"PING", bytes(2))
+        self.on_pong = on_pong
+
     def _answer_commands(self, decoder: Decoder) -> None:
-        """Answer a PING with a PONG. Ignore all other commands."""
+        """Answer a PING with a PONG, and report a PONG. Ignore all other commands."""
         for command in decoder.commands:
-            if command.startswith(_PING):
+            if command.startswith(_PONG) and self.on_pong is not None:
+                on_pong, self.on_pong = self.on_pong, None
+                on_pong()
+            elif command.startswith(_PING):
                 context = command[_PING_CONTEXT_AT : _PING_CONTEXT_AT + _PING_CONTEXT_BYTES_MAX]
                 context = CLUSTER_ANSWER if context == CLUSTER_QUESTION else context
                 self.to_send += encode_command(b"PONG", context)
@@ -239,8 +273,8 @@ class Peer:
         decoder.commands.clear()
 
 
-def _read_ready(command: bytes) -> bytes:
-    """Return the peer's identity. Raise WireError if its socket type cannot send requests."""
+def _read_ready(command: bytes) -> tuple[bytes | None, bytes]:
+    """Return the peer's socket type, if it names one, and its identity."""
     name, data = split_field(command, 1)
     if name != b"READY":
         raise WireError("expected a READY command")
@@ -258,10 +292,7 @@ def _read_ready(command: bytes) -> bytes:
             identity = value
     if socket_type is None and is_truncated:
         raise WireError("its READY command is truncated")
-    # A missing socket type is accepted, because specification 37 makes it optional.
-    if socket_type is not None and socket_type not in _SOCKET_TYPES:
-        raise WireError(f"its socket type {_quoted(socket_type)} cannot send requests")
-    return identity
+    return socket_type, identity
 
 
 def _quoted(name: bytes) -> str:

@@ -1,5 +1,6 @@
 """Connections are cut between libzmq's own clients and a real cluster, which finds them again."""
 
+import time
 from contextlib import contextmanager
 from uuid import uuid4
 
@@ -58,6 +59,23 @@ def test_a_client_with_an_identity_gets_its_answer_through_the_next_connection(c
             reply = msgpack.unpackb(client.recv_multipart()[-1])
             assert (reply["status"], reply["attempts"]) == (200, 1)
     assert totals(cluster)["clients_gone"] == gone
+
+
+@pytest.mark.short_limit  # for the end of the handshake
+def test_a_stop_waits_until_a_req_socket_that_has_reconnected_has_its_answer(gate):
+    with (
+        Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
+        Proxy(cluster.address) as proxy,
+        client_of(proxy.address, zmq.REQ, b"me") as client,
+    ):
+        client.send(msgpack.packb({"until": gate.path}))
+        cluster.wait_for_holder()
+        cluster.launcher.terminate()
+        cluster.wait_for_log("draining")
+        cut_and_reconnect(proxy, client)
+        time.sleep(0.5)  # the client's READY may still be in the proxy
+        gate.open()
+        assert msgpack.unpackb(client.recv())["status"] == 200
 
 
 def test_the_request_of_a_client_without_identity_is_dropped(cluster, gate):

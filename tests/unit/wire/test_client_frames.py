@@ -25,8 +25,13 @@ def test_an_envelope_frame_above_the_size_limit_is_refused(extra: int, is_read: 
     assert isinstance(read(PAYLOAD, envelope=envelope), Incoming) is is_read
 
 
-def test_a_message_without_an_empty_frame_is_unreadable_and_has_no_envelope() -> None:
-    for body in ([PAYLOAD], [b"a", PAYLOAD], [b"a", b"b", PAYLOAD], [b"a", b"b", b"c", PAYLOAD]):
+def test_one_frame_is_a_request_without_an_envelope() -> None:
+    assert client_request.decode_request([PAYLOAD]) == (client_request.NO_HEADER, PAYLOAD)
+    assert client_request.decode_request([TOO_LARGE, TOO_LARGE]).is_too_large
+
+
+def test_a_longer_message_without_an_empty_frame_is_unreadable() -> None:
+    for body in ([b"a", PAYLOAD], [b"a", b"b", PAYLOAD], [b"a", b"b", b"c", PAYLOAD]):
         found = client_request.decode_request(body)
         assert found == Unreadable("no empty frame between envelope and body")
 

@@ -43,6 +43,7 @@ LIMITS = {
     "executor.worker_process": {"FROZEN_CHECKS_MAX": NEVER_CHECKS},
     "launcher.announcements": {"QUIET_START_S": LONG_S},
     "launcher.commands.memory_readings": {"WAIT_S": LONG_S},
+    "launcher.demo": {"PROMPT_EXIT_TIMEOUT_S": NEVER_S},
     "launcher.services.balancer_process": {"BalancerProcess.missed_pings_max": NEVER_CHECKS},
     "launcher.services.gateway_processes": {
         "CURVE_STOP_GRACE_S": LONG_S,
@@ -57,11 +58,19 @@ LIMITS = {
     },
     "launcher.workers.templates": {"END_GRACE_S": LONG_S},
     "launcher.workers.worker_process": {"HELD_REQUEST_TIMEOUT_S": LONG_S},
-    "remote.curve_gateway.gateway": {"FROZEN_AFTER_S": NEVER_S, "TIMEOUT_S": NEVER_S},
+    "remote.curve_gateway.gateway": {
+        "FROZEN_AFTER_S": NEVER_S,
+        "HANDSHAKE_TIMEOUT_S": NEVER_S,
+        "SLOW_HANDSHAKE_S": LONG_S,
+    },
     "remote.curve_gateway.tunnel": {"LINGER_S": LONG_S},
     "remote.supervisor.connections": {"LINGER_S": LONG_S, "TIMEOUT_S": NEVER_S},
     "remote.supervisor.supervisor": {"FROZEN_CHECKS_MAX": NEVER_CHECKS},
-    "server.clients.all_connections": {"GREETING_TIMEOUT_S": NEVER_S, "LINGER_S": LONG_S},
+    "server.clients.all_connections": {
+        "GREETING_TIMEOUT_S": NEVER_S,
+        "LINGER_S": LONG_S,
+        "SLOW_GREETING_S": LONG_S,
+    },
     "server.clients.client_connection": {"READS_WITHIN_S": LONG_S},
     "server.launcher_channel": {"PERSIST_ONCE_ID_TIMEOUT_S": NEVER_S},
     "server.links.all_links": {"EXIT_GRACE_S": LONG_S},
@@ -74,6 +83,7 @@ LIMITS = {
         "CURVE_HANDSHAKE_IVL_MS": NEVER_MS,
         "HANDSHAKE_IVL_MS": NEVER_MS,
     },
+    "server.loop": {"KEPT_REPLIES_TIMEOUT_S": LONG_S},
     "server.remote_restarts": {"CONNECT_GRACE_S": LONG_S},
     "web.connection_limits": {
         "LAST_REQUEST_S": LONG_S,

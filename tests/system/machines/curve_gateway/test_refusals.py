@@ -79,6 +79,17 @@ def test_open_handshakes_keep_no_client_out(cluster, connect):
     assert "at 127.0.0.1" in cluster.wait_for_log("too many handshakes")
 
 
+@pytest.mark.real_limits
+def test_a_slow_handshake_makes_room_if_clients_have_the_other_connections(connect, tmp_path):
+    limited = ("sh", "-c", 'ulimit -n 256; exec "$@"', "sh")  # room for 32 connections
+    with keyed_cluster(tmp_path, prefix=limited) as cluster, ExitStack() as stack:
+        assert all(is_served(connect(cluster)) for _ in range(20))
+        for _ in range(12):
+            stack.enter_context(raw(cluster))
+        assert is_served(connect(cluster))
+        cluster.wait_for_log("another client needed its room")
+
+
 def test_keys_change_while_the_cluster_runs(connect, tmp_path):
     new = new_secret()
     with keyed_cluster(tmp_path, workers=2) as cluster:

@@ -35,11 +35,35 @@ def test_a_client_that_does_not_finish_its_greeting_is_disconnected() -> None:
             silent.sendall(SIGNATURE)
             greeted.sendall(OLD_ID + OLD_REQUEST)
             loop.arrival()
+            loop.skip(all_connections.SLOW_GREETING_S)
+            loop.quiet_turn()
             assert not is_at_end(silent)
             loop.skip(all_connections.GREETING_TIMEOUT_S)
             wait_until(lambda: is_at_end(silent), step=loop.quiet_turn)
             greeted.sendall(OLD_REQUEST)
             assert loop.arrival().size_bytes == 1
+
+
+def test_only_a_slow_handshake_makes_room_and_only_for_a_client_that_waits(tmp_path: Path) -> None:
+    with closing(Loop(connections_max=3)) as loop, ExitStack() as stack:
+        loop.frontend.bind(f"ipc://{tmp_path}/s")
+
+        def connect(data: bytes) -> socket.socket:
+            client = stack.enter_context(socket.socket(socket.AF_UNIX))
+            client.connect(str(tmp_path / "s"))
+            client.sendall(data)
+            return client
+
+        late, older, newer = (connect(b"") for _ in range(3))
+        loop.settle()
+        loop.skip(all_connections.SLOW_GREETING_S)
+        loop.quiet_turn()
+        late.sendall(OLD_ID + OLD_REQUEST)
+        loop.arrival()
+        assert not any(map(is_at_end, (late, older, newer)))
+        connect(OLD_ID + OLD_REQUEST)
+        loop.arrival()
+        assert [*map(is_at_end, (late, older, newer))] == [False, True, False]
 
 
 def is_at_end(client: socket.socket) -> bool:

@@ -24,31 +24,43 @@ SIGNATURE = GREETING[:10]
 LIMITS = Limits(max_body_bytes=2_000_000, deadline_s=NEVER_S, deadline_max_s=NEVER_S)
 
 
-def greeting(version: int, identity: bytes) -> bytes:
-    """All that a DEALER says before its first message."""
+def greeting(version: int, identity: bytes, is_req: bool = False) -> bytes:
+    """All that a DEALER or a REQ socket says before its first message."""
     if version == 1:
         return bytes([len(identity) + 1, 0]) + identity
     if version == 2:
-        return SIGNATURE + b"\x01\x05" + bytes([0, len(identity)]) + identity
+        return SIGNATURE + bytes([1, 3 if is_req else 5, 0, len(identity)]) + identity
     named = b"\x08Identity" + len(identity).to_bytes(4, "big") + identity
-    return GREETING + encode_command(b"READY", b"\x0bSocket-Type\0\0\0\x06DEALER" + named)
+    socket_type = b"\x03REQ" if is_req else b"\x06DEALER"
+    return GREETING + encode_command(b"READY", b"\x0bSocket-Type\0\0\0" + socket_type + named)
 
 
 class Client:
     """A DEALER whose connection can be cut at any byte; it reads when it is told to."""
 
-    def __init__(self, loop: Loop, identity: bytes, version: int = 3) -> None:
+    def __init__(
+        self,
+        loop: Loop,
+        identity: bytes,
+        version: int = 3,
+        is_req: bool = False,
+        stalls: bool = False,
+    ) -> None:
         self._loop = loop
         self._framing = OLD_FRAMING if version == 1 else FRAMING
-        self._greeting = greeting(version, identity)
+        self._greeting = greeting(version, identity, is_req)
         self._heard_greeting_bytes = {1: 10, 2: 14, 3: 64 + 43}[version]
-        self._connect()
+        self._connect(stalls)
 
-    def _connect(self) -> None:
+    def greet(self) -> None:
+        self._socket.sendall(self._greeting)
+
+    def _connect(self, stalls: bool = False) -> None:
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.settimeout(PATIENCE_S)
         self._socket.connect(self._loop.frontend.address.removeprefix("ipc://"))
-        self._socket.sendall(self._greeting)
+        if not stalls:
+            self.greet()
         self._decoder = Decoder(self._framing, 10_000_000, 11)
         self._skipped_bytes = 0
         self.replies: list[dict[str, Any]] = []
@@ -87,6 +99,17 @@ class Client:
             assert frames[:2] == [b"tag", b""]
             self.replies.append(msgpack.unpackb(frames[-1]))
         return bool(data)
+
+    def wait_for_ping(self) -> None:
+        def step() -> None:
+            self._loop.quiet_turn()
+            self.read_some()
+
+        wait_until(lambda: self._decoder.commands, what="a PING", step=step)
+        self._decoder.commands.clear()
+
+    def pong(self) -> None:
+        self._socket.sendall(encode_command(b"PONG", b""))
 
     def cut(self) -> None:
         self._socket.close()
@@ -139,6 +162,72 @@ def test_an_answer_is_kept_for_a_client_that_reconnects_in_time(loop: Loop) -> N
         loop.frontend.answer(answer_to(requests[2], "last"))
         assert sorted(client.read(3)) == ["exhausted", "first", "last"]
         assert loop.frontend.replies_undelivered == 0
+
+
+@pytest.mark.parametrize("has_sent", [False, True])
+def test_a_req_socket_gets_a_kept_answer_only_if_no_request_comes_before_its_pong(
+    loop: Loop, has_sent: bool
+) -> None:
+    """The request may have been sent long before, and have been held up in the network."""
+    with closing(Client(loop, b"me", is_req=True)) as client:
+        old = client.ask()
+        leaves(loop, client)
+        loop.frontend.answer(answer_to(old, "old"))
+        loop.frontend.flush()
+        client.come_back()
+        client.wait_for_ping()
+        if has_sent:
+            client.send("question")
+        client.pong()
+        if has_sent:
+            loop.frontend.answer(answer_to(loop.arrival(), "new"))
+        assert client.read(1) == ["new" if has_sent else "old"]
+        assert loop.frontend.replies_undelivered == has_sent
+
+
+@pytest.mark.parametrize("version", [2, 3])
+def test_a_req_socket_that_waits_gets_only_the_answer_to_the_latest_request(
+    loop: Loop, version: int
+) -> None:
+    with closing(Client(loop, b"me", version, is_req=True)) as client:
+        requests = []
+        for _ in range(2):
+            requests.append(client.ask())
+            leaves(loop, client)
+            client.come_back()
+        for request, value in zip(requests, ("old", "new"), strict=True):
+            loop.frontend.answer(answer_to(request, value))
+        loop.frontend.flush()
+        if version == 3:
+            client.wait_for_ping()
+            client.pong()
+        assert client.read(1) == ["new"]
+
+
+def test_connections_count_in_the_order_of_their_handshakes(loop: Loop) -> None:
+    with closing(Client(loop, b"me", is_req=True, stalls=True)) as stalled:
+        loop.settle()
+        with closing(Client(loop, b"me", is_req=True)) as other:
+            old = other.ask()
+            leaves(loop, other)
+        stalled.greet()
+        new = stalled.ask()
+        loop.frontend.answer(answer_to(old, "old"))
+        loop.frontend.answer(answer_to(new, "new"))
+        assert stalled.read(1) == ["new"]
+        assert loop.frontend.replies_undelivered == 1
+
+
+def test_a_req_socket_that_is_back_before_its_deadline_gets_its_504(loop: Loop) -> None:
+    with closing(Client(loop, b"me", is_req=True)) as client:
+        request = client.ask(timeout_ms=0)
+        leaves(loop, client)
+        client.come_back()
+        loop.settle()
+        loop.frontend.refuse(Refuse(request.request, Reason.DEADLINE, arrived_at=time.monotonic()))
+        client.wait_for_ping()
+        client.pong()
+        assert client.read(1) == ["deadline"]
 
 
 def test_a_client_that_reconnects_several_times_gets_all_its_answers(loop: Loop) -> None:

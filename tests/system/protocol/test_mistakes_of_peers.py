@@ -1,0 +1,84 @@
+"""What the log and the client are told about the usual mistakes with a bare ZeroMQ socket."""
+
+import msgpack
+import pytest
+import zmq
+
+from balancer.net.keys.curve import new_secret
+from tests.support.clients import asker
+from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import WORK, totals, wait_for_queue
+from tests.support.machines.key_files import write_keys
+from tests.support.waiting import PATIENCE_S, wait_until
+
+ANSWER = msgpack.packb(42)
+
+
+@pytest.fixture
+def rep():
+    with zmq.Context() as context, context.socket(zmq.REP) as socket:
+        socket.linger, socket.rcvtimeo = 0, int(PATIENCE_S * 1000)
+        yield socket
+
+
+@pytest.mark.parametrize(
+    ("reply_to", "cause"),
+    [
+        (lambda header: [b'{"answer": 42}'], "it looks like JSON"),
+        (lambda header: [b"plain text"], "it is not exactly one msgpack value"),
+        (lambda header: [header, ANSWER], "it begins with the header of the request"),
+        (lambda header: [msgpack.packb({"status": 200}), ANSWER], "its header has no status that"),
+        (lambda header: [ANSWER, ANSWER], "the first of its two frames is no msgpack map"),
+        (lambda header: [ANSWER] * 3, "it has more than two frames"),
+        (lambda header: [msgpack.packb(bytes(2000))], "it is above max_body"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_the_log_and_the_503_say_what_was_wrong_with_a_reply(rep, tmp_path, reply_to, cause):
+    rep.bind(address := f"ipc://{tmp_path}/w")
+    (config := tmp_path / "c.toml").write_text(f'[[pool]]\nname = "own"\nendpoints = ["{address}"]')
+    options = "--config", str(config), "--max-body", "1KiB", *LONG_TIMEOUTS
+    with Cluster(*options) as cluster, asker(cluster.address) as client:
+        number = client.send(1)
+        rep.send_multipart(reply_to(rep.recv_multipart()[0]))
+        refused = client.reply(number)
+        assert refused.status == 503
+        assert f"the reply of own-1 is invalid: {cause}" in refused.fields["error"]
+        assert cause in cluster.wait_for_log("got an invalid reply from own-1")
+
+        number = client.send(2)
+        rep.recv_multipart()
+        rep.send(ANSWER)
+        assert client.reply(number).body == 42
+
+
+@pytest.mark.parametrize("has_key", [False, True])
+def test_a_worker_that_connects_to_the_clients_address_is_told_to_bind(rep, tmp_path, has_key):
+    key = ()
+    if has_key:
+        key = "--key", write_keys(tmp_path / "key", secret := new_secret())
+        rep.curve_serverkey = rep.curve_publickey = zmq.curve_public(secret)
+        rep.curve_secretkey = secret
+    with Cluster(WORK, "-w", "1", *key) as cluster:
+        rep.connect(cluster.address)
+        line = cluster.wait_for_log("was refused")
+    assert "must call bind" in line
+    assert "endpoints" in line
+
+
+def test_the_log_says_once_that_clients_have_left_with_waiting_requests(gate):
+    def leave_with(requests, *, gone):
+        with asker(cluster.address) as client:
+            for _ in range(requests):
+                client.send({"until": gate.path})
+            wait_until(lambda: totals(cluster)["open"] == requests)
+        wait_until(lambda: totals(cluster)["clients_gone"] == gone)
+        wait_for_queue(cluster, 0)
+
+    with Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
+        leave_with(1, gone=1)  # the worker has this one
+        assert "has left" not in cluster.log()
+        leave_with(2, gone=3)
+        leave_with(1, gone=4)
+        gate.open()
+    assert cluster.log().count("a client has left with waiting requests, which were dropped") == 1
