@@ -16,8 +16,9 @@ from tests.support.timing.patience import sitecustomize
 MARKERS = {
     "real_limits": "is about a fixed limit of the product, so all of those keep their values",
     "short_limit": "sets a short limit that a good request or a healthy process must also pass",
+    "job_control": "runs a shell that would take a pause of its job for Ctrl-Z",
 }
-"""The markers of the tests that a slow machine can fail."""
+"""The markers of the tests that the pause of a process can fail."""
 
 _patch = pytest.MonkeyPatch()
 

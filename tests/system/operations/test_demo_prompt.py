@@ -126,6 +126,7 @@ def test_the_end_of_the_input_ends_only_the_prompt(demo):
         terminal.wait_for("cluster     stopped")
 
 
+@pytest.mark.job_control
 @pytest.mark.parametrize("victim", ["prompt", "launcher"])
 def test_the_terminal_is_restored_after_a_kill(demo, victim):
     with shell("sh", "-i") as terminal:  # unlike bash, it may leave the modes as they are
@@ -141,7 +142,7 @@ def test_the_terminal_is_restored_after_a_kill(demo, victim):
         assert re.search(r" icanon .* echo ", terminal.wait_for("42nd"))
 
 
-@pytest.mark.real_limits  # the shell would take a pause of the launcher for Ctrl-Z
+@pytest.mark.job_control
 def test_in_the_background_it_serves_with_the_same_workers_and_leaves_the_keys_to_the_shell(demo):
     with shell("bash", "--norc", "-i") as terminal:
         terminal.press(f"stty tostop; {shlex.join(demo.command)}\n")

@@ -77,7 +77,7 @@ def test_the_cluster_ends_with_its_terminal_unless_started_with_nohup(
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs the tools of Linux")
-@pytest.mark.real_limits  # the shell would end its wait at a pause of the launcher
+@pytest.mark.job_control
 def test_a_background_cluster_on_a_tostop_terminal_logs_and_keeps_its_workers() -> None:
     """To write there brings the signal that takes a worker away, unless the writer blocks it."""
     name = f"terminal-{os.getpid()}-background"
