@@ -65,6 +65,14 @@ class ChaosCluster(Cluster):
         self._log_file = log
         self.is_heard = True
 
+    def log(self) -> str:
+        self.read_log()
+        return self._log_file.read_text(errors="replace")
+
+    def close(self) -> None:
+        """Forget it. The checks of a run, not this method, look for processes that are left."""
+        self._shown_log.close()
+
     def read_log(self) -> None:
         """Empty the pipe that it writes its log to."""
         with self._log_file.open("ab") as file:
@@ -180,6 +188,7 @@ class World:
             process.wait()
         self._reader.cancel()
         self.cluster.read_log()
+        self.cluster.close()
         shutil.rmtree(path_of(self.cluster.name), ignore_errors=True)
 
     @property

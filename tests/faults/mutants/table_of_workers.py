@@ -189,8 +189,8 @@ WORKERS: dict[str, Slips] = {
             "return self._requests.is_draining and not self.queue",
         ),
         "only the first request of a client that leaves is dropped": (
-            "            self._requests.drop(request)\n",
-            "            self._requests.drop(request)\n            break\n",
+            "            self._requests.drop(request, has_left=True)\n",
+            "            self._requests.drop(request, has_left=True)\n            break\n",
         ),
         "one request stays open when the time of a drain is over": (
             "for request in self._requests.all():",

@@ -32,7 +32,7 @@ def header(**fields: Any) -> list[bytes]:
 MALFORMED: dict[str, Sequence[bytes]] = {
     "an empty payload": [b"", b""],
     "an empty payload after a header": [b"", msgpack.packb({}), b""],
-    "no delimiter": [GOOD],
+    "no delimiter": [GOOD, GOOD],
     "20 MB before the delimiter": [LARGE[:10_000_000], LARGE[:10_000_000], b"", GOOD],
     "10,000 frames and no delimiter": [b"x"] * 10_000,
     "10,000 body frames": [b"", *[b"x"] * 10_000],

@@ -1,5 +1,6 @@
 """The plugins of ``tests/support/``, each in a run of pytest on a small file of tests."""
 
+import os
 import re
 import subprocess
 import sys
@@ -19,7 +20,8 @@ def run_pytest(folder, source, *options, python=(sys.executable,)):
     (folder / "test_it.py").write_text("import pytest\n" + textwrap.dedent(source))
     settings = "-c", "pyproject.toml", "-p", "tests.conftest", "-p", "no:cacheprovider"
     command = [*python, "-m", "pytest", *settings, "--tb=short", *options, folder]
-    done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True)
+    variables = os.environ | {"PYTEST_ADDOPTS": ""}
+    done = subprocess.run(command, cwd=PROJECT, env=variables, capture_output=True, text=True)
     return done.returncode, done.stdout + done.stderr
 
 

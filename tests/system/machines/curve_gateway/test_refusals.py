@@ -58,7 +58,7 @@ def test_the_public_key_alone_is_not_enough(own_cluster, connect):
     ("data", "cause"),
     [
         (b"GET / HTTP/1.1\r\n", "does not speak ZeroMQ with CURVE"),
-        (GREETING, "did not complete its handshake within 5 s"),
+        (GREETING, "did not complete its handshake within 30 s"),
         (GREETING + b"\x04\xc8\x05HELLO" + bytes(5000), "more than 4096 bytes"),
     ],
     ids=["HTTP", "silence", "too long"],
