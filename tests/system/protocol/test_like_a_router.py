@@ -159,9 +159,15 @@ def script(server, kind, tmp_path):
 
 @every_kind
 @pytest.mark.parametrize("sleep_s", [0, SILENCE_S])
-def test_a_script_is_started_again_after_its_job_has_ended(server, kind, script, sleep_s):
+def test_a_script_is_started_again_after_its_job_has_ended(server, kind, script, sleep_s, tmp_path):
     with script.run():
         script.begin("old")
+    # An answer is lost if it is sent before the server has noticed the end of its connection. The
+    # whole visit of another client takes longer than that.
+    with Script(server, Kind(zmq.REQ, False), tmp_path).run() as other:
+        other.let_end("other")
+        other.send("other")
+        other.assert_gets(["other"])
     script.finish("old")
     with script.run():
         time.sleep(sleep_s)
