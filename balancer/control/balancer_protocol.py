@@ -271,6 +271,8 @@ class Ready(AboutWorker):
     why_no_orders: NotRequired[str]
     """Why the balancer cannot order this worker to restart, for example ``NO_SUPERVISOR``. The key
     is present only for a worker at an endpoint, and is empty if that worker takes such orders."""
+    descriptions: NotRequired[str]
+    """What a worker at an endpoint has told about its handler for the HTTP gateway, or nothing."""
 
 
 class EndpointsRestarted(TypedDict):

@@ -243,6 +243,8 @@ class Launcher:
                 self._announcements.on_ready("balancer")
             case "ready":
                 endpoints.why_no_orders[message["slot"]] = message.get("why_no_orders", "")
+                if "descriptions" in message:
+                    self._http.on_remote_ready(message["slot"], message["descriptions"])
                 self._announcements.on_worker_ready(message["slot"])
                 self._supervisor.on_balancer_message(message)
             case "released" | "lost":

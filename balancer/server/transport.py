@@ -324,6 +324,7 @@ class Transport:
         """Apply the settings that a reload can change."""
         self.frontend.limits = config.limits
         self.links.endpoints.configure(config.key)
+        self.links.wants_descriptions = bool(config.http and not (config.app or config.on))
         self.links.keep_empty_in(config.pools_keeping_empty())
 
     def pass_traces(self, lost: LostAttempts) -> None:

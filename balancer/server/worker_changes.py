@@ -90,6 +90,7 @@ class WorkerChanges:
         link = self._transport.links.open.get(event.worker)
         if link is not None and slot in self._endpoint_slots.configs:
             report["why_no_orders"] = link.why_no_orders
+            report["descriptions"] = link.descriptions
             expected = self._endpoint_slots.pools[slot].handler
             if expected and event.handler not in ("", expected):
                 text = f"runs {event.handler}, but its pool runs {expected}: check its address"

@@ -62,6 +62,8 @@ class Task(NamedTuple):
     this worker is to record the spans."""
     raw: bool = False
     """True if the answer may have arrays as their memory."""
+    asks_description: bool = False
+    """True for a ping that asks for the descriptions of the handler, for the HTTP gateway."""
 
 
 def pack_task(id: str, attempt: int, remaining_s: float, expires_at: float, flags: int) -> bytes:
@@ -166,10 +168,8 @@ def unpack_tasks(header: bytes, payloads: Sequence[Blob]) -> list[Task]:
     keeps, raw = header[1] & KEEPS_EMPTY != 0, header[1] & RAW != 0
     # ``tuple.__new__`` skips the Python code in ``Task(...)``. That saves half a microsecond for
     # each request, which counts in a batch, where a request costs little else.
+    rest = Task(b"", keeps_empty=keeps, raw=raw)[Task._fields.index("is_ping") :]
     return [
-        tuple.__new__(
-            Task,
-            (data, id, attempt, left_s, end, False, False, None, None, 0, keeps, False, None, raw),
-        )
+        tuple.__new__(Task, (data, id, attempt, left_s, end, *rest))
         for data, id, (attempt, left_s, end) in zip(payloads, ids, entries, strict=True)
     ]

@@ -49,7 +49,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from balancer.wire.encoding import Blob, WireError, decode_map
-from balancer.wire.size_limits import HEADER_BYTES_MAX, LANES_MAX
+from balancer.wire.size_limits import HEADER_BYTES_MAX, LANES_MAX, PONG_BYTES_MAX
 
 MESSAGES_MAX = 4 * LANES_MAX
 """The most messages that each of the two sockets queues (its high-water mark). That is enough,
@@ -131,6 +131,6 @@ def wants_ended(pong: Sequence[Blob]) -> bool:
 
 def _fields(frames: Sequence[Blob]) -> dict[str, Any]:
     try:
-        return dict(decode_map(frames[0]))
+        return dict(decode_map(frames[0], PONG_BYTES_MAX))
     except WireError:
         return {}

@@ -13,6 +13,10 @@ BATCH_ENTRY_BYTES_MAX = 1024
 EXCEPTION_BYTES_MAX = 64 * 1024
 """The size limit for the class name and the traceback of a handler's exception. ``max_body`` does
 not apply to them."""
+DESCRIPTIONS_BYTES_MAX = 200_000
+"""The size limit for the descriptions of a handler, as a text inside JSON. A local worker sends
+them in the report that it is ready, and the launcher accepts reports of up to 256 KiB."""
+PONG_BYTES_MAX = 2 * HEADER_BYTES_MAX + DESCRIPTIONS_BYTES_MAX
 
 ROUTE_CHARACTERS_MAX = 200
 """The longest route that is passed on to a worker; a request with a longer one arrives without a

@@ -43,6 +43,9 @@ PONG_ALONE = [msgpack.packb({})]
 IDLE_QUESTION = [msgpack.packb({"op": "ping", "idle": True}), b""]
 """The message that asks an idle worker whether it has background work, such as running threads,
 that would be lost if it were stopped. An older worker answers it like any ping."""
+DESCRIBING_PING = [msgpack.packb({"op": "ping", "describe": True}), b""]
+"""The second ping to a worker that has offered to describe its handler. The first ping does not
+ask for that, because a worker of another program may compare the whole message."""
 BACKGROUND_WORK_CHARACTERS_MAX = 200
 EMPTY_REPLY = [b""]
 """The reply by which a worker declines a request, so that it goes to another worker."""
@@ -230,6 +233,8 @@ def decode_task(frames: Sequence[Blob]) -> Task:
     is_ping = get("op") == "ping"
     if is_ping and get("idle") is True:
         return Task(payload, is_ping=True, asks_idle=True)
+    if is_ping and get("describe") is True:
+        return Task(payload, is_ping=True, asks_description=True)
     id = get("id")
     attempt = get("attempt")
     return _task(
@@ -460,6 +465,13 @@ def add_to_pong(pong: bytes, **fields: Mapping[str, float] | str) -> bytes:
         if value and len(packed) <= HEADER_BYTES_MAX:
             pong = packed
     return pong
+
+
+def with_descriptions(pong: bytes, descriptions: str | None) -> bytes:
+    """Return the reply to a ping with the handler's descriptions, or for None with their offer."""
+    fields = {"describes": True} if descriptions is None else {"descriptions": descriptions}
+    packed: bytes = msgpack.packb(msgpack.unpackb(pong) | fields)
+    return pong if descriptions is None and len(packed) > HEADER_BYTES_MAX else packed
 
 
 KEY_REMOVED_REPLY = encode_error(401, "the key was removed from the key file")

@@ -1,5 +1,6 @@
 """Worker → balancer: decode and classify a worker's reply."""
 
+import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -23,7 +24,12 @@ from balancer.core.fast_dataclass import record
 from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import Blob, WireError, decode_map, read_field
 from balancer.wire.raw_arrays import is_raw, unpack_raw
-from balancer.wire.size_limits import EXCEPTION_BYTES_MAX, batch_header_bytes_max
+from balancer.wire.size_limits import (
+    DESCRIPTIONS_BYTES_MAX,
+    EXCEPTION_BYTES_MAX,
+    PONG_BYTES_MAX,
+    batch_header_bytes_max,
+)
 from balancer.wire.typed_payload import split, view_of
 from balancer.wire.worker_messages import BACKGROUND_WORK_CHARACTERS_MAX, RETRY_STATUS
 
@@ -65,6 +71,17 @@ def reads_raw(pong: Sequence[Blob]) -> bool:
     return _pong_fields(pong).get("raw") is True
 
 
+def offers_descriptions(pong: Sequence[Blob]) -> bool:
+    """Return True if a worker's reply to a ping says that it answers DESCRIBING_PING."""
+    return _pong_fields(pong).get("describes") is True
+
+
+def descriptions_in(pong: Sequence[Blob]) -> str:
+    """Return the descriptions in a reply to DESCRIBING_PING, or "" if none are within the limit."""
+    text = _pong_fields(pong).get("descriptions")
+    return text if type(text) is str and len(json.dumps(text)) <= DESCRIPTIONS_BYTES_MAX else ""
+
+
 def _map_in(fields: Mapping[str, Any], key: str) -> dict[Any, Any]:
     value = fields.get(key)
     return value if isinstance(value, dict) else {}
@@ -84,7 +101,7 @@ def decode_idle_answer(worker: WorkerId, frames: Sequence[Blob]) -> IdleAnswered
 
 def _pong_fields(frames: Sequence[Blob]) -> Mapping[str, Any]:
     try:
-        return decode_map(frames[0]) if len(frames) == 1 else {}
+        return decode_map(frames[0], PONG_BYTES_MAX) if len(frames) == 1 else {}
     except WireError:
         return {}
 

@@ -33,7 +33,8 @@ class Routes:
     A pattern is a whole route, or has one ``*`` for any text, ``/`` included. A request without a
     route goes to the pools without patterns, and to those with the pattern NO_ROUTE. While no pool
     has patterns, a route that is the name of a handler skips the pools of the other handlers, and
-    any other route is ignored, except in a call by name (``is_unknown_name``).
+    any other route is ignored, except in a call by name (``is_unknown_name``). Otherwise a route
+    that matches no pattern goes to the pools without patterns whose handler has that name.
     """
 
     def __init__(self, pools: tuple[Pool, ...]) -> None:
@@ -104,7 +105,8 @@ class Routes:
         fix = "name one with route= or call.NAME()"
         if route is not None:
             fix = "use one of these, or add it with routes or @task"
-        return f"{named}; the pools have {', '.join(self.patterns)[:NAMED_MAX]}: {fix}"
+        known = dict.fromkeys([*self.patterns, *filter(None, map(_name_to_call, self.pools))])
+        return f"{named}; the pools have {', '.join(known)[:NAMED_MAX]}: {fix}"
 
     def _match(self, route: str | None) -> Match:
         if not self.patterns and route not in self._handler_names:
@@ -117,10 +119,21 @@ class Routes:
         return match
 
     def _find(self, route: str | None) -> Match:
-        if self.patterns or route is None:
-            return _find_match(route, self.pools)
-        named = [pool for pool in self.pools if pool.settings.handler_name in (route, None)]
-        return _find_match(None, named)
+        if route is None:
+            return _find_match(None, self.pools)
+        if not self.patterns:
+            named = [pool for pool in self.pools if pool.settings.handler_name in (route, None)]
+            return _find_match(None, named)
+        match = _find_match(route, self.pools)
+        if match.sharing or match.others:
+            return match
+        return Match((), tuple(one for one in self.pools if _name_to_call(one) == route))
+
+
+def _name_to_call(pool: Pool) -> str | None:
+    """Return the name of the handler, if the pool has no routes but the one for its HTTP path."""
+    has_routes = pool.settings.routes not in ((), (pool.name, NO_ROUTE))
+    return None if has_routes else pool.settings.handler_name
 
 
 def _starting_with(first: Pool, match: Match) -> tuple[Pool, ...]:

@@ -8,6 +8,7 @@ from typing import Any
 
 from balancer.control.channel import Message
 from balancer.launcher.context import CANNOT_BIND, LauncherContext
+from balancer.launcher.services.remote_descriptions import RemoteDescriptions
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 from balancer.web.address import CannotBind, WebListener, send_listener
@@ -108,6 +109,7 @@ class HttpProcess(WebProcess):
     def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor) -> None:
         super().__init__(context, context.http_socket or context.config.http)
         self._supervisor = supervisor
+        self._remote_descriptions = RemoteDescriptions()
         self._drain_ends_at: float | None = None
         self._told: Message = {}
         """The description of the cluster that the gateway was last sent, to detect changes."""
@@ -138,6 +140,11 @@ class HttpProcess(WebProcess):
             self._told = cluster
             self.send({"op": "update", "cluster": cluster})
 
+    def on_remote_ready(self, slot: str, descriptions: str) -> None:
+        """Pass on what a worker at an endpoint has told about its handler, which may be nothing."""
+        self._remote_descriptions.record(slot, descriptions)
+        self.update()
+
     def drain(self, timeout_s: float) -> None:
         """Tell the gateway to refuse new requests, because the cluster is about to stop. Its
         clients get ``timeout_s`` to read their responses.
@@ -164,6 +171,8 @@ class HttpProcess(WebProcess):
                     "descriptions": self._supervisor.descriptions.get(pool.name, ""),
                     "routes": [*pool.routes] if is_ready else [*configured.routes],
                     "is_ready": is_ready,
+                    "remote_descriptions": self._remote_descriptions.of(pool),
+                    "is_probed": pool.probe and not pool.handler,
                 }
             )
         is_local = all(pool.handler and not pool.endpoints for pool in config.pools)

@@ -88,6 +88,8 @@ class Links:
         self._find_worker = find_worker
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         """Returns the tracing data to send with a new worker's first ping, if there is any."""
+        self.wants_descriptions = False
+        """True if workers at endpoints are asked to describe their handlers for the gateway."""
         self.open: dict[WorkerId, Link] = {}
         """The open links, by the id of their worker process."""
         self._leaving: set[Link] = set()
@@ -316,6 +318,7 @@ class Links:
         link.is_open = self._is_request_open
         link.ends_streams = self._ends_streams
         link.trace_for_ping = self.trace_for_ping
+        link.wants_descriptions = self.wants_descriptions and not target.is_ours
         self.open[link.worker] = link
         monitor, *replies = link.filenos()
         for descriptor in replies:

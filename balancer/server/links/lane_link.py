@@ -43,7 +43,6 @@ from balancer.wire.encoding import Blob
 from balancer.wire.lane_messages import PROCESS, lane_frame, lane_of
 from balancer.wire.supervisor_messages import Answer, Order
 from balancer.wire.trace_context import Trace
-from balancer.wire.worker_reply import decode_pong, reads_raw
 
 PULSE_INTERVAL_S = 0.5
 PULSE_INTERVAL_MIN_S = 0.05
@@ -246,10 +245,10 @@ class LaneLink(Link):
         if lanes == 1:
             self._lose(LossCause.HANDSHAKE_FAILED)
             return None
+        if (ready := self._read_pong(frames)) is None:
+            return None
         self._is_ready = True
         self._wants_ended = lane_messages.wants_ended(frames)
-        self.reads_raw = reads_raw(frames)
-        ready = decode_pong(self.worker, frames)
         return WorkerReady(
             self.worker, task_timeouts_s=ready.task_timeouts_s, lanes=lanes, handler=ready.handler
         )

@@ -59,7 +59,9 @@ from balancer.wire.worker_reply import (
     decode_pong,
     decode_took_s,
     decode_worker_reply,
+    descriptions_in,
     is_marked_as_last,
+    offers_descriptions,
     reads_raw,
 )
 
@@ -94,6 +96,10 @@ class Link:
         value."""
         self.reads_raw = False
         """True if the worker has said that it reads arrays as their memory."""
+        self.wants_descriptions = False
+        """True if the worker has yet to be asked to describe its handler for the HTTP gateway."""
+        self.descriptions = ""
+        """What the worker has answered to that question."""
         self.refusals: Sequence[WorkerReply | None] = ()
         """If a part of the worker's batch could not be converted for it: the reply to each request
         that was left out, and None for each that was sent."""
@@ -340,8 +346,7 @@ class Link:
                 return self._on_idle_answer(frames)
             self._is_pinging = False
             if len(frames[-1]):
-                self.reads_raw = reads_raw(frames)
-                return decode_pong(self.worker, frames)
+                return self._read_pong(frames)
             self._lose(LossCause.EMPTY_PONG)
             return None
         if expected > 1:
@@ -355,6 +360,22 @@ class Link:
         if self.refusals:
             replies, took_s, self.refusals = with_refusals(replies, self.refusals), None, ()
         return BatchReplied(self.worker, replies, took_s)
+
+    def _read_pong(self, frames: Sequence[Part]) -> WorkerReady | None:
+        """Return the event for the reply to a ping. Return None if the worker has been sent a
+        second ping instead, for the descriptions of its handler."""
+        if self.wants_descriptions and offers_descriptions(frames):
+            self.wants_descriptions = False
+            self._ping(worker_messages.DESCRIBING_PING)
+            return None
+        self.reads_raw = reads_raw(frames)
+        self.descriptions = descriptions_in(frames)
+        return decode_pong(self.worker, frames)
+
+    def _ping(self, frames: list[bytes]) -> None:
+        self._is_pinging = self.send(frames)
+        if not self._is_pinging:
+            self._lose(LossCause.CLOSED)
 
     def _reply_event(self, worker: WorkerId, frames: Sequence[Part]) -> Event:
         """Decode the reply to a single request into an event. ``worker`` is the worker, or the lane
@@ -406,9 +427,7 @@ class Link:
             if not target.must_ping:
                 yield WorkerReady(self.worker)
             else:
-                self._is_pinging = self.send(worker_messages.encode_ping(self.trace_for_ping()))
-                if not self._is_pinging:
-                    self._lose(LossCause.CLOSED)
+                self._ping(worker_messages.encode_ping(self.trace_for_ping()))
         if self.loss_cause is not None:
             yield from self._replies()
             yield self._loss_event(self.loss_cause)

@@ -32,6 +32,18 @@ class ReportedPool:
     routes: Sequence[str]
     is_ready: bool
     """False while the pool's first worker is starting. Until then its routes may be unknown."""
+    remote_descriptions: Sequence[str] = ()
+    """The different descriptions that its workers at endpoints have sent, not checked yet. There is
+    an empty one if a worker has become ready without sending any."""
+    is_probed: bool = False
+    """True if the pool has no handler, and pings its workers, which then describe theirs."""
+
+    @property
+    def awaits_description(self) -> bool:
+        """True until a worker has described the handler, as long as one is expected to."""
+        if self.is_ready:
+            return self.is_probed and not self.remote_descriptions
+        return not any(self.remote_descriptions)
 
 
 class ClusterPaths:
@@ -103,16 +115,19 @@ class ClusterPaths:
             raise self.refusal(path)
         return max(ends_at - clock(), TIMEOUT_MIN_S)
 
-    async def wait_for_description(self, path: str, timeout_s: float) -> float:
-        """Wait until a pool that serves this path has started its first worker, because only a
-        worker can describe the handler. Return what is left of ``timeout_s``. Raise Refusal if the
-        time or ``queue_timeout`` runs out, or the cluster stops."""
+    async def wait_for_description(self, path: str, timeout_s: float, is_needed: bool) -> float:
+        """Wait until a worker has described the handler of this path. Unless the description
+        ``is_needed``, wait only while all workers that could answer are local and starting. Return
+        what is left of ``timeout_s``. Raise Refusal if the time or ``queue_timeout`` runs out, or
+        the cluster stops."""
         clock = asyncio.get_running_loop().time
         ends_at = clock() + timeout_s
         waits_until = ends_at
         if self._queue_timeout_s is not None:
             waits_until = min(ends_at, clock() + self._queue_timeout_s)
-        while (pools := self.serving(path)) and not self.ready_for(path):
+        while (pools := self.serving(path)) and not self.described_for(path):
+            if not is_needed and any(one.is_ready or one.remote_descriptions for one in pools):
+                break
             self.refuse_if_draining()
             if not await is_set_before(self._has_changed, waits_until):
                 raise self._still_starting([pool.name for pool in pools], "try again later")
@@ -122,9 +137,10 @@ class ClusterPaths:
         """Return the pools whose routes match this path most closely."""
         return self._closest(self.pools, path)
 
-    def ready_for(self, path: str) -> list[ReportedPool]:
-        """Return the same among the ready pools. They get the requests while others start."""
-        return self._closest([pool for pool in self.pools if pool.is_ready], path)
+    def described_for(self, path: str) -> list[ReportedPool]:
+        """Return the same among the pools that await no description. They get the requests while
+        the others start."""
+        return self._closest([pool for pool in self.pools if not pool.awaits_description], path)
 
     def _closest(self, pools: list[ReportedPool], path: str) -> list[ReportedPool]:
         ranks = [closeness(pool.routes, path[1:] or None) for pool in pools]

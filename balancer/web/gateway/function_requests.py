@@ -11,12 +11,15 @@ from balancer.text import ignored_settings
 from balancer.values.payloads import pack_value
 from balancer.values.unsendable import Unsendable
 from balancer.web.access import WarningLog
+from balancer.web.gateway.arguments.form_fields import is_form
 from balancer.web.gateway.arguments.path_signatures import PathSignatures
+from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.http_request import (
     asked_timeout_s,
+    is_json_or_file,
     read_body,
     read_caller,
     read_options,
@@ -47,6 +50,7 @@ class FunctionRequests:
         self._memory = BodyMemory(paths)
         self._signatures = PathSignatures(paths)
         self._reported_max_s: float | None = None
+        self._reported_doubts: set[str] = set()
 
     async def answer(self, exchange: HttpExchange) -> Response | None:
         """Answer a request. Return the response for the caller to send, or None if a streamed
@@ -83,12 +87,14 @@ class FunctionRequests:
         if not paths.has(path):
             timeout_s = await paths.wait_for(path, timeout_s)
         body = await read_body(exchange, self._memory)
+        content_type, query = headers.get(b"content-type", b""), exchange.request["query_string"]
         signature = self._signatures.at(path)
         if signature is None:
-            timeout_s = await paths.wait_for_description(path, timeout_s)
-            signature = self._signatures.at(path)
-            assert signature is not None
-        content_type, query = headers.get(b"content-type", b""), exchange.request["query_string"]
+            is_needed = bool(query) or not is_json_or_file(body, content_type)
+            timeout_s = await paths.wait_for_description(path, timeout_s, is_needed)
+            signature = self._signatures.at(path) or Signature()
+        if signature.doubt and (query or is_form(body, content_type)):
+            self._warn_of_doubt(path, signature.doubt)
         payload = await signature.payload_of(body, content_type, query)
         is_large = len(body) >= LARGE_BYTES
         if is_large and payload is body:
@@ -105,6 +111,13 @@ class FunctionRequests:
             del packed  # it may be large, so do not keep it in memory during the stream
             release = partial(self._memory.release, exchange)
             return await send_stream(stream, format, exchange, on_begun=release)
+
+    def _warn_of_doubt(self, path: str, doubt: str) -> None:
+        """Log once for each pool that a form or a query has met an unknown signature."""
+        text = f"pool {', '.join(pool.name for pool in self._paths.serving(path))}: {doubt}"
+        if text not in self._reported_doubts:
+            self._reported_doubts.add(text)
+            self._log.send({"op": "log", "text": text})
 
     def _warn_if_lowered(self, timeout_s: float) -> None:
         """Log the first X-Timeout above ``deadline_max``. The balancer sees only the lower time."""

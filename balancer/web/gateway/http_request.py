@@ -155,6 +155,15 @@ def decode_body(body: bytes, content_type: bytes) -> Any:
         return _as_file(body, content_type, refusal)
 
 
+def is_json_or_file(body: bytes, content_type: bytes) -> bool:
+    """Return True if a body can be decoded without the signature of a function."""
+    try:
+        decode_body(body, content_type)
+    except Refusal:
+        return False
+    return True
+
+
 @lru_cache(maxsize=32)
 def _is_for_bytes(content_type: bytes) -> bool:
     return bool(_BYTES_TYPES.fullmatch(media_type_in(content_type)))

@@ -9,7 +9,7 @@ several, and shows how to send the access token.
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from balancer.web.gateway.arguments.description import Description, description_in
+from balancer.web.gateway.arguments.description import Description, descriptions_of
 from balancer.web.gateway.cluster_paths import ClusterPaths
 from balancer.web.gateway.generator_support import operation_ids, portable
 from balancer.web.gateway.http_request import BINARY, FORM, HEADERS
@@ -54,9 +54,8 @@ class Operation(NamedTuple):
 def operations(paths: ClusterPaths) -> Iterator[Operation]:
     """Yield every URL path with the description of the first handler that gets its requests."""
     for path, pools in paths.all().items():
-        yield Operation(
-            path, ", ".join(pool.name for pool in pools), description_in(pools[0], path)
-        )
+        described = descriptions_of(pools, path) or [Description()]
+        yield Operation(path, ", ".join(pool.name for pool in pools), described[0])
 
 
 def openapi(name: str, described: Iterator[Operation], needs_token: bool) -> dict[str, Any]:

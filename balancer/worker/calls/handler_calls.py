@@ -52,6 +52,17 @@ def pong(handler: Handler) -> list[bytes]:
     return [worker_messages.add_to_pong(reply, retries=retries, handler=current_request.handler)]
 
 
+def described(pong: bytes, ping: Task) -> list[bytes]:
+    """Return the reply to a ping with the handler's descriptions, or with the offer of them."""
+    descriptions = None
+    if ping.asks_description:
+        # Imported here, because it needs the slow module inspect.
+        from balancer.worker.loading.descriptions import describe_handler
+
+        descriptions = describe_handler(current_request.handler)
+    return [worker_messages.with_descriptions(pong, descriptions)]
+
+
 def _limits_by_method(handler: Handler) -> dict[str, TaskLimits]:
     return {name: one.limits for name, one in (handler.methods or {"": handler}).items()}
 
@@ -99,7 +110,7 @@ def answer_task(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes
         # balancer that is gone.
         handler.end_stream()
         traced_calls.record_lost(task)
-        return pong(handler)
+        return described(pong(handler)[0], task)
     spans = current_request.spans
     if spans is not None:
         return traced_calls.answer_in_span(spans, _answer_request, task, handler, max_body_bytes)

@@ -25,6 +25,7 @@ from balancer.wire.binary_task import BEGIN, Task
 from balancer.wire.encoding import Blob, WireError
 from balancer.wire.lane_messages import PROCESS, Notice
 from balancer.worker.calls import streams
+from balancer.worker.calls.handler_calls import described
 from balancer.worker.calls.traced_calls import record_lost
 from balancer.worker.handler import current_request
 from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
@@ -92,6 +93,7 @@ class Router:
         """The address of lane 0 of the current balancer, to which notices are sent. It is set when
         the worker answers that balancer's ping."""
         self._pinged_by: Address | None = None
+        self._owed_pong: list[bytes] = []
         self._pulsed_at: dict[Address, float] = {}
         """The time of each connected balancer's latest ping or pulse, by the address of its lane 0.
         It is used to notice a balancer that has gone."""
@@ -241,7 +243,7 @@ class Router:
             self.send(address, worker_messages.encode_idle_answer(background_work()))
         elif task.is_ping:
             record_lost(task)
-            self._on_ping(address)
+            self._on_ping(address, task)
         elif task.stream not in (None, BEGIN):
             if lane is None:
                 self.send(address, streams.answer_without_stream(task))
@@ -343,7 +345,7 @@ class Router:
 
     # --- a new balancer, and the end of the worker ------------------------------------------------
 
-    def _on_ping(self, address: Address) -> None:
+    def _on_ping(self, address: Address, ping: Task) -> None:
         """Handle the ping of a new balancer: end all open streams, and answer the ping once a lane
         is free."""
         # Refuse the requests that have not begun. Unless a plain client has sent them, they belong
@@ -351,6 +353,7 @@ class Router:
         while self._waiting:
             self.finish(self._waiting.popitem()[0], worker_messages.EXPIRED_REPLY)
         self._pinged_by = address
+        self._owed_pong = described(self._pong, ping)
         for lane in list(self.lanes.values()):
             lane.abandon()
         self._answer_ping()
@@ -371,7 +374,7 @@ class Router:
             self._balancer = address if address.envelope[1] == PROCESS else None
             if self._balancer is not None:
                 self._pulsed_at[address] = monotonic()
-            self.send(address, [self._pong])
+            self.send(address, self._owed_pong)
 
     def _close_if_asked(self, stream_grace_s: float | None = None) -> None:
         """Begin to close the worker after the stop signal or ``replace_worker``, and end it once it

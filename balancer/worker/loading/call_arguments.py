@@ -26,11 +26,10 @@ def taking_requests(
 ) -> Callable[[Any], Any]:
     """Return a function that takes one request and calls ``call`` with the right arguments. If
     ``parameters`` is given, the items of the request fill them. With ``@task(validate=True)``, the
-    arguments are validated first. With ``spreads``, an ``ArgumentList`` is passed by position."""
+    arguments are validated first. With ``spreads``, an ``ArgumentList`` may be passed by
+    position."""
     if spreads:
-        with_one = taking_requests(call, parameters)
-        with_all = _validating(call, unpacks=True) if validate_option_of(call) else call
-        return lambda given: with_all(*given) if type(given) is ArgumentList else with_one(given)
+        return _spreading(call, taking_requests(call, parameters))
     checked = _validating(call, parameters is not None) if validate_option_of(call) else call
     if parameters is not None:
         return _unpacking(checked, parameters)
@@ -41,11 +40,25 @@ def taking_requests(
     return lambda request: by_name(request) if type(request) is dict else checked(request)
 
 
+def _spreading(call: Callable[..., Any], with_one: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    from balancer.worker.loading.several_arguments import item_test
+
+    are_items = item_test(call)
+    with_all = _validating(call, unpacks=True) if validate_option_of(call) else call
+
+    def call_with_arguments(request: Any) -> Any:
+        if type(request) is not ArgumentList:
+            return with_one(request)
+        return with_one([*request]) if are_items(request) else with_all(*request)
+
+    return call_with_arguments
+
+
 def counts_to_spread(call: Callable[..., Any]) -> range:
-    """Return ``argument_counts`` of ``signatures.py``, without its import for a plain function."""
+    """Return ``argument_counts`` of ``several_arguments.py``, which is slow to import."""
     if is_plain(call):
         return range(0)
-    from balancer.worker.loading.signatures import argument_counts
+    from balancer.worker.loading.several_arguments import argument_counts
 
     return argument_counts(call)
 

@@ -14,6 +14,7 @@ from operator import attrgetter
 from types import MethodType
 from typing import Any, get_args
 
+from balancer.wire.size_limits import DESCRIPTIONS_BYTES_MAX
 from balancer.worker.loading.annotations import evaluate, names_of, resolve, unwrap
 from balancer.worker.loading.call_arguments import named_parameters
 from balancer.worker.loading.handler_import import (
@@ -28,16 +29,13 @@ from balancer.worker.loading.schemas import Json, Schemas
 from balancer.worker.loading.signatures import describe_batch_signature, describe_signature
 from balancer.worker.task import media_type_of, validate_option_of
 
-BYTES_MAX = 200_000
-"""The largest description. It is sent to the launcher in the report that the worker is ready, and
-the launcher accepts reports of up to 256 KiB."""
 _REQUESTS, _ANSWERS = Schemas(is_answer=False), Schemas(is_answer=True)
 
 
 def describe_handler(spec: str) -> str:
     """Return a handler's docstrings and JSON schemas for the HTTP gateway's API description. The
     JSON object has an entry for each method that serves a route, and one named "" for the handler.
-    Above BYTES_MAX, only a summary of each entry is kept, or else nothing."""
+    Above the size limit, only a summary of each entry is kept, or else nothing."""
     module, _, path = spec.partition(":")
     found: dict[str, Json] = {}
     # Describing runs user code, and an error there must not keep the worker from starting.
@@ -45,7 +43,7 @@ def describe_handler(spec: str) -> str:
         found = _describe_all(attrgetter(path)(sys.modules[module]))
     summaries = {name: _summary(one) for name, one in found.items()}
     texts = map(json.dumps, (found, summaries, {}))
-    return next(text for text in texts if len(json.dumps(text)) <= BYTES_MAX)
+    return next(text for text in texts if len(json.dumps(text)) <= DESCRIPTIONS_BYTES_MAX)
 
 
 def _summary(described: Json) -> Json:

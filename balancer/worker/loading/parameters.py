@@ -9,7 +9,7 @@ A function that can be called with one argument gets the whole request, unless i
 ``call_arguments.py``). If a function that gets every request whole has further, optional
 parameters, the worker logs a hint about ``unpack=True`` when it starts. There is no hint with
 ``unpack=False``, or if the first parameter is named ``request`` or ``payload``. Such a function
-may still get the several arguments of a call one by one (``signatures.py``).
+may still get the several arguments of a call one by one (``several_arguments.py``).
 
 ``inspect`` is slow to import, so a worker does not use this module to call a plain function with a
 single parameter.

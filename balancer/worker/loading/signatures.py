@@ -1,71 +1,30 @@
-"""Decide from the signature of a function how its callers may fill its parameters.
+"""Describe how HTTP callers may fill the parameters of a function.
 
-The worker asks ``argument_counts`` for calls. The HTTP gateway imports no user code, so it gets the
-decisions for JSON, forms, queries and its documents from ``describe_signature``. The table
-"Arguments" in the manual's rules for handlers describes the result.
+The HTTP gateway imports no user code, so it gets the decisions for JSON, forms, queries and its
+documents from ``describe_signature``. The table "Arguments" in the manual's rules for handlers
+describes the result.
 """
 
-import sys
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Sequence
 from inspect import Parameter
-from types import NoneType, UnionType
-from typing import Annotated, Any, Union, get_args, get_origin
+from typing import Any, Literal, get_args, get_origin
 
-from balancer.worker.loading.annotations import evaluate, is_unknown, names_of, resolve, unwrap
+from balancer.worker.loading.annotations import evaluate, names_of, resolve
 from balancer.worker.loading.handler_import import parameters_of
-from balancer.worker.loading.parameters import (
-    NAMES_OF_A_WHOLE_REQUEST,
-    Parameters,
-    is_behind_decorator,
-    signature_of,
-)
-from balancer.worker.task import unpack_option_of, validate_option_of
+from balancer.worker.loading.parameters import Parameters, is_behind_decorator, signature_of
+from balancer.worker.loading.type_hints import choices_of, item_types_of, may_be_collection
+from balancer.worker.task import validate_option_of
 
-
-def argument_counts(call: Any) -> range:
-    """Return the numbers of arguments with which a call such as ``call.scale(5, 3)`` fills several
-    parameters of a function that gets other requests whole."""
-    signature = None if unpack_option_of(call) is False else signature_of(call)
-    every = [*signature.parameters.values()] if signature else []
-    if not every or every[0].name in NAMES_OF_A_WHOLE_REQUEST:
-        return range(0)
-    if any(map(_may_be_collection, _choices(resolve(every[0].annotation, names_of(call))))):
-        return range(0)
-    if any(one.kind is one.VAR_POSITIONAL for one in every) and not _may_be_wrapper(call):
-        return range(2, sys.maxsize)
-    return range(2, sum(one.kind < one.VAR_POSITIONAL for one in every) + 1)
-
-
-def _may_be_collection(hint: Any) -> bool:
-    """Return True for a type that a list can stand for, and for one that cannot be evaluated."""
-    kind = get_origin(hint) or hint
-    if is_unknown(kind) or kind is Iterable or getattr(kind, "__pydantic_root_model__", False):
-        return True
-    is_collection = isinstance(kind, type) and issubclass(kind, Collection)
-    return is_collection and not issubclass(kind, str | bytes | bytearray | memoryview | Mapping)
-
-
-def _may_be_wrapper(call: Any) -> bool:
-    """Return True if ``*args`` may stand for the unknown parameters of a function inside. A
-    decorator without ``functools.wraps`` returns a closure or an object."""
-    code = getattr(unwrap(call), "__code__", None)
-    return is_behind_decorator(call) or code is None or bool({*code.co_freevars} - {"__class__"})
-
-
-def _choices(hint: Any) -> list[Any]:
-    """Return the members of a union except None, or else the type itself. Aliases are followed."""
-    kind = get_origin(hint) or hint
-    if kind is Union or kind is UnionType:
-        return [choice for one in get_args(hint) for choice in _choices(one)]
-    if kind is Annotated:
-        return _choices(get_args(hint)[0])
-    try:
-        for attribute in ("__value__", "__supertype__", "__bound__"):
-            if (meant := getattr(kind, attribute, None)) is not None:
-                return _choices(meant)
-    except Exception:  # the value of a type statement is any expression, and is evaluated now
-        return [None]
-    return [] if hint is NoneType else [hint]
+_LISTS = (list, tuple, set, frozenset, Sequence, Iterable)
+"""The collections that a form fills with one part for each item."""
+_TEXT_TYPES: list[tuple[set[type], str]] = [
+    ({int}, "int"),
+    ({float}, "float"),
+    ({int, float}, "number"),
+    ({bool}, "bool"),
+]
+_TEXT_TYPES_OF_DEFAULTS = {bool: "bool or text", int: "number or text", float: "number or text"}
+"""A default says less than an annotation: ``width=128`` may also take the text "auto"."""
 
 
 def describe_signature(call: Any, *, unpacks_maps: bool) -> dict[str, Any]:
@@ -78,8 +37,10 @@ def describe_signature(call: Any, *, unpacks_maps: bool) -> dict[str, Any]:
     named = parameters.named
     first = next(iter(named.values()))
     if not (unpacked or unpacks_maps) and _is_made_into_collection(first, call):
-        return {}  # the annotation says nothing about the request, which may be one CSV file
-    kinds = {} if validates else {name: _text_type(one, call) for name, one in named.items()}
+        # The annotation says nothing about the request, which may be one CSV file.
+        return {"by_name": False}
+    kinds = {name: _text_type(one, call) for name, one in named.items()}
+    files = [name for name, one in named.items() if _takes_file(one, call)]
     positions = [
         name
         for name, one in named.items()
@@ -91,7 +52,8 @@ def describe_signature(call: Any, *, unpacks_maps: bool) -> dict[str, Any]:
         "by_name": unpacked is not None or unpacks_maps,
         "positions": positions if unpacked else None,
         "text_types": {name: kind for name, kind in kinds.items() if kind},
-        "takes_bytes": unpacked is None and _type_of_request(first, call) is bytes,
+        "takes_bytes": _type_of_request(first, call) is bytes,
+        "later_file": files[0] if files and files[0] != first.name else "",
         "validates": validates,
     }
 
@@ -114,7 +76,7 @@ def _parameters(call: Any) -> Parameters | None:
 def _is_made_into_collection(first: Parameter, call: Any) -> bool:
     """Return True if a decorator or a validator gets the request for a collection first."""
     hint = resolve(first.annotation, names_of(call))
-    if not any(map(_may_be_collection, _choices(hint))):
+    if not any(map(may_be_collection, choices_of(hint))):
         return False
     if not validate_option_of(call):
         return is_behind_decorator(call)
@@ -132,8 +94,36 @@ def _type_of_request(first: Parameter, call: Any) -> Any:
 
 
 def _text_type(parameter: Parameter, call: Any) -> str | None:
-    """Return "int", "float" or "bool" for a parameter of that type, also optional or in a list."""
-    choices = _choices(resolve(parameter.annotation, names_of(call)))
-    if len(choices) == 1 and get_origin(choices[0]) is list:
-        choices = [choice for item in get_args(choices[0]) for choice in _choices(item)]
-    return choices[0].__name__ if choices in ([int], [float], [bool]) else None
+    """Return the name of the conversion for the texts of a parameter, or None if they stay text."""
+    if parameter.annotation is parameter.empty:
+        return _TEXT_TYPES_OF_DEFAULTS.get(type(parameter.default))
+    hint = resolve(parameter.annotation, names_of(call))
+    choices = _choices_of_a_part(hint)
+    if validate_option_of(call):
+        # pydantic converts text itself, except for a ``Literal``. A validator must get the text.
+        has_metadata = evaluate(parameter.annotation, names_of(call)) != hint
+        if has_metadata or any(get_origin(one) is not Literal for one in choices):
+            return None
+    kinds = [kind for one in choices for kind in _types_of_values(one)]
+    if not all(one in (int, float, bool) for one in kinds):
+        return None
+    return next((name for wanted, name in _TEXT_TYPES if wanted == {*kinds}), None)
+
+
+def _takes_file(parameter: Parameter, call: Any) -> bool:
+    choices = _choices_of_a_part(resolve(parameter.annotation, names_of(call)))
+    return any(one in (bytes, bytearray, memoryview) for one in choices)
+
+
+def _choices_of_a_part(hint: Any) -> list[Any]:
+    """Return the types that one part of a form may have. A list has one part for each item."""
+    parts = []
+    for one in choices_of(hint):
+        parts += (item_types_of(one) if get_origin(one) in _LISTS else []) or [one]
+    return [choice for one in parts for choice in choices_of(one)]
+
+
+def _types_of_values(hint: Any) -> list[Any]:
+    if get_origin(hint) is Literal:
+        return [type(one) for one in get_args(hint) if one is not None]
+    return [hint]

@@ -10,6 +10,7 @@ from inspect import Parameter, Signature
 from typing import Any, get_args, get_origin
 
 from balancer.errors.handler import BadRequest
+from balancer.text.argument_advice import ADVICE_TO_UNPACK
 from balancer.text.printable_text import excerpt
 from balancer.text.run_and_install_commands import how_to_install
 from balancer.worker.loading.annotations import evaluate, names_of
@@ -38,14 +39,40 @@ def argument_validator(call: Any, *, unpacks: bool) -> Callable[..., Arguments]:
     """Return a function that takes the arguments of ``call``, and returns them converted or raises
     BadRequest. Raise UnknownHandler if the annotations cannot be used."""
     signature = _evaluated_signature(call)
-    if not unpacks:
+    if unpacks:
+        return _validator(call, signature, names_parameter=True)
+    try:
+        signature.bind(None)
+    except TypeError:
+        # The function requires several arguments, but gets its request whole, so a decorator must
+        # supply the others. It is unknown which parameter gets the request.
+        raise _unusable(call, "has several parameters: write unpack=True, too") from None
+    validate = _validator(call, signature, names_parameter=False)
+
+    def validate_whole(request: Any) -> Arguments:
         try:
-            signature.bind(None)
-        except TypeError:
-            # The function requires several arguments, but gets its request whole, so a decorator
-            # must supply the others. It is unknown which parameter gets the request.
-            raise _unusable(call, "has several parameters: write unpack=True, too") from None
-    return _validator(call, signature, names_parameter=unpacks)
+            return validate(request)
+        except BadRequest as refusal:
+            if not _is_valid_by_name(request, Parameters(signature), validate):
+                raise
+            problem = f"the function takes one value, and got the whole map; {ADVICE_TO_UNPACK}"
+            raise BadRequest(f"{refusal}; {problem}") from None
+
+    return validate_whole
+
+
+def _is_valid_by_name(
+    request: Any, parameters: Parameters, validate: Callable[..., Arguments]
+) -> bool:
+    """Return True if the request is a map that ``@task(unpack=True)`` would make acceptable."""
+    if type(request) is not dict:
+        return False
+    try:
+        arguments, keywords = parameters.arguments_from(request)
+        validate(*arguments, **keywords)
+    except Exception:  # a user's validator may raise anything
+        return False
+    return True
 
 
 def parameters_for_maps(call: Any) -> Parameters | None:

@@ -39,6 +39,7 @@ def tasks(expires_at):
         expires_at,
         is_ping=st.just(False),
         asks_idle=st.just(False),
+        asks_description=st.just(False),
         wants_time=st.just(False),
         stream=st.none(),
         route=st.none() | NAMES,

@@ -38,7 +38,7 @@ def test_the_pong_of_our_worker_gives_its_batching_mode() -> None:
         [pack({"batch": ["each"]})],
         [pack({"batch": True})],
         [pack({"batch": "each"}) + b"\x00"],
-        [pack({"batch": "each", "x": "x" * size_limits.HEADER_BYTES_MAX})],
+        [pack({"batch": "each", "x": "x" * size_limits.PONG_BYTES_MAX})],
         [pack({"batch": "each"}), b""],
         [b"", pack({"batch": "each"})],
         [b"\xc1"],

@@ -1,12 +1,13 @@
 """Read what the workers of a pool have reported about the function behind a path."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from balancer.web.gateway.arguments.remote_descriptions import read_remote_descriptions
 from balancer.web.gateway.arguments.signature import Signature
-from balancer.web.gateway.cluster_paths import ClusterPaths, ReportedPool
+from balancer.web.gateway.cluster_paths import ReportedPool
 from balancer.web.gateway.request_schemas import ANY_VALUE, Schema
 
 
@@ -32,14 +33,15 @@ class Description(NamedTuple):
         return Signature(self.form or self.request, **self.signature)
 
 
-def descriptions_at(paths: ClusterPaths, path: str) -> list[Description]:
-    """Return the descriptions of the handlers that serve a path, as far as they are known."""
-    return [description_in(one, path) for one in paths.serving(path) if one.descriptions]
-
-
-def description_in(pool: ReportedPool, path: str) -> Description:
-    by_method = _decoded(pool.descriptions or "{}")
-    return Description(**by_method.get(path.rpartition("/")[2], by_method.get("", {})))
+def descriptions_of(pools: Sequence[ReportedPool], path: str) -> list[Description]:
+    """Return what the workers of these pools have told about the function behind a path. Remote
+    workers count only if no local worker has told anything."""
+    local = [pool.descriptions for pool in pools if pool.descriptions]
+    remote = [one for pool in pools for one in map(_checked, pool.remote_descriptions) if one]
+    method = path.rpartition("/")[2]
+    handlers = [*map(_decoded, local)] or remote
+    return [Description(**one.get(method, one.get("", {}))) for one in handlers]
 
 
 _decoded = lru_cache(maxsize=32)(json.loads)
+_checked = lru_cache(maxsize=32)(read_remote_descriptions)

@@ -8,12 +8,13 @@ several times becomes a list.
 """
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
 from balancer.text.printable_text import quoted
-from balancer.web.gateway.http_request import decode_json
+from balancer.web.gateway.arguments.text_types import converted
+from balancer.web.gateway.http_request import FORM, URL_ENCODED, decode_json, media_type_in
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.request_schemas import (
     Schema,
@@ -29,9 +30,6 @@ _CHARSETS = re.compile(r"utf-?(8|16(be|le)?)|(us-)?ascii|iso-8859-\d\d?|windows-
 """The character sets that a text in a form may have. Python knows more codecs, but some of them are
 not character sets and take quadratic time, which a client could abuse."""
 _FIRST_FIELD = re.compile(rb'[^\s=&{\["\'][^=&\x00-\x1f]{0,1000}=')
-_BOOLEANS = dict.fromkeys(("true", "on", "yes", "1", "t", "y"), True)
-_BOOLEANS |= dict.fromkeys(("false", "off", "no", "0", "f", "n"), False)
-"""The words that pydantic takes for a ``bool``, too."""
 ESCAPES_MAX = 1_000_000
 """The most percent escapes in a form. Decoding them holds up all other requests."""
 
@@ -40,6 +38,11 @@ def is_url_encoded(body: bytes) -> bool:
     """Return True if a body begins like a URL-encoded form, and not like JSON or a binary file.
     A form of unchecked checkboxes is empty."""
     return not body or bool(_FIRST_FIELD.match(body))
+
+
+def is_form(body: bytes, content_type: bytes) -> bool:
+    media_type = media_type_in(content_type)
+    return media_type == FORM or (media_type == URL_ENCODED and is_url_encoded(body))
 
 
 def url_encoded_parts(text: bytes) -> list[Part]:
@@ -71,39 +74,12 @@ def fields_of(parts: list[Part], whole: Schema, text_types: Mapping[str, str]) -
         choices = choices_of(part_of(field_of(whole, part.name)))
         if not _is_left_empty(part, choices):
             values.setdefault(part.name, []).append(_value(part, choices))
-    for name, kind in text_types.items():
-        if name in values:
-            if len(values[name]) > 1 and not is_list(field_of(whole, name)):
-                raise Refusal(400, f"{name}: it takes one value, but got {len(values[name])}")
-            values[name] = [_converted(name, one, kind) for one in values[name]]
+    for name in filter(values.__contains__, text_types):
+        values[name] = converted(name, values[name], field_of(whole, name), text_types[name])
     return {
         name: items if len(items) > 1 or is_list(field_of(whole, name)) else items[0]
         for name, items in values.items()
     }
-
-
-def _integer(text: str) -> int:
-    number = int(text)
-    if not -(2**63) <= number < 2**64:  # msgpack has no larger ones
-        raise ValueError
-    return number
-
-
-_CONVERSIONS: dict[str, tuple[Callable[[str], Any], str]] = {
-    "int": (_integer, "a whole number of up to 64 bits"),
-    "float": (float, "a number"),
-    "bool": (lambda text: _BOOLEANS[text.strip().lower()], "true or false"),
-}
-
-
-def _converted(name: str, value: str | bytes, kind: str) -> Any:
-    # Some libraries send every part as a file, as requests does with ``files={"width": "5"}``.
-    text = value if isinstance(value, str) else value.decode(errors="replace")
-    convert, expected = _CONVERSIONS[kind]
-    try:
-        return convert(text)
-    except (KeyError, ValueError):
-        raise Refusal(400, f"{name}: {quoted(text)} is not {expected}") from None
 
 
 def _is_left_empty(part: Part, choices: list[Schema]) -> bool:

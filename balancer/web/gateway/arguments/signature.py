@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from balancer.text.argument_advice import ADVICE_TO_UNPACK
 from balancer.text.printable_text import quoted
 from balancer.web.gateway.arguments.form_fields import (
     fields_of,
@@ -30,7 +31,6 @@ from balancer.web.gateway.request_schemas import (
 from balancer.web.gateway.upload import Part, read_form
 
 _SEND_A_FILE = "send one file alone, as with curl -F file=@FILE"
-_UNPACK = "to fill its parameters by name, write @task(unpack=True)"
 
 
 @dataclass(frozen=True)
@@ -48,47 +48,76 @@ class Signature:
     text_types: Mapping[str, str] = field(default_factory=dict)
     """The name of the type to which text is converted, for each parameter that has one."""
     takes_bytes: bool = False
-    """True if the request is annotated exactly ``bytes``."""
+    """True if the first parameter is annotated exactly ``bytes``."""
+    later_file: str = ""
+    """The first parameter that takes a file, unless that is the very first one."""
     validates: bool = False
+    doubt: str = ""
+    """If the function, or some of its parameters, are unknown: the warning for the log."""
 
     async def payload_of(self, body: bytes, content_type: bytes, query: bytes) -> Any:
         """Return the payload for a request. Raise Refusal if it does not fit the function."""
         asked = self._query_parts(query) if query and self.names else []
         try:
-            payload = decode_body(body, content_type)
+            payload = self._from_value(decode_body(body, content_type), body, asked)
         except Refusal:
             media_type = media_type_in(content_type)
             if media_type == FORM:
-                payload = self._from_form((await read_form(body, content_type)).parts)
+                payload = self._from_form((await read_form(body, content_type)).parts, asked)
             elif media_type == URL_ENCODED and self._is_form(body):
                 payload = self._arguments(url_encoded_parts(body))
-            elif self.takes_bytes:
-                payload = body
-            elif asked and not body:
+            elif self._is_upload(body, media_type, asked):
+                payload = self._from_file(body, asked)
+            elif not body and (asked or (self.by_name and not query)):
                 return self._from_named(asked)
             else:
                 raise
-        else:
-            if self.takes_bytes and type(payload) is not bytes and not self._is_validated(payload):
-                payload = body
-            elif type(payload) is bytes and not self.takes_bytes:
-                payload = self._as_first_argument(payload)
         return self._with_query(payload, asked) if asked and self.by_name else payload
 
-    def _is_form(self, body: bytes) -> bool:
-        """Return True if a body is the URL-encoded form that its type says. curl sends files and
-        mistyped JSON under that type, too."""
-        if not self.by_name or not is_url_encoded(body):
-            return False
-        return not self.takes_bytes or body.startswith(
-            tuple(f"{name}=".encode() for name in self.names)
-        )
+    # --- files ------------------------------------------------------------------------------------
 
-    def _is_validated(self, value: Any) -> bool:
-        """Return True if pydantic gets this JSON value, although the request is ``bytes``."""
+    @property
+    def _takes_any_body(self) -> bool:
+        """True if the function gets its request whole, and that request is ``bytes``."""
+        return self.takes_bytes and self.positions is None
+
+    def _from_value(self, value: Any, body: bytes, asked: list[Part]) -> Any:
+        """Return the payload for a body that is JSON, or a file by its media type."""
+        if type(value) is bytes or (self._expects_file(asked) and not self._holds_arguments(value)):
+            return self._from_file(body, asked)
+        return value
+
+    def _is_upload(self, body: bytes, media_type: str, asked: list[Part]) -> bool:
+        """Return True if a body that is neither JSON nor a form is a file for the function."""
+        may_be_file = self._takes_any_body or (bool(body) and "json" not in media_type)
+        return may_be_file and self._expects_file(asked)
+
+    def _expects_file(self, asked: list[Part]) -> bool:
+        return self.takes_bytes or self._leaves_file_to_later(asked)
+
+    def _holds_arguments(self, value: Any) -> bool:
+        """Return True if a JSON value is meant as such, although the function expects a file."""
+        if not self._takes_any_body:
+            return value is None or type(value) in (dict, list, str)
         if self.by_name and type(value) is dict:
             return not self.required or any(name in value for name in self.names)
         return self.validates and type(value) is str
+
+    def _leaves_file_to_later(self, asked: list[Part]) -> bool:
+        """Return True if the query has the first argument, and a later parameter takes a file."""
+        return bool(self.later_file) and any(part.name == self.names[0] for part in asked)
+
+    def _from_file(self, file: bytes, asked: list[Part]) -> Any:
+        """Return the payload for a file that has no name of a parameter."""
+        if not self.names:
+            return file
+        name = self.later_file if self._leaves_file_to_later(asked) else self.names[0]
+        if not self.by_name:
+            self._refuse_later_parameters([name], "body")
+        schema = field_of(self.parameters(), name)
+        if is_list(schema) and is_file(part_of(schema)):
+            return {name: [file]} if self.by_name else [file]
+        return file if name == self.names[0] else {name: file}
 
     # --- what the documents show ------------------------------------------------------------------
 
@@ -97,7 +126,7 @@ class Signature:
         no file, or if one file is its whole request."""
         whole = sole_choice(self.schema)
         if self.names and is_list(whole):
-            whole = {**self._parameters(), "required": self.names[:1]}
+            whole = {**self.parameters(), "required": self.names[:1]}
         return whole if file_fields(whole) else None
 
     def query_names(self) -> list[str]:
@@ -107,13 +136,22 @@ class Signature:
 
     # --- forms ------------------------------------------------------------------------------------
 
-    def _from_form(self, parts: list[Part]) -> Any:
+    def _is_form(self, body: bytes) -> bool:
+        """Return True if a body is the URL-encoded form that its type says. curl sends files and
+        mistyped JSON under that type, too."""
+        if not self.by_name or not is_url_encoded(body):
+            return False
+        return not self._takes_any_body or body.startswith(
+            tuple(f"{name}=".encode() for name in self.names)
+        )
+
+    def _from_form(self, parts: list[Part], asked: list[Part]) -> Any:
         is_sole_file = len(parts) == 1 and has_file(parts[0])
         takes_map = any(one.get("type", "object") == "object" for one in choices_of(self.schema))
         if takes_map and not self.by_name:
             return self._whole_form(parts, is_sole_file)
         if is_sole_file and parts[0].name not in self.names:
-            return self._as_first_argument(parts[0].content)
+            return self._from_file(parts[0].content, asked)
         if not self.by_name:
             self._check_one_value(parts)
         return self._from_named(parts)
@@ -129,21 +167,14 @@ class Signature:
             raise Refusal(400, f"the form has no file and no field: {_SEND_A_FILE}")
         return fields
 
-    def _as_first_argument(self, file: bytes) -> Any:
-        for name in self.names[:1]:
-            schema = field_of(self._parameters(), name)
-            if is_list(schema) and is_file(part_of(schema)):
-                return {name: [file]} if self.by_name else [file]
-        return file
-
     def _check_one_value(self, parts: list[Part]) -> None:
         """Raise Refusal unless the parts are one value for the first parameter."""
-        self._refuse_later_parameters(parts, "form")
+        self._refuse_later_parameters([part.name for part in parts], "form")
         is_one = len(parts) == 1 or any(map(is_list, choices_of(self.schema)))
         lacks_file = is_file(sole_choice(self.schema)) and not any(map(has_file, parts))
         if not (parts and is_one) or lacks_file or any(p.name not in self.names for p in parts):
             found = "several parts" if len(parts) > 1 else "no file"
-            fix = f"{_SEND_A_FILE}, or JSON; {_UNPACK}"
+            fix = f"{_SEND_A_FILE}, or JSON; {ADVICE_TO_UNPACK}"
             raise Refusal(400, f"the form has {found}, but the function takes one value: {fix}")
 
     # --- queries ----------------------------------------------------------------------------------
@@ -151,7 +182,7 @@ class Signature:
     def _query_parts(self, query: bytes) -> list[Part]:
         parts = [part for part in url_encoded_parts(query) if part.name in self.names]
         if not self.by_name:
-            self._refuse_later_parameters(parts, "query")
+            self._refuse_later_parameters([part.name for part in parts], "query")
         return parts
 
     def _with_query(self, payload: Any, parts: list[Part]) -> Any:
@@ -165,17 +196,18 @@ class Signature:
         given = dict(zip(names, items, strict=False))
         added = self._arguments([part for part in parts if part.name not in given])
         if added and len(items) > len(names):
-            problem = f"the query cannot set {quoted(next(iter(added)))} if the body fills *args"
-            raise Refusal(400, f"{problem}: give the function a list parameter instead")
+            problem = f"the query cannot set {quoted(next(iter(added)))} beside so long a list"
+            raise Refusal(400, f"{problem}: send a map, and give the function no *args")
         return given | added if added else payload
 
     # --- parts by name ----------------------------------------------------------------------------
 
-    def _refuse_later_parameters(self, parts: list[Part], source: str) -> None:
-        for part in parts:
-            if part.name in self.names[1:]:
-                problem = f"the {source} cannot set {quoted(part.name)}"
-                raise Refusal(400, f"{problem}, because the function takes one value; {_UNPACK}")
+    def _refuse_later_parameters(self, names: Sequence[str | None], source: str) -> None:
+        for name in names:
+            if name in self.names[1:]:
+                problem = f"the {source} cannot set {quoted(name)}"
+                cause = "because the function takes one value"
+                raise Refusal(400, f"{problem}, {cause}; {ADVICE_TO_UNPACK}")
 
     def _from_named(self, parts: list[Part]) -> Any:
         arguments = self._arguments(parts)
@@ -186,8 +218,8 @@ class Signature:
         return arguments[self.names[0]]
 
     def _arguments(self, parts: list[Part]) -> dict[str, Any]:
-        return fields_of(parts, self._parameters(), self.text_types)
+        return fields_of(parts, self.parameters(), self.text_types)
 
-    def _parameters(self) -> Schema:
+    def parameters(self) -> Schema:
         """Return the schema of the parameters that a caller can set, as an object."""
         return self.schema if self.by_name else {"properties": {self.names[0]: self.schema}}

@@ -80,9 +80,12 @@ def test_the_name_of_a_handler_skips_the_pools_of_other_handlers(route, expected
     assert " ".join(pool.name for pool in found) == expected
 
 
-def test_the_name_of_a_handler_is_no_route_beside_patterns():
-    pools = named(plain="preview") | settings({"images": ("img/*",)})
-    assert Routes(Pools(pools, pools).order).assign("preview") == ()
+@pytest.mark.parametrize(("pattern", "expected"), [("img/*", "plain"), ("pre*", "images")])
+def test_a_handler_answers_to_its_name_unless_a_pattern_matches_it(pattern, expected):
+    pools = named(plain="preview", other="delete") | settings({"images": (pattern,)})
+    routes = Routes(Pools(pools, pools).order)
+    assert [pool.name for pool in routes.assign("preview")] == [expected]
+    assert routes.assign("missing") == ()
 
 
 def test_a_route_gets_exactly_the_pools_whose_patterns_match():

@@ -8,7 +8,8 @@ import pydantic
 import pytest
 
 from balancer.web.gateway.openapi import Description
-from balancer.worker.loading.descriptions import BYTES_MAX, describe_handler
+from balancer.wire.size_limits import DESCRIPTIONS_BYTES_MAX
+from balancer.worker.loading.descriptions import describe_handler
 
 TEXT, INTEGER, BOOLEAN = {"type": "string"}, {"type": "integer"}, {"type": "boolean"}
 OPTIONAL_INTEGER = {"anyOf": [INTEGER, {"type": "null"}]}
@@ -149,7 +150,7 @@ def test_the_schema_of_a_recursive_type_has_a_limited_depth(module):
 
 
 def test_a_description_that_is_too_long_for_a_report_is_shortened(module):
-    module.typed.__doc__ = "Summary.\n" + "x" * BYTES_MAX
+    module.typed.__doc__ = "Summary.\n" + "x" * DESCRIPTIONS_BYTES_MAX
     assert described("typed") == Description("Summary.")
 
 

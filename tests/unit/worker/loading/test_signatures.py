@@ -35,6 +35,30 @@ def test_the_signature_decides(parameters, options, expected):
     assert returning_arguments(parameters, options).call(5, 3) == repr(expected)
 
 
+@pytest.mark.parametrize(
+    ("annotation", "arguments", "is_one_list"),
+    [
+        ("list[str]", (["a"], False), False),
+        ("list[str]", (["a"], ["b"]), False),
+        ("list[list[int]]", ([1], [2]), True),
+        ("list[list[int]]", ([1], None), False),
+        ("list[list[int] | None]", ([1], None), True),
+        ("tuple[list[int], int]", ([1], 2), True),
+        ("tuple[int, ...]", ([1], 2), False),
+        ("tuple", ([1], 2), True),
+        ("list[Any]", ([1], 2), True),
+        ("list", ([1], 2), False),
+        ("list", ([1], [2]), True),
+        ("list[TypeVar('T')]", ([1], 2), False),
+        ("NamedTuple('Point', [('x', int), ('y', int)])", ([1, 2], 3), False),
+        ("'unknown.Frame'", ([1], 2), False),
+    ],
+)
+def test_arguments_are_one_list_only_if_each_can_be_an_item(annotation, arguments, is_one_list):
+    expected = [[*arguments], 0] if is_one_list else [*arguments]
+    assert returning_arguments(f"a: {annotation}, b=0").call(*arguments) == repr(expected)
+
+
 def test_one_list_and_too_many_arguments_arrive_as_a_plain_list():
     served = Served("def f(a, b=0): return [type(a).__name__, b]")
     assert served.call([5, 3]) == served.call(1, 2, 3) == ["list", 0]

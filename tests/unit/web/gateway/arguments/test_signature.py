@@ -84,12 +84,51 @@ def test_a_form_of_unchecked_checkboxes_gives_the_defaults():
     served = returning_arguments("public: bool = False", UNPACK)
     check(served.multipart([]), [False])
     check(served.url_encoded([]), [False])
-    check(served.post(b"", "application/json"), "the body is empty")
+
+
+@pytest.mark.parametrize("kind", ["", "application/json"])
+def test_a_post_without_body_or_query_gives_the_defaults(kind):
+    check(returning_arguments("limit: int = 10", UNPACK).post(b"", kind), [10])
+    check(returning_arguments("limit: int = 10", UNPACK).post(b"", kind, "limt=5"), "is empty")
+    check(returning_arguments("limit: int = 10").post(b"", kind), "is empty")
+    check(returning_arguments(THUMB, UNPACK).post(b"", kind), "no argument for 'picture'")
+
+
+@pytest.mark.parametrize(
+    ("parameter", "options", "query", "expected"),
+    [
+        ("b=False", UNPACK, "b=weekly", ["weekly"]),
+        ("b=False", UNPACK, "b=", [""]),
+        ("b=0", UNPACK, "b=0.5", [0.5]),
+        ("b=0", UNPACK, "b=1&b=auto", [[1, "auto"]]),
+        ("b=0", UNPACK, f"b={'9' * 30}", ["9" * 30]),
+        ("b=None", UNPACK, "b=007", ["007"]),
+        ("b: Any = 0", UNPACK, "b=007", ["007"]),
+        ("b: int | float", UNPACK, "b=ten", "b: 'ten' is not"),
+        ("b: int | list[int]", UNPACK, "b=1&b=2", [[1, 2]]),
+        ("b: tuple[str, int]", UNPACK, "b=1&b=2", [["1", "2"]]),
+        ("b: Literal['1', 2]", UNPACK, "b=1", ["1"]),
+        ("b: Literal[1, 2]", f"{UNPACK}, {VALIDATE}", "b=2", [2]),
+        ("b: Literal[1, 2]", f"{UNPACK}, {VALIDATE}", "b=3", "should be 1 or 2"),
+    ],
+)
+def test_text_is_converted_only_as_far_as_the_parameter_says(parameter, options, query, expected):
+    check(returning_arguments(parameter, options).post(b"", "", query), expected)
+
+
+def test_a_refused_map_names_unpack_only_if_that_is_the_cure():
+    served = returning_arguments("text: str", VALIDATE)
+    assert [UNPACK in served.json(one) for one in ({"text": "a"}, {"text": 1}, {"txt": "a"})] == [
+        True,
+        False,
+        False,
+    ]
 
 
 @pytest.mark.parametrize("file", [b"\x89PNG\r\n", b"\x89PNG\r\n=\xff", b"\xff\xd8\x00=\xff"])
 def test_a_picture_under_the_default_type_of_curl_is_not_taken_for_a_form(file):
-    answer = returning_arguments(THUMB, UNPACK).post(file)
+    check(returning_arguments(THUMB, UNPACK).post(file), [file, 128])
+    answer = returning_arguments("picture, width=128", UNPACK).post(file)
     check(answer, "its own Content-Type")
     assert UNPACK not in answer
 

@@ -1,0 +1,121 @@
+"""With status 200, a function has got what a direct call would give it.
+
+The only exceptions are the rows of the manual's table "Differences from a direct call". Each 400
+has advice, and the request works once the advice is followed.
+"""
+
+import re
+from functools import partial
+from random import Random
+
+import numpy
+import pytest
+
+from balancer.web.gateway.http_request import BINARY
+from tests.support.processes import PROJECT
+from tests.unit.web.gateway.arguments.drawn_calls import (
+    Argument,
+    Function,
+    draw_arguments,
+    draw_function,
+    ways_to_send,
+)
+
+PICTURE = b"\x89PNG\r\n"
+
+
+def is_unpacked(function):
+    return function.unpack or sum(not one.default for one in function.parameters) > 1
+
+
+def is_one_list(function, way):
+    first, values = function.parameters[0], [one.value for one in way.in_body]
+    if way.kind != "call" or len(values) < 2 or is_unpacked(function):
+        return False
+    are_lists = {isinstance(one, list | tuple | numpy.ndarray) for one in values}
+    are_items = are_lists == {True} and first.annotation in ("list", "list[list[int]]")
+    return are_items or function.unpack is False or first.name == "request"
+
+
+def is_whole_request(function, way):
+    takes_form = function.parameters[0].annotation in ("", "dict", "numpy.ndarray")
+    takes_form |= function.parameters[0].annotation == "Literal[1, 2]" and not function.validate
+    is_whole = way.kind in ("map", "list") or (way.kind == "multipart" and takes_form)
+    return is_whole and not is_unpacked(function)
+
+
+def is_sole_list_or_map(function, way):
+    values = [one.value for one in way.in_body]
+    is_sole = way.kind == "call" and len(values) == 1
+    return is_sole and is_unpacked(function) and isinstance(values[0], list | tuple | dict)
+
+
+def is_text_without_type(function, way):
+    in_text = way.in_query + (way.in_body if way.kind in ("multipart", "url") else [])
+    untyped = [one for one in in_text if not one.annotation and one.default in ("", "None")]
+    return any(not isinstance(one.value, str | bytes) for one in untyped)
+
+
+def is_upload_of_json(function, way):
+    is_json = way.kind == "upload" and way.in_body[0].value == b"12"
+    return is_json and way.in_body[0].annotation != "bytes"
+
+
+EXCEPTIONS = {
+    "one list": is_one_list,
+    "whole request": is_whole_request,
+    "sole list or map": is_sole_list_or_map,
+    "text without a type": is_text_without_type,
+    "upload of JSON": is_upload_of_json,
+}
+
+
+def answer_after_advice(function, way):
+    """Return the function as it has to be written, and its answer once all advice is followed."""
+    answer = way.send(function.serve())
+    if answer.startswith("400") and way.kind == "upload" and f"or {BINARY}" in answer:
+        return answer_after_advice(function, way._replace(send=partial(way.send, kind=BINARY)))
+    if answer.startswith("400") and "unpack=True" in answer:
+        assert not function.unpack, answer
+        return answer_after_advice(function._replace(unpack=True), way)
+    return function, answer
+
+
+def check_all_ways(function, given):
+    direct = function.serve().function(*[one.value for one in given])
+    for way in ways_to_send(given):
+        written, answer = answer_after_advice(function, way)
+        if not any(applies(written, way) for applies in EXCEPTIONS.values()):
+            assert answer == direct, f"{written.source}\n{way[:3]}"
+
+
+@pytest.mark.parametrize("seed", range(150))
+def test_a_drawn_function_gets_what_a_direct_call_gives_it(seed):
+    dice = Random(seed)
+    function = draw_function(dice)
+    check_all_ways(function, draw_arguments(dice, function))
+
+
+@pytest.mark.parametrize(
+    "parameters",
+    [
+        [("user", "", "", "ann"), ("folder", "", "", "tmp"), ("recursive", "", "False", False)],
+        [("texts", "list[str]", "", ["A", "B"]), ("lower", "", "True", False)],
+        [("values", "numpy.ndarray", "", numpy.ones(2)), ("weights", "", "None", numpy.ones(2))],
+        [("prompt", "str", "", "summarise"), ("document", "bytes", "None", PICTURE)],
+        [("picture", "bytes", "", PICTURE), ("width", "", "128", 50)],
+        [("text", "str", "", "hello")],
+    ],
+    ids=lambda parameters: parameters[0][0],
+)
+@pytest.mark.parametrize("unpack", [None, True])
+def test_a_usual_function_gets_what_a_direct_call_gives_it(parameters, unpack):
+    given = [Argument(*one) for one in parameters]
+    for validate in {False, any(one.annotation for one in given)}:
+        check_all_ways(Function(given, unpack, validate), given)
+
+
+def test_the_manual_has_a_row_for_each_exception():
+    page = (PROJECT / "balancer/docs/guides/handlers.md").read_text(encoding="utf-8")
+    section = page.partition("### Differences from a direct call")[2].partition("\n#")[0]
+    assert re.findall(r"^\| \*(.+?)\* \|", section, re.MULTILINE) == [*EXCEPTIONS]
