@@ -148,7 +148,8 @@ class Signature:
     def _from_form(self, parts: list[Part], asked: list[Part]) -> Any:
         is_sole_file = len(parts) == 1 and has_file(parts[0])
         takes_map = any(one.get("type", "object") == "object" for one in choices_of(self.schema))
-        if takes_map and not self.by_name:
+        is_later_file = is_sole_file and self._leaves_file_to_later(asked)
+        if takes_map and not (self.by_name or is_later_file):
             return self._whole_form(parts, is_sole_file)
         if is_sole_file and parts[0].name not in self.names:
             return self._from_file(parts[0].content, asked)

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable
+from functools import lru_cache
 from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
@@ -37,6 +38,9 @@ def shown(value):
 """
 
 
+_served = lru_cache(maxsize=2)(Served)
+
+
 class Argument(NamedTuple):
     name: str
     annotation: str
@@ -63,7 +67,7 @@ class Function(NamedTuple):
         return f"@task({options})\n{head}: return repr(shown([{names}]))"
 
     def serve(self):
-        return Served(PRELUDE + self.source)
+        return _served(PRELUDE + self.source)
 
 
 class Way(NamedTuple):

@@ -104,6 +104,7 @@ def test_a_drawn_function_gets_what_a_direct_call_gives_it(seed):
         [("values", "numpy.ndarray", "", numpy.ones(2)), ("weights", "", "None", numpy.ones(2))],
         [("prompt", "str", "", "summarise"), ("document", "bytes", "None", PICTURE)],
         [("picture", "bytes", "", PICTURE), ("width", "", "128", 50)],
+        [("draft", "", "False", False), ("scan", "bytes", "None", PICTURE)],
         [("text", "str", "", "hello")],
     ],
     ids=lambda parameters: parameters[0][0],
