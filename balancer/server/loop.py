@@ -278,7 +278,7 @@ class Server:
             case "dial":
                 self._dial(command)
             case "restart":
-                self._changes.remote_restarts.begin(command)
+                self._changes.remote_restarts.begin(command, time.monotonic())
             case "over_memory":
                 self._transport.links.record_over_memory(worker_of(command))
             case "exited":

@@ -6,19 +6,12 @@ are two reasons for a restart. One is the *command*: the user has run ``restart`
 the launcher has passed that on. The other is *recycling*: the worker has reached a limit of its
 pool, such as ``max_requests``, or its handler keeps failing.
 
-The restart of one worker is called its *turn*, and has three steps:
-
-1. The supervisor tests whether the handler's code can be imported. The worker keeps serving.
-2. The balancer *vacates* the worker's slot, its place in the pool: the worker finishes its
-   requests, and gets no new ones.
-3. When the worker is idle, the balancer sends the order to restart, as the last message on the
-   link. The turn ends when the next process is ready.
+The restart of one worker is called its *turn*, whose steps are in ``restart_turn.py``. To *vacate*
+a worker means to give it no new requests. Each check is told the time by the timer that runs it.
 
 A worker that a command has *missed* has its turn when it is back, and gets no requests before.
 """
 
-import math
-from dataclasses import dataclass
 from time import monotonic
 
 from balancer.config.options import PROCESS_LIMITS
@@ -29,8 +22,9 @@ from balancer.server.launcher_channel import LauncherChannel
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.reports.log_messages import LogMessage
+from balancer.server.restart_turn import Slot, Step, Turn
 from balancer.server.transport import Transport
-from balancer.wire.supervisor_messages import Order
+from balancer.wire.supervisor_messages import Answer, Order
 
 CHECK_INTERVAL_S = 0.1
 CONNECT_GRACE_S = 3.0
@@ -45,25 +39,6 @@ start has failed, because the worker's supervisor may pause up to 6 s before the
 """
 
 
-@dataclass(slots=True)
-class Turn:
-    """The state of one worker's restart."""
-
-    slot: str
-    why: str
-    """The reason for the restart, as a text for the log."""
-    began_at: float
-    """When the turn began. Converted to a text, this is also the id of the turn's import test."""
-    first_link: Link
-    """The link to the process that ran when the turn began."""
-    vacated: Link | None = None
-    """The link to the old worker process, once that process gets no new requests (step 2). None
-    while the import is being tested."""
-    ends_at: float = math.inf
-    """The time by which the new process must be ready (step 3). The first two steps need no limit
-    here: the supervisor limits the import test, and requests have their own deadlines."""
-
-
 class RemoteRestarts:
     """Tells the supervisors of remote workers the limits of their pools, and restarts the workers
     one after another."""
@@ -75,7 +50,7 @@ class RemoteRestarts:
         self._slots = slots
         self._launcher = launcher
         self._turns: dict[str, Turn] = {}
-        """The restart that is in progress in each pool, by the pool's name."""
+        """The restarts that are in progress, by slot."""
         self._waits_since = 0.0
         """Since when the restart command has been waiting for a worker that is starting for another
         reason, such as a crash."""
@@ -94,11 +69,11 @@ class RemoteRestarts:
         """The warnings already logged, each as the worker's address and the text."""
         self._is_checking = False
 
-    def begin(self, command: RestartEndpoints) -> None:
+    def begin(self, command: RestartEndpoints, now: float) -> None:
         """Begin to restart the workers that the launcher's command names. The launcher gets a
         report when that has ended. A repetition of the same command is ignored."""
         if command["since"] != self._since:
-            self._since, self._asked_at = command["since"], monotonic()
+            self._since, self._asked_at = command["since"], now
             self._slots_to_restart, self._skipped = command["slots"], {}
             self._waits_since = self._asked_at
             self._check_soon()
@@ -142,9 +117,8 @@ class RemoteRestarts:
             return
         limits = config.max_requests or 0, config.max_rss_bytes or 0, config.memory_limit_bytes or 0
         if not link.why_no_orders:
-            turn = self._turns.get(self._slots.pools[worker.slot].name)
-            is_tested = turn is not None and turn.slot == worker.slot and turn.vacated is None
-            test = str(turn.began_at) if turn and is_tested else ""
+            turn = self._turns.get(worker.slot)
+            test = turn.test if turn is not None and turn.step is Step.TESTING else ""
             timeout_s, is_strict = float(config.startup_timeout_s), config.strict_recycling
             link.send_order(Order(*limits, test, timeout_s, is_strict=is_strict))
             if is_strict and link.answer is not None and not link.answer.can_be_strict:
@@ -167,37 +141,42 @@ class RemoteRestarts:
     def _check_soon(self) -> None:
         if not self._is_checking:
             self._is_checking = True
-            self._transport.after(CHECK_INTERVAL_S, self._check)
+            self._transport.after(CHECK_INTERVAL_S, lambda: self._check(monotonic()))
 
-    def _check(self) -> None:
+    def _check(self, now: float) -> None:
         """Advance the restarts that are in progress, and begin those that are due. This repeats
         every CHECK_INTERVAL_S while there is something to watch."""
         self._is_checking = False
         links = self._slots.ready_links() | self._held_links()
         problems = self._transport.links.endpoints.problems()
         failing = {slot for slot, why in problems.items() if why is LossCause.CANNOT_START}
-        for pool, turn in list(self._turns.items()):
-            self._advance(pool, turn, links.get(turn.slot), turn.slot in failing)
-        failing_pools = {self._slots.pools[slot].name for slot in failing}
-        for slot, link in self._held_links().items():
-            if self._slots.pools[slot].name in failing_pools - self._turns.keys():
-                self._let_serve(slot, "another worker of its pool cannot start")
-            else:
-                self._begin_turn(link, "it has missed a restart")
-        vacated = {turn.slot for turn in self._turns.values() if turn.vacated}
+        for slot in list(self._turns):
+            self._advance(slot, links.get(slot), slot in failing, now)
+        failing_pools = {self._pool_of(slot) for slot in failing}
+        self._restart_missed(failing_pools, now)
+        vacated = {slot for slot, turn in self._turns.items() if turn.step is not Step.TESTING}
         self._slots.set_vacated(vacated | self._held_links().keys())
         # New code may pass the import test and still fail to start. Such code should take down only
         # one worker, so the command restarts no further worker while one is starting.
-        if not self._awaits_start(problems):
-            self._continue_command(links, problems)
-        limited = [link for link in links.values() if link.answer is None or link.answer.is_limited]
-        limited += [link for link in links.values() if link.recycle_reason]
-        limited = [link for link in limited if not link.why_no_orders]
-        self._recycle(limited, failing_pools)
+        if not self._awaits_start(problems, now):
+            self._continue_command(links, problems, now)
+        limited = [link for link in links.values() if _may_need_recycling(link)]
+        self._recycle(limited, failing_pools, now)
         if self._turns or self._slots_to_restart or limited:
             self._check_soon()
 
-    def _awaits_start(self, problems: dict[str, str]) -> bool:
+    def _pool_of(self, slot: str) -> str:
+        return self._slots.pools[slot].name
+
+    def _restart_missed(self, failing_pools: set[str], now: float) -> None:
+        """Begin the turns of the workers that are back after they have missed a restart."""
+        for slot, link in self._held_links().items():
+            if self._pool_of(slot) in failing_pools and self._may_begin(slot):
+                self._let_serve(slot, "another worker of its pool cannot start")
+            else:
+                self._begin_turn(link, "it has missed a restart", now)
+
+    def _awaits_start(self, problems: dict[str, str], now: float) -> bool:
         """Return True if a worker that the command has yet to restart is starting for another
         reason, such as its own death or a restart of the balancer. If that worker does not become
         ready in time, end the command with an error."""
@@ -206,14 +185,16 @@ class RemoteRestarts:
         slot = next((one for one in waiting if problems.get(one) in starting), "")
         config = self._slots.configs.get(slot)
         if config is None:
-            self._waits_since = monotonic()
-        elif monotonic() > self._waits_since + RETRY_S + config.startup_timeout_s:
+            self._waits_since = now
+        elif now > self._waits_since + RETRY_S + config.startup_timeout_s:
             self._end_command(slot, problems[slot])
         return config is not None
 
-    def _continue_command(self, links: dict[str, Link], problems: dict[str, str]) -> None:
+    def _continue_command(
+        self, links: dict[str, Link], problems: dict[str, str], now: float
+    ) -> None:
         """Begin the turn of each pool's next worker, and skip workers that cannot be restarted."""
-        may_connect = monotonic() < self._asked_at + CONNECT_GRACE_S
+        may_connect = now < self._asked_at + CONNECT_GRACE_S
         if may_connect and set(self._slots_to_restart) - links.keys() - self._slots.vacated:
             # Wait for the workers that are not connected. A balancer that has just started does not
             # know yet which of them are only starting.
@@ -225,75 +206,65 @@ class RemoteRestarts:
             elif link is not None and link.why_no_orders:
                 self._finish_slot(slot, link.why_no_orders)
             elif link is not None:
-                self._begin_turn(link, "restart asked for")
+                self._begin_turn(link, "restart asked for", now)
             elif not (slot in self._slots.vacated or slot in self._slots.restarting):
                 self._missed.setdefault(self._slots.addresses[slot], None)
                 self._finish_slot(slot, problems.get(slot, "it is not connected"))
 
-    def _recycle(self, limited: list[Link], failing_pools: set[str]) -> None:
+    def _recycle(self, limited: list[Link], failing_pools: set[str], now: float) -> None:
         """Begin the turn of a worker that has reached a limit. Send the order again to the other
         workers that have had requests, because the answer says if they have reached one."""
         for link in limited:
-            pool = self._slots.pools[link.worker.slot].name
-            is_free = pool not in failing_pools and monotonic() >= self._recycle_at.get(pool, 0.0)
+            pool = self._pool_of(link.worker.slot)
+            is_free = pool not in failing_pools and now >= self._recycle_at.get(pool, 0.0)
             if is_free and (why := link.recycle_reason or (link.answer and link.answer.exceeded)):
-                self._begin_turn(link, why)
+                self._begin_turn(link, why, now)
             elif link.is_used:
                 self.send_order(link.worker)
 
-    def _begin_turn(self, link: Link, why: str) -> None:
-        turn = Turn(link.worker.slot, why, monotonic(), link)
-        self._turns.setdefault(self._slots.pools[turn.slot].name, turn)
+    def _may_begin(self, slot: str) -> bool:
+        """Return True if no turn is in progress for which this slot's worker must wait."""
+        return all(self._pool_of(other) != self._pool_of(slot) for other in self._turns)
 
-    def _advance(self, pool: str, turn: Turn, link: Link | None, cannot_start: bool) -> None:
+    def _begin_turn(self, link: Link, why: str, now: float) -> None:
+        if self._may_begin(link.worker.slot):
+            self._turns[link.worker.slot] = Turn(link.worker, why, now)
+
+    def _advance(self, slot: str, link: Link | None, cannot_start: bool, now: float) -> None:
         """Take the next step of a worker's restart, if that step is due. ``link`` leads to the
         slot's ready worker, old or new. It is None while the slot has no ready worker."""
-        config = self._slots.configs.get(turn.slot)
-        answer = None if link is None else link.answer
-        if config and config.strict_recycling and not turn.vacated and link is not turn.first_link:
-            # Under load, each process may reach its limit before its import test has ended. The
-            # next process loads the new code anyway, so it serves as the restart.
-            turn.vacated = turn.first_link
-            turn.ends_at = monotonic() + config.stop_grace_s + config.startup_timeout_s
-        elif config is None or (link is None and turn.vacated is None):
-            # The slot was removed, or its worker was lost during the import test, so drop the turn.
-            # If a command wanted this restart, it waits for the worker or skips it.
-            del self._turns[pool]
-        elif link is not None and link is turn.vacated:
-            turn.ends_at = monotonic() + config.stop_grace_s + config.startup_timeout_s
-        elif answer is not None and answer.tested == str(turn.began_at) and answer.error:
-            self._end_turn(pool, answer.error)
-        elif link is not None and answer is not None and answer.tested == str(turn.began_at):
-            # The import test has passed, so begin step 2. This also happens a second time if the
-            # order to restart was lost and the old process has connected again.
-            self._log("info", turn.slot, f"finishes its requests, then restarts: {turn.why}")
-            turn.vacated = link
-            turn.ends_at = monotonic() + config.stop_grace_s + config.startup_timeout_s
+        turn, config = self._turns[slot], self._slots.configs.get(slot)
+        if config is None:  # the slot was removed
+            del self._turns[slot]
+            return
+        worker = None if link is None else link.worker
+        # A process that takes no orders will never answer one, and counts as ready without.
+        answer = link and (Answer() if link.why_no_orders else link.answer)
+        limits = config.strict_recycling, config.stop_grace_s, config.startup_timeout_s
+        has_moved = turn.advance(Slot(worker, answer, cannot_start, *limits), now)
+        if turn.step is Step.DROPPED:
+            del self._turns[slot]
+        elif turn.step in (Step.DONE, Step.FAILED):
+            self._end_turn(slot, now)
+        elif link is not None and turn.step is not Step.FINISHING:
+            self.send_order(link.worker)  # the answer tells how far the worker is
+        elif link is not None and has_moved:
+            self._log("info", slot, f"finishes its requests, then restarts: {turn.why}")
             link.restarts_at_release = True
             self._transport.emit(SlotVacated(link.worker))
-        elif link is not None and turn.vacated is not None and (answer or link.why_no_orders):
-            self._end_turn(pool)
-        elif cannot_start:
-            self._end_turn(pool, LossCause.CANNOT_START)
-        elif monotonic() > turn.ends_at:
-            self._end_turn(
-                pool, f"not ready within startup_timeout ({config.startup_timeout_s:g} s)"
-            )
-        elif link is not None:
-            self.send_order(link.worker)
 
-    def _end_turn(self, pool: str, trouble: str = "") -> None:
-        turn = self._turns.pop(pool)
-        is_for_command = turn.slot in self._slots_to_restart and turn.began_at >= self._asked_at
-        if trouble:
-            self._recycle_at[pool] = monotonic() + RETRY_S
-        if is_for_command and trouble:
-            self._end_command(turn.slot, trouble)
+    def _end_turn(self, slot: str, now: float) -> None:
+        turn = self._turns.pop(slot)
+        is_for_command = slot in self._slots_to_restart and turn.began_at >= self._asked_at
+        if turn.trouble:
+            self._recycle_at[self._pool_of(slot)] = now + RETRY_S
+        if is_for_command and turn.trouble:
+            self._end_command(slot, turn.trouble)
         elif is_for_command:
-            self._finish_slot(turn.slot)
-        elif trouble:
-            self._log("error", turn.slot, f"cannot be restarted ({trouble}): {turn.why}")
-        self._let_serve(turn.slot, trouble)
+            self._finish_slot(slot)
+        elif turn.trouble:
+            self._log("error", slot, f"cannot be restarted ({turn.trouble}): {turn.why}")
+        self._let_serve(slot, turn.trouble)
 
     def _finish_slot(self, slot: str, why_skipped: str = "") -> None:
         """Remove a slot from the command's list. End the command if that was the last slot."""
@@ -318,3 +289,8 @@ class RemoteRestarts:
     def _log(self, level: str, slot: str, text: str) -> None:
         fields = {"event": "restart", "worker": slot}
         self._launcher.log([LogMessage(level, f"worker {slot} {text}", fields)])
+
+
+def _may_need_recycling(link: Link) -> bool:
+    is_limited = link.answer is None or link.answer.is_limited
+    return not link.why_no_orders and (is_limited or bool(link.recycle_reason))
