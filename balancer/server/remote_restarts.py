@@ -224,7 +224,13 @@ class RemoteRestarts:
 
     def _may_begin(self, slot: str) -> bool:
         """Return True if no turn is in progress for which this slot's worker must wait."""
-        return all(self._pool_of(other) != self._pool_of(slot) for other in self._turns)
+        queue = self._queue_of(slot)
+        return all(self._queue_of(other) != queue for other in self._turns)
+
+    def _queue_of(self, slot: str) -> tuple[str, bool]:
+        """Return what workers have in common that restart one at a time. Those that have missed a
+        restart serve nobody meanwhile, so they do not wait for the jobs of the others."""
+        return self._pool_of(slot), self._slots.addresses[slot] in self._missed
 
     def _begin_turn(self, link: Link, why: str, now: float) -> None:
         if self._may_begin(link.worker.slot):
