@@ -23,6 +23,7 @@ from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
 from balancer.core.events import Action, Event, Reason
 from balancer.core.health.failing_workers import FailingWorkers
+from balancer.core.health.silence import silence_scale_s
 from balancer.core.outcomes.cancellation import Cancellation
 from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.lane_faults import LaneFaults
@@ -221,6 +222,11 @@ class Dispatcher:
         still make progress."""
         worker = self._core.pools.find(worker_id)
         return bool(worker and worker.lanes and now >= worker.lanes.streams_end_at)
+
+    def silence_scale_s(self, worker_id: ev.WorkerId) -> float:
+        """Return the time limit by which the silence of this process is judged; 0 if it is idle."""
+        worker = self._core.pools.find(worker_id)
+        return 0.0 if worker is None else silence_scale_s(worker, self._requests)
 
     def pools_for(self, route: str | None) -> tuple[Pool, ...]:
         """Return the pools that serve this route, those that match it most closely first."""

@@ -121,7 +121,7 @@ class Server:
             is_ready=self._readiness.is_ready,
             ends_streams=self._dispatcher.ends_streams,
             try_timeout_s=self._try_timeout_s,
-            find_worker=self._dispatcher.pools.find,
+            silence_scale_s=self._dispatcher.silence_scale_s,
         )
         self._endpoint_slots = EndpointSlots(self._transport)
         self._monitoring = Monitoring(

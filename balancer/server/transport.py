@@ -46,7 +46,6 @@ from balancer.core.events import (
     WorkerId,
     WorkerReply,
 )
-from balancer.core.pools.pool import Worker
 from balancer.process.timers import TimerQueue
 from balancer.server.clients.frontend import Frontend
 from balancer.server.clients.open_requests import once_id_digest
@@ -100,7 +99,7 @@ class Transport:
         is_ready: Callable[[], bool] = lambda: True,
         ends_streams: Callable[[WorkerId, float], bool] = lambda worker, now: False,
         try_timeout_s: Callable[[WorkerId], float] = lambda worker: math.inf,
-        find_worker: Callable[[WorkerId], Worker | None] = lambda worker: None,
+        silence_scale_s: Callable[[WorkerId], float] = lambda worker: 0.0,
     ) -> None:
         """Prepare the connections to clients and workers.
 
@@ -113,7 +112,7 @@ class Transport:
           disconnects, and ``on_full`` is called with the number of connections.
         - ``log_refusal`` gets a line for the log about a client that the balancer has disconnected.
         - ``is_ready`` returns True if clients are to be told that the cluster is ready.
-        - ``Links`` explains ``ends_streams``, ``try_timeout_s`` and ``find_worker``.
+        - ``Links`` explains ``ends_streams``, ``try_timeout_s`` and ``silence_scale_s``.
         """
         self._boot = boot
         self._persist_once_id = persist_once_id
@@ -142,7 +141,7 @@ class Transport:
             self.frontend.open_requests.__contains__,
             ends_streams=ends_streams,
             try_timeout_s=try_timeout_s,
-            find_worker=find_worker,
+            silence_scale_s=silence_scale_s,
         )
         self._lost_attempts: LostAttempts | None = None
         """The source of the trace context that goes with each request. None without ``--otel``."""

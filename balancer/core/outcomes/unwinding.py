@@ -18,10 +18,10 @@ def is_last_run(request: Request, worker: Worker) -> bool:
     hedged = runs.other_attempt.worker if runs.other_attempt is not None else None
     if any(one not in (None, worker.id) for one in (runs.worker, hedged, *runs.overdue)):
         return False
-    return request.arrival.once or _has_used_retries(request, worker)
+    return request.arrival.once or has_used_retries(request, worker)
 
 
-def _has_used_retries(request: Request, worker: Worker) -> bool:
+def has_used_retries(request: Request, worker: Worker) -> bool:
     """Return True if the request has used up its ``@task(retries=…)``, so that every further worker
     would refuse to run it. This is certain only if no other pool serves the request, because
     another pool's handler may have another limit."""

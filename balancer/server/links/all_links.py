@@ -30,7 +30,6 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReply,
 )
-from balancer.core.pools.pool import Worker
 from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.keyed_link import KeyedLink
 from balancer.server.links.lane_link import LaneLink
@@ -72,7 +71,7 @@ class Links:
         *,
         ends_streams: Callable[[WorkerId, float], bool],
         try_timeout_s: Callable[[WorkerId], float],
-        find_worker: Callable[[WorkerId], Worker | None],
+        silence_scale_s: Callable[[WorkerId], float],
     ) -> None:
         """Start without any link.
 
@@ -80,12 +79,12 @@ class Links:
         - ``ends_streams`` returns True if a worker with lanes is to stop, and the time for its
           streams is over.
         - ``try_timeout_s`` returns the time limit of one attempt in a worker's pool.
-        - ``find_worker`` returns the core's record of a worker, if it has one.
+        - ``silence_scale_s`` returns the time limit by which a worker's silence is judged.
         """
         self._is_request_open = is_open
         self._ends_streams = ends_streams
         self._try_timeout_s = try_timeout_s
-        self._find_worker = find_worker
+        self._silence_scale_s = silence_scale_s
         self.trace_for_ping: Callable[[], Trace | None] = lambda: None
         """Returns the tracing data to send with a new worker's first ping, if there is any."""
         self.wants_descriptions = False
@@ -329,7 +328,7 @@ class Links:
             link.watch_silence(
                 self._after,
                 self._on_monitor_event,
-                lambda: allowed_silence_s(self._find_worker(link.worker)),
+                lambda: allowed_silence_s(self._silence_scale_s(link.worker)),
             )
         if isinstance(link, LaneLink):
             try_timeout_s = partial(self._try_timeout_s, link.worker)

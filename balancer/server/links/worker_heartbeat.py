@@ -12,8 +12,6 @@ worker may be silent.
 
 import zmq
 
-from balancer.core.pools.pool import Worker
-from balancer.core.time_limits import AttemptLimits
 from balancer.net import tcp_liveness
 from balancer.wire.zmtp.worker_handshake import Capabilities
 
@@ -26,17 +24,10 @@ MISSED_AFTER_S = 2 * HEARTBEAT_IVL_MS / 1000
 """A worker that has been silent for this long has missed a heartbeat."""
 
 
-def allowed_silence_s(worker: Worker | None) -> float:
-    """Return how long a remote worker may be silent: a fifth of the longest ``try_timeout`` of its
-    attempts, but from SILENCE_MAX_S to BUSY_SILENCE_MAX_S."""
-    at_work = [] if worker is None else worker.at_work()
-    limits_s = [_try_timeout_s(one.assignment.limits) for one in at_work if one.assignment]
-    return max(SILENCE_MAX_S, min(max(limits_s, default=0.0) / 5, BUSY_SILENCE_MAX_S))
-
-
-def _try_timeout_s(attempt: AttemptLimits) -> float:
-    limit_s = attempt.own_try_timeout_s or attempt.configured.try_timeout_s
-    return min(limit_s, attempt.task_timeout_s)
+def allowed_silence_s(scale_s: float) -> float:
+    """Return how long a remote worker may be silent: a fifth of the time limit of its work
+    (``core/health/silence.py``), but from SILENCE_MAX_S to BUSY_SILENCE_MAX_S."""
+    return max(SILENCE_MAX_S, min(scale_s / 5, BUSY_SILENCE_MAX_S))
 
 
 def enable(socket: zmq.Socket[bytes], address: str, capabilities: Capabilities) -> None:
