@@ -190,14 +190,15 @@ def _command_line(argv: Sequence[str], environ: Mapping[str, str]) -> str:
 def _cluster_supervision(config: Config, environ: Mapping[str, str]) -> list[str]:
     reload = ["reload", "--name", config.name]
     reload += ["--runtime-dir", config.runtime_dir] if config.runtime_dir else []
-    starts = 1 + max(pool.workers for pool in config.pools)
+    starts = 1 + max(len(pool.slots) for pool in config.pools)
+    each_s = config.limits.deadline_s + config.longest_startup_s()
     return [
         f"ExecReload={_command_line(reload, environ)}",
         # With Type=notify, systemd waits until the cluster is ready. A cluster that starts no local
         # workers may wait for its first worker for any length of time, so it gets Type=exec.
         f"Type={'notify' if config.worker_slots() else 'exec'}",
-        "# This also limits a reload, which starts one worker after another.",
-        f"TimeoutStartSec={math.ceil(starts * config.longest_startup_s() + START_MARGIN_S)}",
+        "# This also limits a reload, which waits for one worker's job and start after another.",
+        f"TimeoutStartSec={math.ceil(starts * each_s + START_MARGIN_S)}",
         "# Only the launcher gets SIGTERM. It lets the workers finish their requests.",
         "KillMode=mixed",
         f"TimeoutStopSec={math.ceil(config.stop_timeout_s + STOP_MARGIN_S)}",

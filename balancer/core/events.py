@@ -170,6 +170,12 @@ class TurnedAway(WorkerReply):
 
 
 @record
+class TooLarge(WorkerReply):
+    """The EXPIRED reply that the balancer gives in place of a worker that could not receive the
+    request. ``error`` names the worker's limit."""
+
+
+@record
 class RetryLater(WorkerReply):
     """The reply of a worker whose handler asks for a later attempt."""
 
@@ -965,7 +971,7 @@ class AttemptFailed:
     """True if the request was sent to two workers at once (hedged), and the other worker still runs
     it."""
     why_invalid: str = field(default="", compare=False)
-    """What was wrong with the worker's reply, if that was invalid."""
+    """What was wrong with the worker's reply, or with the request's size for this worker."""
 
 
 @record

@@ -243,9 +243,10 @@ class RemoteRestarts:
         if config is None:  # the slot was removed
             del self._turns[slot]
             return
-        worker = None if link is None else link.worker
-        # A process that takes no orders will never answer one, and counts as ready without.
-        answer = link and (Answer() if link.why_no_orders else link.answer)
+        worker, answer = None, None
+        if link is not None:
+            # A process that takes no orders will never answer one, and counts as ready without.
+            worker, answer = link.worker, Answer() if link.why_no_orders else link.answer
         limits = config.strict_recycling, config.stop_grace_s, config.startup_timeout_s
         has_moved = turn.advance(Slot(worker, answer, cannot_start, *limits), now)
         if turn.step is Step.DROPPED:

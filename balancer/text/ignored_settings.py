@@ -21,6 +21,14 @@ def long_task_limit(task: str, task_s: float, pool_s: float, fix: str) -> str:
     )
 
 
+def task_limit_after_deadline(task: str, task_s: float, deadline_s: float, fix: str) -> str:
+    """Describe a task's ``try_timeout`` above the deadline, in a pool with overtime."""
+    return (
+        f"@task(try_timeout={task_s:g}) of {task} {NO_EFFECT} in a call without a longer timeout, "
+        f"because that ends at the deadline of {deadline_s:g} s; {fix}"
+    )
+
+
 def short_deadline(deadline_s: float, actual_s: float) -> str:
     return (
         f"the cluster's deadline of {deadline_s:g} s {NO_EFFECT}, because a call without a timeout "

@@ -45,7 +45,7 @@ def checked_seconds(name: str, value: object) -> float:
 
 
 def parse_size_bytes(text: str) -> int:
-    """Parse a size such as ``64KiB`` into bytes, or raise ValueError."""
+    """Parse a size such as ``64KiB`` into whole bytes, or raise ValueError."""
     match = _NUMBER_AND_UNIT.fullmatch(text.strip())
     unit_bytes = match and _UNITS_BYTES.get(match[2].lower())
     if match and unit_bytes:
@@ -53,8 +53,10 @@ def parse_size_bytes(text: str) -> int:
         # number with a decimal point.
         number = float(match[1]) if "." in match[1] else int(match[1])
         size_bytes = number * unit_bytes
-        if size_bytes == int(size_bytes):
-            return int(size_bytes)
+        if unit_bytes > 1 or size_bytes == int(size_bytes):
+            return round(size_bytes)
+    if match and (unit := match[2].upper().removesuffix("I")) in ("K", "M", "G"):
+        raise ValueError(f"{quoted(text)} is not a size; write it like {match[1]}{unit}iB")
     raise ValueError(f"{quoted(text)} is not a size; write it like 1000000, 64 KiB, 16MiB or 1GiB")
 
 

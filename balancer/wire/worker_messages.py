@@ -458,7 +458,7 @@ def encode_idle_answer(background_work: str) -> list[bytes]:
     return [msgpack.packb({"background_work": text}, unicode_errors="replace")]
 
 
-def add_to_pong(pong: bytes, **fields: Mapping[str, float] | str) -> bytes:
+def add_to_pong(pong: bytes, **fields: Mapping[str, float] | str | int) -> bytes:
     """Return the reply to a ping with those fields added that are not empty and fit a header."""
     for key, value in fields.items():
         packed: bytes = msgpack.packb({**msgpack.unpackb(pong), key: value})

@@ -71,6 +71,12 @@ def reads_raw(pong: Sequence[Blob]) -> bool:
     return _pong_fields(pong).get("raw") is True
 
 
+def max_body_in(pong: Sequence[Blob]) -> int | None:
+    """Return the ``max_body`` that a worker names in its reply to a ping, or None."""
+    size_bytes = _pong_fields(pong).get("max_body")
+    return size_bytes if type(size_bytes) is int and size_bytes > 0 else None
+
+
 def offers_descriptions(pong: Sequence[Blob]) -> bool:
     """Return True if a worker's reply to a ping says that it answers DESCRIBING_PING."""
     return _pong_fields(pong).get("describes") is True

@@ -41,6 +41,9 @@ OVERLOADED = (
 """The hint for a request that an overloaded pool refuses because it has waited too long."""
 STOP_TIMED_OUT = "the stop had no time left for it: raise drain_timeout"
 """The hint for a request that was accepted before a stop, and is refused by it."""
+QUEUE_SHARE_TO_NAME = 0.1
+"""A 504 names the queue if the request has spent at least this share of its time there."""
+_FIX_FOR_QUEUE = "add workers, or give the call a longer timeout"
 
 
 def explain_empty_result(worker: str) -> str:
@@ -90,6 +93,21 @@ def _fix_for_timeout(request: Request, core: CoreState) -> str:
     return next(found, PoolSettings()).fix_for_long_jobs
 
 
+def explain_failure(request: Request, slot: str, failure: AttemptFailure) -> str:
+    """Return the cause of the attempt that has just failed in this slot, if it needs a text."""
+    history = request.history
+    if failure is AttemptFailure.GARBLED:
+        return history.invalid_reply[1]
+    is_too_large = failure is AttemptFailure.UNDELIVERED and history.too_large[0] == slot
+    return history.too_large[1] if is_too_large else ""
+
+
+def explain_size(request: Request) -> str:
+    """Return the hint for a request that a worker could not receive, or an empty string."""
+    slot, why = request.history.too_large
+    return why and f"{slot} cannot receive it: {why}"
+
+
 def explain_memory(slot: str) -> str:
     return f"{slot} was killed because it passed its memory limit (--memory-limit)"
 
@@ -97,19 +115,49 @@ def explain_memory(slot: str) -> str:
 def explain_missed_deadline(request: Request, core: CoreState) -> str:
     """Return the hint for a request that has missed its deadline, which says why or what would
     help. Return an empty string if there is no such hint."""
-    if request.history.tried and request.history.tried[-1].why is AttemptFailure.TIMEOUT:
-        limits = core.limits
-        if request.history.overrun is not None:
-            hint = request.history.overrun.explain()
-        else:
-            hint = f"a worker was busy with it: {_fix_for_timeout(request, core)}"
-        if request.timeout_s >= limits.deadline_max_s - 0.001:
-            longest = f"deadline_max, which is {limits.deadline_max_s:g} s"
-            return f"{hint}; no call gets more time than {longest}"
-        # A client without a timeout asks for the deadline, less the time that it has waited.
-        if isclose(request.timeout_s, limits.deadline_s, rel_tol=0.05):
-            return hint
-        return f"{hint}, and give the call a longer timeout, or none"
-    if not request.runs.attempts and not any(pool.serving for pool in request.placement.pools):
-        return "no worker was available: all are starting or busy for long"
-    return ""
+    tried = request.history.tried
+    if not tried or tried[-1].why is not AttemptFailure.TIMEOUT:
+        return _explain_wait(request, core)
+    waited_s = _waited_s(request)
+    is_queue = waited_s >= QUEUE_SHARE_TO_NAME * request.timeout_s
+    hints = [f"it waited {waited_s:.1f} s in the queue: {_FIX_FOR_QUEUE}"] if is_queue else []
+    # An attempt that has lasted until the deadline has not reached its ``try_timeout``.
+    is_cut_off = request.runs.started_at + tried[-1].took_s >= request.deadline
+    if request.history.overrun is not None:
+        hints.append(request.history.overrun.explain())
+    elif not (is_queue and is_cut_off):
+        hints.append(f"a worker was busy with it: {_fix_for_timeout(request, core)}")
+    hint = "; ".join(hints) + _longest_timeout(request, core)
+    # A client without a timeout asks for the deadline, less the time that it has waited.
+    is_usual = isclose(request.timeout_s, core.limits.deadline_s, rel_tol=0.05)
+    if is_queue or is_usual or _longest_timeout(request, core):
+        return hint
+    return f"{hint}, and give the call a longer timeout, or none"
+
+
+def _explain_wait(request: Request, core: CoreState) -> str:
+    """Return the hint for a request whose time has run out while it had no worker."""
+    is_served = any(pool.serving for pool in request.placement.pools)
+    is_put_off = any(one.why is AttemptFailure.RETRY for one in request.history.tried)
+    if is_put_off or (request.runs.attempts and not is_served):
+        return ""
+    cause = "" if is_served else "no worker was available: all are starting or busy for long; "
+    return f"{cause}it waited in the queue: {_FIX_FOR_QUEUE}{_longest_timeout(request, core)}"
+
+
+def _waited_s(request: Request) -> float:
+    """Return how long the request waited for workers before its last attempt. Return 0 if that is
+    unknown, because a slow worker or the pause after a ``Retry`` may have taken the time."""
+    earlier = request.history.tried[:-1]
+    if any(one.why in (AttemptFailure.TIMEOUT, AttemptFailure.RETRY) for one in earlier):
+        return 0.0
+    left_s = request.deadline - request.runs.started_at
+    return request.timeout_s - left_s - sum(one.took_s for one in earlier)
+
+
+def _longest_timeout(request: Request, core: CoreState) -> str:
+    """Return an addition to a hint if the request has had the most time that a call can get."""
+    max_s = core.limits.deadline_max_s
+    if request.timeout_s < max_s - 0.001:
+        return ""
+    return f"; no call gets more time than deadline_max, which is {max_s:g} s"

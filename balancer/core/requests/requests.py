@@ -26,9 +26,11 @@ from balancer.core.pools.routes import Routes
 from balancer.core.pools.session_affinity import Affinity, rate_answer
 from balancer.core.requests.error_texts import (
     STOP_TIMED_OUT,
+    explain_failure,
     explain_last_attempt,
     explain_memory,
     explain_missed_deadline,
+    explain_size,
     explain_timeout,
 )
 from balancer.core.requests.failed_attempts import record_failure
@@ -231,6 +233,7 @@ class Requests:
             detail = "; ".join(filter(None, [detail, request.history.overrun.explain()]))
         if request.history.over_memory:
             detail = "; ".join(filter(None, [detail, explain_memory(request.history.over_memory)]))
+        detail = "; ".join(filter(None, [detail, explain_size(request)]))
         self._close(request, Step.REFUSED)
         retry_s = self._retry_after_s(reason)
         if is_overload:
@@ -340,7 +343,6 @@ class Requests:
         record_failure(
             request, worker_id, failure, took_s, is_overdue=is_overdue, is_silent=is_silent
         )
-        _, why_invalid = request.history.invalid_reply
         self._core.actions.append(
             AttemptFailed(
                 worker_id,
@@ -351,7 +353,7 @@ class Requests:
                 request.arrived_at,
                 is_overdue,
                 has_other_attempt=request.runs.worker is not None,
-                why_invalid=why_invalid if failure is AttemptFailure.GARBLED else "",
+                why_invalid=explain_failure(request, worker_id.slot, failure),
             )
         )
 

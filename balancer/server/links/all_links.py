@@ -35,7 +35,6 @@ from balancer.server.links.keyed_link import KeyedLink
 from balancer.server.links.lane_link import LaneLink
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
-from balancer.server.links.plain_requests import plain_or_refusal
 from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_heartbeat import allowed_silence_s
@@ -192,14 +191,14 @@ class Links:
         """Send a client's request to the chosen worker, under the request id ``name``. ``raw`` is
         True if the client reads arrays as their memory."""
         link = self.open.get(action.worker) or self._link_of_lane(action.worker)
-        if link is not None and not link.reads_raw:
-            plain = plain_or_refusal(payload, self._max_body_bytes)
-            if isinstance(plain, WorkerReply):
+        if link is not None and not link.takes_all:
+            fitted = link.fit(payload)
+            if isinstance(fitted, WorkerReply):
                 # A hedge that cannot be sent must not end a request that another worker runs.
-                reply = WorkerReply(Outcome.EXPIRED) if is_hedge else plain
+                reply = WorkerReply(Outcome.EXPIRED) if is_hedge else fitted
                 self._emit(ReplyArrived(action.worker, reply))
                 return
-            payload, raw = plain, False
+            payload, raw = fitted, raw and link.reads_raw
         if link is None or not link.send_request(name, action, payload, route, trace, raw):
             self._report_undelivered(action.worker, link)
         else:
@@ -216,24 +215,25 @@ class Links:
     ) -> None:
         """Send several requests to one worker in one message."""
         link = self.open.get(action.worker)
-        batch = names, action.forwards, payloads, routes, traces
+        batch = names, action.forwards, payloads, routes, traces, raw
         if link is None or not (
-            link.send_batch(*batch, raw) if link.reads_raw else self._send_plain(link, *batch)
+            link.send_batch(*batch) if link.takes_all else self._send_fitted(link, *batch)
         ):
             self._report_undelivered(action.worker, link)
 
-    def _send_plain(self, link: Link, *batch: Sequence[Any]) -> bool:
-        """Do ``link.send_batch(*batch)`` with the arrays in plain form, and without the requests
-        that cannot be converted."""
-        names, attempts, payloads, routes, traces = batch
-        payloads = [plain_or_refusal(one, self._max_body_bytes) for one in payloads]
+    def _send_fitted(self, link: Link, *batch: Sequence[Any]) -> bool:
+        """Do ``link.send_batch(*batch)`` with the payloads fitted to the worker, and without those
+        that it cannot get."""
+        names, attempts, payloads, routes, traces, raw = batch
+        payloads = [*map(link.fit, payloads)]
+        batch = names, attempts, payloads, routes, traces, raw if link.reads_raw else ()
         refusals = [one if isinstance(one, WorkerReply) else None for one in payloads]
         if all(refusals):
             self._emit(BatchReplied(link.worker, tuple(payloads)))
             return True
         link.refusals = refusals if any(refusals) else ()
         is_sent = [one is None for one in refusals]
-        rest = [[*compress(one, is_sent)] for one in (names, attempts, payloads, routes, traces)]
+        rest = [[*compress(one, is_sent)] for one in batch]
         if sum(is_sent) > 1:
             return link.send_batch(*rest)
         single: list[Any] = [one[0] if one else None for one in rest]

@@ -19,6 +19,7 @@ runs under a *supervisor*, a process on its machine that restarts it and takes *
 balancer.
 """
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 from typing import Any
@@ -46,11 +47,12 @@ from balancer.net.tcp_liveness import CHECK_INTERVAL_S, LivenessCheck
 from balancer.net.zmq_socket import Part, ZmqSocket, has_message
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.links.loss_causes import LossCause
-from balancer.server.links.plain_requests import with_refusals
+from balancer.server.links.plain_requests import plain_or_refusal, too_large, with_refusals
 from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, RAW, pack_tasks
 from balancer.wire.encoding import Blob
+from balancer.wire.size_limits import worker_frame_bytes_max
 from balancer.wire.supervisor_messages import Answer, Order
 from balancer.wire.trace_context import Trace
 from balancer.wire.worker_reply import (
@@ -61,6 +63,7 @@ from balancer.wire.worker_reply import (
     decode_worker_reply,
     descriptions_in,
     is_marked_as_last,
+    max_body_in,
     offers_descriptions,
     reads_raw,
 )
@@ -78,6 +81,8 @@ libzmq reports them as this protocol error."""
 _STOP_NOTICE = (_MEMORY_NOTICE[0], zmq.PROTOCOL_ERROR_ZMTP_MALFORMED_COMMAND_MESSAGE)
 """The monitor event which means that a remote worker has stopped normally. Its supervisor causes
 this protocol error on purpose, by sending ``kill_order.STOP_NOTICE``."""
+_CURVE_OVERHEAD_BYTES = 33
+"""By how much encryption lengthens a frame. The limit of a socket applies to the longer form."""
 _OLD_SUPERVISOR = "its supervisor is of an earlier version, or of another program"
 
 
@@ -96,12 +101,16 @@ class Link:
         value."""
         self.reads_raw = False
         """True if the worker has said that it reads arrays as their memory."""
+        self.takes_all = False
+        """True if every payload can go to the worker as it is, so that ``fit`` is not needed."""
+        self._own_max_body_bytes: int | None = None
+        """The worker's ``max_body``, if it has named one."""
         self.wants_descriptions = False
         """True if the worker has yet to be asked to describe its handler for the HTTP gateway."""
         self.descriptions = ""
         """What the worker has answered to that question."""
         self.refusals: Sequence[WorkerReply | None] = ()
-        """If a part of the worker's batch could not be converted for it: the reply to each request
+        """If a part of the worker's batch could not be fitted to it: the reply to each request
         that was left out, and None for each that was sent."""
         self.attempt: Forward | None = None
         """The latest request that was sent to the worker alone, not in a batch. It is kept because
@@ -169,6 +178,22 @@ class Link:
         """Return the file descriptors to poll for this worker: first the one that signals connects
         and disconnects, then those that replies arrive on."""
         return [self._monitor.fileno(), int(self._socket.fileno())]
+
+    def fit(self, payload: Blob) -> Blob | WorkerReply:
+        """Return the payload in a form that the worker reads, or the reply that the balancer gives
+        in its place if there is none."""
+        fitted = payload if self.reads_raw else plain_or_refusal(payload, self._max_body_bytes)
+        if isinstance(fitted, WorkerReply) or len(fitted) <= self._payload_bytes_max():
+            return fitted
+        assert self._own_max_body_bytes is not None
+        return too_large(len(fitted), self._own_max_body_bytes)
+
+    def _payload_bytes_max(self) -> float:
+        """Return the size of the largest frame that the worker's socket accepts, if it is known."""
+        if self._own_max_body_bytes is None:
+            return math.inf
+        encryption_bytes = 0 if self.target.secret is None else _CURVE_OVERHEAD_BYTES
+        return worker_frame_bytes_max(self._own_max_body_bytes) - encryption_bytes
 
     def send_request(
         self,
@@ -369,6 +394,8 @@ class Link:
             self._ping(worker_messages.DESCRIBING_PING)
             return None
         self.reads_raw = reads_raw(frames)
+        self._own_max_body_bytes = max_body_in(frames)
+        self.takes_all = self.reads_raw and self._payload_bytes_max() >= self._max_body_bytes
         self.descriptions = descriptions_in(frames)
         return decode_pong(self.worker, frames)
 

@@ -1,8 +1,10 @@
-"""Convert requests for a worker that does not read arrays as memory (see ``raw_arrays.py``)."""
+"""Convert requests for a worker that does not read arrays as memory (see ``raw_arrays.py``), and
+reply in its place to those that it cannot get."""
 
 from collections.abc import Sequence
 
-from balancer.core.events import ANSWER, NotEntered, WorkerReply
+from balancer.core.events import ANSWER, NotEntered, Outcome, TooLarge, WorkerReply
+from balancer.text.units import format_size_bytes
 from balancer.wire.encoding import Blob, WireError
 from balancer.wire.raw_arrays import is_raw, unpack_raw
 from balancer.wire.worker_messages import StreamedPayload
@@ -26,6 +28,14 @@ def plain_or_refusal(payload: Blob, max_body_bytes: int) -> Blob | WorkerReply:
         return NotEntered(ANSWER, 413, error=text)
     typed = parts.to_typed()
     return StreamedPayload(typed) if type(payload) is StreamedPayload else typed
+
+
+def too_large(size_bytes: int, max_body_bytes: int) -> TooLarge:
+    """Return the reply for a payload that would make the worker's socket close its connection."""
+    problem = f"{size_bytes} bytes are far above the worker's max_body"
+    fix = f"start it with --max-body {size_bytes} or more"
+    text = f"{problem} of {format_size_bytes(max_body_bytes)}; {fix}"
+    return TooLarge(Outcome.EXPIRED, error=text)
 
 
 def with_refusals(

@@ -4,6 +4,7 @@ import math
 from collections.abc import Mapping
 
 from balancer.config.cluster import Config
+from balancer.config.pools import PoolConfig
 from balancer.core.default_limits import Limits
 from balancer.server.reports.log_messages import LogMessage
 from balancer.text import ignored_settings
@@ -47,20 +48,25 @@ class IgnoredLimits:
         self._task_timeouts_s[slot.rpartition("-")[0]] = timeouts_s or {}
 
     def about_tasks(self) -> list[LogMessage]:
-        """Return the new warnings about tasks whose ``try_timeout`` is above their pool's."""
+        """Return the new warnings about tasks whose runs end before their ``try_timeout``."""
         messages = []
         for pool in self._config.pools:
             for method, task_s in self._task_timeouts_s.get(pool.name, {}).items():
-                pool_s = self._config.for_pool(pool).limits.try_timeout_s
-                if task_s <= pool_s:
-                    continue
                 task = f"{pool.name}.{method}" if method else pool.name
-                fix = self._config.fix_for_long_jobs(pool)
-                text = ignored_settings.long_task_limit(task, task_s, pool_s, fix)
+                if not (text := self._why_ignored(task, task_s, pool)):
+                    continue
                 if text not in self._task_warnings:
                     self._task_warnings.add(text)
                     messages.append(_warning(text))
         return messages
+
+    def _why_ignored(self, task: str, task_s: float, pool: PoolConfig) -> str:
+        limits, fix = self._config.for_pool(pool).limits, self._config.fix_for_long_jobs(pool)
+        if task_s <= limits.reclaim_after_s or (limits.overtime and task_s <= limits.deadline_s):
+            return ""
+        if limits.overtime:
+            return ignored_settings.task_limit_after_deadline(task, task_s, limits.deadline_s, fix)
+        return ignored_settings.long_task_limit(task, task_s, limits.try_timeout_s, fix)
 
 
 def _warning(text: str) -> LogMessage:

@@ -137,6 +137,8 @@ class ActionLog:
         return []
 
     def _about_answer(self, now: float, action: Answer) -> list[LogMessage]:
+        if action.tried and all(self._is_routine(one.worker, one.why) for one in action.tried):
+            action = replace(action, tried=())
         is_follower = self._attempts.is_follower(action.request) and action.reply.status == 200
         is_counted = is_follower and self._attempts.is_lane_follower(action.request)
         is_logged = (has_trouble(action) and not is_counted) or self.config.access_log
@@ -146,10 +148,13 @@ class ActionLog:
         message = self.reply_message(now, action, is_logged=is_logged)
         return [_as_repeat(message) if is_follower else message]
 
-    def _is_routine(self, failure: AttemptFailure) -> bool:
+    def _is_routine(self, slot: str, failure: AttemptFailure) -> bool:
         """Return True for a failure that is normal with strict recycling: the request was meant for
         a worker that had just reached its limit."""
-        return self.config.strict_recycling and failure is AttemptFailure.UNDELIVERED
+        if failure is not AttemptFailure.UNDELIVERED:
+            return False
+        pool = self.config.pool_named(slot.rpartition("-")[0])
+        return self.config.for_pool(pool).strict_recycling
 
     def _is_remote_error(self, action: Answer) -> bool:
         """Return True if the answer is the error of a handler that runs at an endpoint. Such an
@@ -161,7 +166,8 @@ class ActionLog:
     def _about_failed_attempt(
         self, action: AttemptFailed, following: Sequence[Action]
     ) -> list[LogMessage]:
-        is_logged = action.why is not AttemptFailure.EMPTY and not self._is_routine(action.why)
+        is_routine = self._is_routine(action.worker.slot, action.why) and not action.why_invalid
+        is_logged = action.why is not AttemptFailure.EMPTY and not is_routine
         if not (is_logged or self.is_watched) or self._attempts.is_lane_follower(action.request):
             return []
         name = self._request_name(action.request)
@@ -212,10 +218,11 @@ class ActionLog:
 
     def _is_worth_logging(self, refusal: Refuse, now: float) -> bool:
         """Return True if this refusal is to be logged even without ``--access-log``. While a
-        cluster has no workers, every request is refused for that reason, so it is logged once a
-        minute."""
-        if refusal.reason is Reason.NO_WORKERS:
-            return self._once_a_minute.allows("no workers", now)
+        cluster has no workers or stops, every new request is refused for that reason, so it is
+        logged once a minute."""
+        is_new_in_stop = refusal.reason is Reason.DRAINING and not refusal.may_have_run
+        if refusal.reason is Reason.NO_WORKERS or is_new_in_stop:
+            return self._once_a_minute.allows(refusal.reason, now)
         if refusal.reason is Reason.STREAM_OVER and self._attempts.is_lane_follower(
             refusal.request
         ):

@@ -84,7 +84,8 @@ class Lane:
         elif task.is_ping:
             record_lost(task)
             [pong] = worker_messages.PONG_ALONE
-            opened = [worker_messages.add_to_pong(pong, handler=current_request.handler)]
+            handler, size_bytes = current_request.handler, self.max_body_bytes
+            opened = [worker_messages.add_to_pong(pong, handler=handler, max_body=size_bytes)]
         elif task.stream not in (None, BEGIN):
             opened = streams.answer_without_stream(task)
         else:

@@ -52,8 +52,10 @@ def pong(handler: Handler) -> list[bytes]:
     return [worker_messages.add_to_pong(reply, retries=retries, handler=current_request.handler)]
 
 
-def described(pong: bytes, ping: Task) -> list[bytes]:
-    """Return the reply to a ping with the handler's descriptions, or with the offer of them."""
+def answer_ping(pong: bytes, ping: Task, max_body_bytes: int) -> list[bytes]:
+    """Return ``pong`` with the worker's size limit, and with the handler's descriptions or the
+    offer of them."""
+    pong = worker_messages.add_to_pong(pong, max_body=max_body_bytes)
     descriptions = None
     if ping.asks_description:
         # Imported here, because it needs the slow module inspect.
@@ -110,7 +112,7 @@ def answer_task(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes
         # balancer that is gone.
         handler.end_stream()
         traced_calls.record_lost(task)
-        return described(pong(handler)[0], task)
+        return answer_ping(pong(handler)[0], task, max_body_bytes)
     spans = current_request.spans
     if spans is not None:
         return traced_calls.answer_in_span(spans, _answer_request, task, handler, max_body_bytes)

@@ -25,7 +25,7 @@ from balancer.wire.binary_task import BEGIN, Task
 from balancer.wire.encoding import Blob, WireError
 from balancer.wire.lane_messages import PROCESS, Notice
 from balancer.worker.calls import streams
-from balancer.worker.calls.handler_calls import described
+from balancer.worker.calls.handler_calls import answer_ping
 from balancer.worker.calls.traced_calls import record_lost
 from balancer.worker.handler import current_request
 from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
@@ -101,7 +101,7 @@ class Router:
         """The time at which open streams are ended, once the worker has begun to close; None before
         that. A worker that is closing refuses new requests."""
         self._pulses_until_exit = 0
-        """How many pulses a worker at a strict limit still waits for. Until the balancer has read
+        """How many pulses a worker that is replaced still waits for. Until the balancer has read
         that the worker closes, requests may be on their way, and an exit would lose them. The
         second pulse proves that, because it follows the answer to the first."""
         self._will_read = False
@@ -265,7 +265,6 @@ class Router:
         if current_request.replacement_reason is None:
             limits.record_requests(count)
             if current_request.replacement_reason is not None:
-                self._pulses_until_exit = 2
                 self._close_if_asked(stream_grace_s=math.inf)
 
     def _start_waiting(self) -> None:
@@ -353,7 +352,7 @@ class Router:
         while self._waiting:
             self.finish(self._waiting.popitem()[0], worker_messages.EXPIRED_REPLY)
         self._pinged_by = address
-        self._owed_pong = described(self._pong, ping)
+        self._owed_pong = answer_ping(self._pong, ping, self._setup.max_body_bytes)
         for lane in list(self.lanes.values()):
             lane.abandon()
         self._answer_ping()
@@ -388,11 +387,10 @@ class Router:
         reason = current_request.replacement_reason
         if reason is not None and self._streams_end_at is None:
             self._streams_end_at = monotonic() + (stream_grace_s or setup.stop_grace_s)
+            self._pulses_until_exit = 2
             self._notify(Notice("spoilt"))
-            # Other requests still run. Ask for the replacement now, so that it can start without
-            # waiting for them.
-            if self.lanes or self._pulses_until_exit:
-                setup.request_recycling(reason)
+            # Ask for the replacement now, so that it can start while this process ends.
+            setup.request_recycling(reason)
         if setup.stop.is_given and self._streams_end_at != -math.inf:
             self._streams_end_at = -math.inf
             self._notify(Notice("closing" if reason is None else "spoilt"))

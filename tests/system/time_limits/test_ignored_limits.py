@@ -63,6 +63,22 @@ def test_a_long_limit_of_a_task_is_logged_before_any_call(caplog):
     assert "try_timeout in the pool 'my-jobs'" in text
 
 
+def test_with_overtime_only_a_limit_after_the_deadline_is_logged(caplog):
+    with Cluster(Jobs, workers=1):
+        wait_until(lambda: warnings_in(caplog))
+    [text] = warnings_in(caplog)
+    assert "Jobs.long cannot take effect in a call without a longer timeout" in text
+
+
+@pytest.mark.parametrize(("own", "count"), [({}, 1), ({"try_timeout": 10}, 0)])
+def test_a_pool_is_warned_of_a_deadline_that_another_pool_has_raised(caplog, own, count):
+    long = {"handler": ECHO, "name": "long", "try_timeout": "10m"}
+    with Cluster([long, {"handler": ECHO, "name": "quick", **own}], workers=1) as cluster:
+        cluster.call(1)
+    assert caplog.text.count("set try_timeout in the pool") == count
+    assert caplog.text.count("'quick' holds its worker for 1800 s") == count
+
+
 @pytest.mark.parametrize(("deadline_max_s", "count"), [(300, 1), (20, 0)])
 def test_a_short_deadline_is_logged_if_a_call_gets_more(caplog, deadline_max_s, count):
     with Cluster(ECHO, workers=1, deadline=20, deadline_max=deadline_max_s) as cluster:

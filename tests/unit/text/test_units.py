@@ -49,6 +49,8 @@ def test_an_invalid_duration_is_refused_with_examples(text: str) -> None:
         ("1GiB", 1024**3),
         ("1MB", 1_000_000),
         ("1.5KiB", 1536),
+        ("1.2GiB", 1_288_490_189),
+        ("1.1kB", 1100),
         ("999999999999999999", 999_999_999_999_999_999),
     ],
 )
@@ -56,7 +58,16 @@ def test_a_size_is_read_into_bytes(text: str, size_bytes: int) -> None:
     assert parse_size_bytes(text) == size_bytes
 
 
-@pytest.mark.parametrize("text", ["", "MiB", "-1", "1.5", "1M", "1 TiB", "many", "9" * 5000])
+@pytest.mark.parametrize(
+    ("text", "meant"), [("2G", "2GiB"), ("512Mi", "512MiB"), ("1.5k", "1.5KiB")]
+)
+def test_the_refusal_of_a_short_unit_names_the_whole_one(text: str, meant: str) -> None:
+    with pytest.raises(ValueError, match=f"write it like {meant}$"):
+        parse_size_bytes(text)
+    assert parse_size_bytes(meant) > 1000
+
+
+@pytest.mark.parametrize("text", ["", "MiB", "-1", "1.5", "1 TiB", "many", "9" * 5000])
 def test_an_invalid_size_is_refused_with_examples(text: str) -> None:
     with pytest.raises(ValueError, match="write it like 1000000, 64 KiB, 16MiB or 1GiB"):
         parse_size_bytes(text)

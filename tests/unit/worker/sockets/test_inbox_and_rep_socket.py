@@ -100,7 +100,9 @@ def test_a_worker_answers_on_both_its_socket_and_its_stream(tmp_path: Path) -> N
                 assert ask(req, -number) == answer(-number)
             assert stream.offer(worker_messages.PING)
             pong = worker_messages.PONG_EACH[0]
-            named = worker_messages.add_to_pong(pong, handler="workers.demo:echo")
+            named = worker_messages.add_to_pong(
+                pong, handler="workers.demo:echo", max_body=16 << 20
+            )
             assert received(stream) == [worker_messages.with_descriptions(named, None)]
         assert Path(path).stat().st_mode & 0o777 == 0o600
 
