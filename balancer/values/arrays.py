@@ -44,7 +44,7 @@ def write_array(array: Any) -> tuple[bytes | bytearray, list[Any]]:
     """Return a NumPy array as plain msgpack, and the description of its type. Raise Unsendable."""
     dtype = "T" if array.dtype.kind == "T" else array.dtype.str
     if hasattr(array, "mask"):
-        raise Unsendable("a masked array; send filled() or tolist()")
+        raise Unsendable("a masked array; send tolist(), which has None for each masked item")
     if not _DTYPE.fullmatch(dtype) or array.ndim > DIMENSIONS_MAX:
         way = {"f": "astype(float)", "c": "astype(complex)"}.get(array.dtype.kind, "tolist()")
         way = "ravel()" if array.ndim > DIMENSIONS_MAX else way

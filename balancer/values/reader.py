@@ -5,23 +5,19 @@ the value, so time and memory are bounded by the value's size. A name selects a 
 table or from the registry, and is never imported.
 """
 
-import dataclasses
-from collections.abc import Iterator, Mapping
-from enum import Enum
-from itertools import chain, repeat
+from collections.abc import Mapping
 from typing import Any
 
 from balancer.values import registry, standard_types
+from balancer.values.default_forms import from_default_form
+from balancer.values.record_reader import are_records, convert_records
+from balancer.values.runs import expand
 from balancer.values.writer import DEPTH_MAX
 from balancer.wire.encoding import UnpackError, WireError, decode_payload, to_key, unpacker_of
 from balancer.wire.raw_arrays import RawArray
+from balancer.wire.size_limits import ARRAY_BYTES_LEAST, ARRAY_GROWTH_MAX
 from balancer.wire.value_paths import at_place
 
-ARRAY_BYTES_LEAST = 256 * 1024 * 1024
-ARRAY_GROWTH_MAX = 16
-"""The arrays of a payload may take this multiple of its size in memory, or ARRAY_BYTES_LEAST if
-that is more. NumPy pads each text to the width of its array, so a short payload can describe a huge
-array."""
 PROBLEM_CHARS_MAX = 300
 _INVALID = (ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RecursionError)
 
@@ -89,8 +85,21 @@ class _Reader:
         return self._plain[start : self.unpacker.tell()]
 
     def _read_items(self, runs: list[Any], depth: int) -> list[Any]:
+        if not are_records(runs):
+            return self._read_each_item(runs, depth)
+        packed = self._next_packed()
+        try:
+            return convert_records(decode_payload(packed), runs, self._keeps_tuples)
+        except (Exception, SystemExit):  # a dataclass runs the user's code
+            # Read the items again one by one, for an error that names the place.
+            again = _Reader(packed, {})
+            again.steps, again._keeps_tuples = self.steps, self._keeps_tuples
+            again._read_each_item(runs, depth)
+            raise
+
+    def _read_each_item(self, runs: list[Any], depth: int) -> list[Any]:
         items = []
-        for index, description in enumerate(_expand(runs, self.unpacker.read_array_header())):
+        for index, description in enumerate(expand(runs, self.unpacker.read_array_header())):
             self.steps.append(index)
             items.append(self.read(description, depth))
             self.steps.pop()
@@ -108,24 +117,26 @@ class _Reader:
 
     def _read_map(self, keys: list[Any], items: list[Any], depth: int) -> dict[Any, Any]:
         count, found = self.unpacker.read_map_header(), {}
-        for of_key, of_item in zip(_expand(keys, count), _expand(items, count), strict=True):
+        for of_key, of_item in zip(expand(keys, count), expand(items, count), strict=True):
             key = self.read(of_key, depth)
             if type(key) is dict:
                 raise WireError("a key is an object; call balancer.register_type() at this end")
             self.steps.append(key)
             found[to_key(key)] = self.read(of_item, depth)
             self.steps.pop()
+        if len(found) < count:
+            raise WireError("two keys arrive as the same one; send a list of pairs")
         return found
 
     def _read_object(self, name: str, description: Any, depth: int) -> Any:
-        entry = registry.by_name.get(name)
+        entry = registry.by_name.get(name) or _entry_for_table(name)
         outer, self._keeps_tuples = self._keeps_tuples, entry is not None
         form = self.read(description, depth)
         self._keeps_tuples = outer
         if entry is None:
             return form
         try:
-            return entry.decode(form) if entry.decode else _from_default_form(entry.cls, form)
+            return entry.decode(form) if entry.decode else from_default_form(entry.cls, form)
         except (Exception, SystemExit) as error:
             raise WireError(f"decoding a {name} raised {type(error).__name__}: {error}") from error
 
@@ -152,29 +163,21 @@ class _Reader:
         return array[()] if is_scalar else array
 
 
+def _entry_for_table(name: str) -> registry.Registered | None:
+    """Return how a table of pandas is rebuilt. Return None for any other name, and if pandas is not
+    installed."""
+    if name not in ("*DataFrame", "*Series"):
+        return None
+    try:
+        from balancer.values.tables import READERS
+    except ImportError:
+        return None
+    return registry.Registered(object, name, None, READERS[name])
+
+
 def _as_object_array(rows: Any, shape: Any) -> Any:
     try:
         from balancer.values.arrays import array_of_objects
     except ImportError:
         return rows  # NumPy is not installed
     return array_of_objects(rows, shape)
-
-
-def _expand(runs: list[Any], count: int) -> Iterator[Any]:
-    """Expand run-length encoded type descriptions to one for each of ``count`` items."""
-    counts = runs[::2]
-    if len(runs) % 2 or sum(counts) != count or min(counts, default=1) < 1:
-        raise ValueError(f"it has {count} items")
-    return chain.from_iterable(map(repeat, runs[1::2], counts))
-
-
-def _from_default_form(cls: Any, form: Any) -> Any:
-    if issubclass(cls, Enum):
-        return cls(form)
-    if issubclass(cls, tuple):
-        return cls(*form)
-    later = {field.name for field in dataclasses.fields(cls) if not field.init}
-    value = cls(**{name: item for name, item in form.items() if name not in later})
-    for name in later & form.keys():
-        object.__setattr__(value, name, form[name])  # the class may be frozen
-    return value

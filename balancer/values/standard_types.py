@@ -1,10 +1,12 @@
 """Convert dates, durations, decimals, UUIDs, paths and complex numbers to and from msgpack."""
 
 import re
-from collections.abc import Callable
+import sys
+from collections.abc import Callable, Iterable, Sequence
 from datetime import date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
 from functools import partial
+from operator import attrgetter
 from pathlib import Path, PurePosixPath, PureWindowsPath
 from typing import Any
 from uuid import UUID
@@ -18,11 +20,12 @@ _AS_TEXT = {
     "windows_path": PureWindowsPath,
 }
 _DURATION = re.compile(r"(-?)P(?:(\d{1,10})D)?T(\d{1,15})(?:\.(\d{1,6}))?S")
-_ZONE = re.compile(r"[A-Za-z][\w+-]{0,30}(/[A-Za-z][\w+-]{0,30}){0,3}", re.ASCII)
+ZONE = re.compile(r"[A-Za-z][\w+-]{0,30}(/[A-Za-z][\w+-]{0,30}){0,3}", re.ASCII)
 
 
 def to_plain(value: Any) -> tuple[Any, list[Any] | None] | None:
-    """Return a date, path or the like as a msgpack value and a type description, else None."""
+    """Return a date, path or the like as a msgpack value and a type description, else None.
+    ``pandas.NA`` is sent as None."""
     if isinstance(value, datetime | time):
         # ``pandas.NaT`` is a datetime that differs from itself. It is sent as None.
         if value != value:
@@ -39,7 +42,23 @@ def to_plain(value: Any) -> tuple[Any, list[Any] | None] | None:
     for name, cls in _AS_TEXT.items():
         if isinstance(value, cls):
             return str(value), [name]
-    return None
+    pandas = sys.modules.get("pandas")
+    return (None, None) if pandas and value is pandas.NA else None
+
+
+def to_plain_column(kind: type, values: Sequence[Any]) -> tuple[list[Any], Any] | None:
+    """Do ``to_plain`` for many values of exactly one type, without a call of Python for the usual
+    ones. Return None for another type, and if the values need different descriptions."""
+    if kind not in _COLUMN_WRITERS:
+        return None
+    samples: Iterable[Any] = values[:1]
+    if kind in (datetime, time):
+        zones, folds = map(attrgetter("tzinfo"), values), map(attrgetter("fold"), values)
+        samples = dict(zip(zip(map(id, zones), folds, strict=True), values, strict=True)).values()
+    first, *others = [converted[1] for converted in map(to_plain, samples) if converted]
+    if any(other != first for other in others):
+        return None
+    return [*map(_COLUMN_WRITERS[kind], values)], first
 
 
 def _read_text(cls: type, text: Any) -> Any:
@@ -82,11 +101,18 @@ def _read_time(text: str, zone: str | None = None, fold: int = 0) -> time:
 
 def _find_zone(key: str | None) -> tzinfo | None:
     try:
-        return ZoneInfo(key) if key and _ZONE.fullmatch(key) else None
+        return ZoneInfo(key) if key and ZONE.fullmatch(key) else None
     except (KeyError, ValueError, OSError):
         return None
 
 
+_COLUMN_WRITERS: dict[type, Callable[[Any], str]] = {
+    datetime: datetime.isoformat,
+    time: time.isoformat,
+    date: date.isoformat,
+    timedelta: _write_duration,
+    **dict.fromkeys((Decimal, UUID, type(Path())), str),
+}
 READERS: dict[str, Callable[..., Any]] = {
     **{name: partial(_read_text, cls) for name, cls in _AS_TEXT.items()},
     "datetime": _read_datetime,

@@ -6,6 +6,8 @@ from typing import Any
 from balancer.wire.value_paths import at_place
 
 _METHODS = {
+    "to_dicts": "to_dict(as_series=False)",  # polars
+    "reset_index": 'reset_index().to_dict("list")',  # to_dict() would drop rows that share a label
     "to_dict": "to_dict()",
     "toarray": "toarray()",
     "isoformat": "isoformat()",

@@ -18,21 +18,24 @@ The description is msgpack, too. It is one of these:
 - ``["object_array", shape, description]``: a NumPy array of objects, as nested arrays with this
   description.
 
-A reader takes a part with an unknown type as plain. So a changed format gets a new type name.
+A reader takes a part with an unknown type as plain, so a changed format gets a new type name. But
+it refuses a large array in such a part. So a new type that can hold arrays travels as an ``object``
+whose name begins with ``*``, as the tables of pandas do (``tables.py``).
 """
 
 import contextlib
-import dataclasses
 import reprlib
 import sys
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, MappingView
-from enum import Enum
 from typing import Any
 
 from balancer.values import registry, standard_types
+from balancer.values.default_forms import ALL_PLAIN, default_form, entry_for, is_extension
 from balancer.values.models import sendable_dump
+from balancer.values.record_writer import LEVELS_MAX, pack_records
 from balancer.values.registry import NOT_PLAIN
+from balancer.values.runs import Description, add_to_runs
 from balancer.values.unsendable import Unsendable, refusal_of
 from balancer.wire.encoding import LARGE_BYTES
 from balancer.wire.raw_arrays import MEMORY_BYTES_MAX, RawArray, RawPayload, may_be_raw
@@ -41,10 +44,6 @@ from balancer.wire.worker_messages import Packer
 
 DEPTH_MAX = 200
 """Deepest nesting of values that need a type description."""
-_ALL_PLAIN = {type(None), bool, int, float, str, bytes, list, dict, tuple}
-
-Description = list[Any] | None
-"""The name of a type and its details. None stands for a plain value."""
 
 
 def write_payload(value: Any, raw: bool = False, mark: bytes = b"") -> bytes:
@@ -80,10 +79,13 @@ class _Writer:
         self._open: set[int] = set()
         """The ids of the containers being written, to detect a value that contains itself."""
         self._is_in_key = False
+        self._is_in_dump = False
+        """True while the dump of a pydantic model is tried. A table then counts as unsendable, so
+        that the model's own serializer for JSON comes first."""
 
     def write(self, value: Any, depth: int) -> Description:
         """Append the value as plain msgpack, and return the description of its type."""
-        if type(value) in _ALL_PLAIN:
+        if type(value) in ALL_PLAIN:
             try:
                 self.packed += self._pack_whole(value)
                 return None
@@ -102,6 +104,7 @@ class _Writer:
         """Return True if the value can be sent. This discards all that has been written."""
         self.packed.clear()
         self._open.clear()
+        self._is_in_dump = True
         try:
             self.write(value, 0)
         except Unsendable:
@@ -109,7 +112,7 @@ class _Writer:
         return True
 
     def _write_by_type(self, value: Any, depth: int) -> Description:
-        entry = _entry_for(type(value))
+        entry = entry_for(type(value))
         if entry is not None:
             return self._write_object(value, entry, depth)
         if isinstance(value, Mapping):
@@ -117,7 +120,7 @@ class _Writer:
         if isinstance(value, set | frozenset):
             name = "set" if isinstance(value, set) else "frozenset"
             return [name, *self._write_items(_in_order(value), depth)]
-        if isinstance(value, tuple) and not _is_extension(type(value)):
+        if isinstance(value, tuple) and not is_extension(type(value)):
             return ["tuple", *self._write_items(value, depth)]
         if isinstance(value, list | deque | MappingView):
             runs = self._write_items(list(value), depth)  # type: ignore[arg-type]  # views iterate
@@ -141,8 +144,10 @@ class _Writer:
             raise refusal_of(value)
         if hasattr(cls, "model_dump"):
             return self._write_model(value, depth)
-        # An object that also has ``to_dict``, such as a pandas.Series, is refused, because its list
-        # would lack the labels.
+        pandas = sys.modules.get("pandas")
+        if pandas and isinstance(value, pandas.DataFrame | pandas.Series) and not self._is_in_dump:
+            return self._write_table(value, depth)
+        # An object that also has ``to_dict`` is refused, because its list would lack the labels.
         if hasattr(cls, "tolist") and not hasattr(cls, "to_dict"):
             return self.write(_encoded(value, cls.tolist), depth)
         raise refusal_of(value)
@@ -152,6 +157,7 @@ class _Writer:
         cannot be sent, such as URLs."""
         size_bytes, opened = len(self.packed), {*self._open}
         self._is_in_encoded |= depth > 1  # no other model follows one that is the whole payload
+        was_in_dump, self._is_in_dump = self._is_in_dump, True
         try:
             return self.write(_encoded(model, type(model).model_dump), depth)
         except Unsendable as error:
@@ -159,17 +165,32 @@ class _Writer:
                 form = sendable_dump(model, _Writer(raw=True).can_write)
             except Exception:
                 raise error from error.__cause__
+        finally:
+            self._is_in_dump = was_in_dump
         del self.packed[size_bytes:]
         self.arrays = {at: array for at, array in self.arrays.items() if at < size_bytes}
         self._open = opened
         return self.write(form, depth)
 
+    def _write_table(self, table: Any, depth: int) -> Description:
+        from balancer.values import tables
+
+        name, form = tables.to_form(table, is_packed=self._raw_bytes_left > 0)
+        try:
+            return self._write_form(name, form, depth)
+        except Unsendable as error:
+            raise tables.with_column_named(error, form) from error.__cause__
+
     def _write_items(self, items: Collection[Any], depth: int) -> list[Any]:
+        may_be_records = not self._is_in_key and depth + 2 * LEVELS_MAX < DEPTH_MAX
+        if may_be_records and (records := pack_records([*items], self._pack_whole)):
+            self.packed += records[0]
+            return [len(items), records[1]]
         self.packed += self._packer.pack_array_header(len(items))
         runs: list[Any] = []
         for index, item in enumerate(items):
             try:
-                _add_to_runs(runs, self.write(item, depth))
+                add_to_runs(runs, self.write(item, depth))
             except Unsendable as error:
                 error.steps.insert(0, index)
                 raise
@@ -181,9 +202,9 @@ class _Writer:
         keys: list[Any] = []
         items: list[Any] = []
         for key, item in pairs:
-            _add_to_runs(keys, self._write_key(key, depth))
+            add_to_runs(keys, self._write_key(key, depth))
             try:
-                _add_to_runs(items, self.write(item, depth))
+                add_to_runs(items, self.write(item, depth))
             except Unsendable as error:
                 error.steps.insert(0, key)
                 raise
@@ -200,16 +221,19 @@ class _Writer:
             self._is_in_key = was_in_key
 
     def _write_object(self, value: Any, entry: registry.Registered, depth: int) -> Description:
-        form = _encoded(value, entry.encode or _default_form)
+        form = _encoded(value, entry.encode or default_form)
         if self._is_in_key and isinstance(form, dict) and entry.cls not in registry.by_class:
             raise Unsendable("a dataclass; send astuple() of it, or use balancer.register_type()")
+        self._is_in_encoded |= entry.encode is not None
+        return self._write_form(entry.name, form, depth)
+
+    def _write_form(self, name: str, form: Any, depth: int) -> Description:
         # The reader may rebuild the object from this form, and then needs the tuples and enums in
         # it with their types. So use the strict packer, which does not pack them as plain values.
         outer, self._pack_whole = self._pack_whole, self._pack_exact
-        self._is_in_encoded |= entry.encode is not None
         description = self.write(form, depth)
         self._pack_whole = outer
-        return ["object", entry.name, description]
+        return ["object", name, description]
 
     def _write_numpy(self, value: Any, is_scalar: bool, depth: int) -> Description:
         if is_scalar and value.dtype.kind in "biufcUS":
@@ -246,48 +270,8 @@ def _encoded(value: Any, encode: Callable[[Any], Any]) -> Any:
         raise Unsendable(problem, ValueError) from error
 
 
-def _entry_for(cls: type) -> registry.Registered | None:
-    """Return how a class is serialised: as it was registered, or else in the default form of a
-    dataclass, enum or named tuple. Return None for any other class."""
-    if cls in _ALL_PLAIN:
-        return None
-    for base in cls.__mro__:
-        entry = registry.by_class.get(base)
-        if entry is not None and (base is cls or entry.encode is not None):
-            return entry
-    if not registry.has_default_form(cls) or _is_extension(cls):
-        return None
-    namesake = registry.by_name.get(cls.__name__)
-    is_taken = namesake is not None and not registry.is_same_definition(cls, namesake.cls)
-    return registry.Registered(cls, "" if is_taken else cls.__name__, None, None)
-
-
-def _is_extension(cls: type) -> bool:
-    """Return True for msgpack's own classes. Its ExtType is a named tuple."""
-    return cls.__module__ == "msgpack.ext"
-
-
-def _default_form(value: Any) -> Any:
-    if isinstance(value, Enum):
-        return value.value
-    if isinstance(value, tuple):
-        return list(value)
-    if isinstance(value, dict):
-        # A dataclass that is also a dict is sent as its items, as msgpack itself would pack it.
-        return dict(value)
-    return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-
-
 def _in_order(items: Collection[Any]) -> Collection[Any]:
     """Sort a set if that is possible, so that every worker gives a plain client the same list."""
     with contextlib.suppress(TypeError, ValueError, ArithmeticError):
         return sorted(items)
     return items
-
-
-def _add_to_runs(runs: list[Any], description: Description) -> None:
-    """Append a type description to a run-length encoded list: ``count, description, count, …``."""
-    if runs and runs[-1] == description:
-        runs[-2] += 1
-    else:
-        runs += (1, description)

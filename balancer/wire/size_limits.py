@@ -17,6 +17,11 @@ DESCRIPTIONS_BYTES_MAX = 200_000
 """The size limit for the descriptions of a handler, as a text inside JSON. A local worker sends
 them in the report that it is ready, and the launcher accepts reports of up to 256 KiB."""
 PONG_BYTES_MAX = 2 * HEADER_BYTES_MAX + DESCRIPTIONS_BYTES_MAX
+ARRAY_BYTES_LEAST = 256 * 1024 * 1024
+ARRAY_GROWTH_MAX = 16
+"""The arrays of a payload may take this multiple of its size in memory, or ARRAY_BYTES_LEAST if
+that is more. NumPy pads each text to the width of its array, so a short payload can describe a huge
+array."""
 
 ROUTE_CHARACTERS_MAX = 200
 """The longest route that is passed on to a worker; a request with a longer one arrives without a

@@ -11,9 +11,9 @@ from tests.unit.values.sending import Unregistered
 @pytest.mark.parametrize(
     ("value", "text"),
     [
-        (numpy.ma.array([None], mask=[True]), "send filled"),
+        (numpy.ma.array([None], mask=[True]), "send tolist"),
         (numpy.zeros(1, "i4,f4"), "send tolist"),
-        (numpy.ma.array([1], mask=[True]), "send filled"),
+        (numpy.ma.array([1], mask=[True]), "send tolist"),
         ({Unregistered(1): 2}, "the key .* send astuple"),
     ],
 )

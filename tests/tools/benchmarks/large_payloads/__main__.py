@@ -1,20 +1,22 @@
-"""Measure arrays beside bytes and ProcessPoolExecutor, and uploads beside mosec and FastAPI.
+"""Measure arrays and tables beside ProcessPoolExecutor, and uploads beside mosec and FastAPI.
 
 Each contestant has 2 workers and one caller. The contestants take turns. A time is the median of
 the rounds, and a ratio is the median of the rounds' ratios. Processor time is that of the caller
 and of all processes of the contestant. Growth is the peak of a process's resident memory above what
 it had before its first large request, as a multiple of the payload.
 
-The arrays are sent back, with the default limits. This needs Linux, NumPy and the extra ``bench``.
+Arrays and tables are sent back. This needs Linux, NumPy and the extra ``bench``.
 uvicorn uses uvloop if that is installed. mosec refuses bodies above 10 MiB.
 """
 
 import argparse
 import os
+import pickle
 import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
+from datetime import datetime, timedelta
 from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
@@ -31,6 +33,8 @@ from tests.tools.benchmarks.large_payloads.handlers import echo
 HERE = "tests.tools.benchmarks.large_payloads"
 WORKERS = 2
 TURN_BYTES = 50_000_000
+TURN_CALLS_MAX = 100
+POOL = "ProcessPoolExecutor"
 ARRAYS = {
     "tensor": ((3, 224, 224), "float32"),
     "embeddings": ((2000, 768), "float32"),
@@ -62,7 +66,7 @@ def take_turn(call, pids, count):
 
 def compare(title, contestants, size_bytes, rounds):
     """Print each contestant's times, and how many times as long the first one takes."""
-    count = max(1, TURN_BYTES // size_bytes)
+    count = max(1, min(TURN_BYTES // size_bytes, TURN_CALLS_MAX))
     turns = [[take_turn(*one, count) for one in contestants.values()] for _ in range(1 + rounds)]
     del turns[0]  # it warms up
     print(f"{title}, {size_bytes / 1e6:.1f} MB")
@@ -75,25 +79,48 @@ def compare(title, contestants, size_bytes, rounds):
         print(f"  {label:16}{', '.join(cells)}", flush=True)
 
 
-def arrays(rounds):
+@contextmanager
+def echoing():
+    """Yield two functions that make a contestant of a value: for a Cluster, and for the pool."""
     with ProcessPoolExecutor(WORKERS) as pool:
-
-        def in_pool(array):
-            return pool.submit(echo, array).result()
-
         list(pool.map(time.sleep, [0.1] * WORKERS))
         pool_pids = descendants()
-        with Cluster(echo, workers=WORKERS) as cluster:
+        with Cluster(echo, workers=WORKERS, max_body="100MiB") as cluster:
             pids = descendants() - pool_pids
-            for title, (shape, dtype) in ARRAYS.items():
-                array = np.random.default_rng(0).uniform(0, 256, shape).astype(dtype)
-                assert np.array_equal(cluster.call(array), array)
-                contestants = {
-                    "array": (partial(cluster.call, array), pids),
-                    "bytes": (partial(cluster.call, array.tobytes()), pids),
-                    "ProcessPoolExecutor": (partial(in_pool, array), pool_pids),
-                }
-                compare(title, contestants, array.nbytes, rounds)
+            yield (
+                lambda value: (partial(cluster.call, value), pids),
+                lambda value: (lambda: pool.submit(echo, value).result(), pool_pids),
+            )
+
+
+def arrays(rounds):
+    with echoing() as (here, in_pool):
+        for title, (shape, dtype) in ARRAYS.items():
+            array = np.random.default_rng(0).uniform(0, 256, shape).astype(dtype)
+            contestants = {"array": here(array), "bytes": here(array.tobytes())}
+            assert np.array_equal(contestants["array"][0](), array)
+            compare(title, contestants | {POOL: in_pool(array)}, array.nbytes, rounds)
+
+
+def tables(rounds):
+    import pandas  # the other rows do not need it
+
+    numbers = np.random.default_rng(0).random(1_000_000)
+    day = datetime(2026, 1, 1)
+    records = [
+        {"id": number, "name": f"item {number}", "price": number / 7, "at": day + timedelta(number)}
+        for number in range(5000)
+    ]
+    values = {
+        "5,000 records with a date": records,
+        "a column of a million floats": pandas.DataFrame({"price": numbers}),
+        "the same in 1,000 columns": pandas.DataFrame(numbers.reshape(1000, 1000)),
+    }
+    with echoing() as (here, in_pool):
+        for title, value in values.items():
+            contestants = {"here": here(value), POOL: in_pool(value)}
+            assert pandas.DataFrame(contestants["here"][0]()).equals(pandas.DataFrame(value))
+            compare(title, contestants, len(pickle.dumps(value)), rounds)
 
 
 def post(port, body):
@@ -132,7 +159,7 @@ def http(rounds):
 
 
 if __name__ == "__main__":
-    rows = {"arrays": arrays, "http": http}
+    rows = {"arrays": arrays, "tables": tables, "http": http}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rows", nargs="+", choices=rows, default=rows)
     parser.add_argument("--rounds", type=int, default=7)

@@ -1,0 +1,211 @@
+"""Convert one column of a pandas table, or one level of its labels, to a form and back.
+
+A form is a map with ``dtype`` and ``values``, in which a gap is None. Between Python peers, a long
+column is *packed* instead: it has only arrays of numbers, which travel as their memory. The manual
+describes the forms in ``docs/reference/values.md``. A received form is data from a peer, so its
+``dtype`` only selects among the types that are named here.
+"""
+
+import math
+import re
+from contextlib import suppress
+from typing import Any
+
+import numpy
+import pandas
+
+from balancer.values.standard_types import ZONE
+from balancer.values.unsendable import Unsendable
+
+Form = dict[str, Any]
+
+PACKED_ROWS_MIN = 8192
+TO_TEXT = 'astype("string")'
+_INTEGERS = [f"{sign}int{bits}" for sign in ("", "u") for bits in (8, 16, 32, 64)]
+_NUMBERS = {"bool", *_INTEGERS, "float16", "float32", "float64", "complex64", "complex128"}
+_NULLABLE = {
+    "boolean": pandas.arrays.BooleanArray,
+    **{name.title().replace("Ui", "UI"): pandas.arrays.IntegerArray for name in _INTEGERS},
+    **dict.fromkeys(("Float32", "Float64"), pandas.arrays.FloatingArray),
+}
+_TIME = re.compile(
+    rf"(?P<kind>datetime64|timedelta64)\[(?P<unit>[mun]?s)"
+    rf"(, (?!dateutil)(?P<zone>UTC[+-]\d\d:\d\d|{ZONE.pattern}))?\]",
+    re.ASCII,
+)
+
+
+# --- writing --------------------------------------------------------------------------------------
+
+
+def write_column(column: Any, is_packed: bool) -> Form:
+    """Return the form of a Series or a flat Index, without its name. Raise Unsendable."""
+    dtype, name = column.dtype, str(column.dtype)
+    is_packed = is_packed and len(column) >= PACKED_ROWS_MIN
+    if isinstance(dtype, pandas.CategoricalDtype):
+        fields = _write_categories(column.array, is_packed)
+    elif isinstance(dtype, pandas.StringDtype):
+        fields = _write_texts(column.array)
+    elif name in _NUMBERS:
+        fields = _write_numbers(column.to_numpy(), is_packed)
+    elif name in _NULLABLE:
+        fields = _write_nullable(column.array, is_packed)
+    elif name == "object":
+        fields = _write_objects(column.to_numpy())
+    elif _TIME.fullmatch(name) and pandas.api.types.pandas_dtype(name) == dtype:
+        fields = _write_times(column.array, is_packed)
+    else:
+        raise Unsendable(f"the dtype {dtype} cannot be sent; convert it with {_conversion(dtype)}")
+    return {"dtype": name, **fields}
+
+
+def _conversion(dtype: Any) -> str:
+    """Return the method that makes a column of this dtype sendable, and loses the least."""
+    if isinstance(dtype, pandas.SparseDtype):
+        return "sparse.to_dense()"
+    if isinstance(dtype, pandas.DatetimeTZDtype):
+        return 'dt.tz_convert("UTC")'
+    if isinstance(dtype, numpy.dtype) and dtype.kind in "iufc":
+        return f'astype("{dtype.name if dtype.name in _NUMBERS else "float64"}")'
+    return "astype(object)" if isinstance(dtype, numpy.dtype | pandas.ArrowDtype) else TO_TEXT
+
+
+def _with_gaps(values: Any, gaps: Any) -> list[Any]:
+    cells = values.astype(object)
+    cells[gaps] = None
+    return cells.tolist()  # type: ignore[no-any-return]
+
+
+def _write_numbers(numbers: Any, is_packed: bool) -> Form:
+    if not is_packed and numbers.dtype.kind == "f" and (gaps := numpy.isnan(numbers)).any():
+        return {"values": _with_gaps(numbers, gaps)}
+    return {"values": numbers}
+
+
+def _write_nullable(array: Any, is_packed: bool) -> Form:
+    kind = array.dtype.numpy_dtype
+    numbers, gaps = array.to_numpy(kind, na_value=kind.type(0)), array.isna()
+    return (
+        {"numbers": numbers, "gaps": gaps} if is_packed else {"values": _with_gaps(numbers, gaps)}
+    )
+
+
+def _write_texts(array: Any) -> Form:
+    form = {"values": array.to_numpy(object, na_value=None).tolist()}
+    is_usual = array.dtype == _text_dtype(str(array.dtype), None)
+    return form if is_usual else form | {"storage": array.dtype.storage}
+
+
+def _write_objects(cells: Any) -> Form:
+    """Return the cells with None for NaN, which pandas 2 has for a missing text."""
+    gaps = numpy.flatnonzero(pandas.isna(cells)).tolist()
+    nan_rows = [row for row in gaps if isinstance(cells[row], float)]
+    return {"values": _with_gaps(cells, nan_rows), **({"nan_rows": nan_rows} if nan_rows else {})}
+
+
+def _write_times(array: Any, is_packed: bool) -> Form:
+    has_zone = getattr(array, "tz", None) is not None
+    times = (array.tz_convert(None) if has_zone else array).to_numpy()
+    if is_packed:
+        return {"numbers": times.view("int64")}
+    if times.dtype.kind == "m":
+        return {"values": _with_gaps(times.view("int64"), numpy.isnat(times))}
+    texts = numpy.datetime_as_string(times, timezone="UTC" if has_zone else "naive")
+    return {"values": _with_gaps(texts, numpy.isnat(times))}
+
+
+def _write_categories(array: Any, is_packed: bool) -> Form:
+    try:
+        categories = write_column(array.categories, is_packed)
+    except Unsendable:
+        problem = f"categories of the dtype {array.categories.dtype} cannot be sent"
+        raise Unsendable(f"{problem}; convert it with {TO_TEXT}") from None
+    if array.categories.name is not None:
+        categories["name"] = array.categories.name
+    form = {"categories": categories, "ordered": bool(array.ordered), "codes": array.codes}
+    if is_packed:
+        return form
+    labels = categories["values"]
+    labels = [*(labels if type(labels) is list else labels.tolist()), None]  # a gap has the code -1
+    return {"values": [labels[code] for code in array.codes.tolist()], **form}
+
+
+# --- reading --------------------------------------------------------------------------------------
+
+
+def read_column(form: Form) -> Any:
+    """Return the values of a form as an array of NumPy or pandas. If the form is invalid, raise any
+    exception. The array takes at most 16 times the memory that the form had in the payload."""
+    name = form["dtype"]
+    if name == "category":
+        return _read_categories(form)
+    if name in ("str", "string"):
+        return pandas.array(_cells(form["values"]), _text_dtype(name, form.get("storage")))
+    if name in _NUMBERS:
+        return _numbers(form["values"], name)
+    if name in _NULLABLE:
+        return _read_nullable(form, name)
+    if name == "object":
+        cells = _cells(form["values"])
+        cells[_numbers(form.get("nan_rows", []), "int64")] = math.nan
+        return cells
+    if found := _TIME.fullmatch(name):
+        return _read_times(form, f"{found['kind']}[{found['unit']}]", found["zone"])
+    raise ValueError("the dtype is not supported")
+
+
+def as_index(array: Any, name: Any) -> Any:
+    """Return an Index with the array's own dtype. pandas would infer another one from objects."""
+    return pandas.Index(array, array.dtype, name=name, tupleize_cols=False)
+
+
+def _cells(values: Any) -> Any:
+    if type(values) is not list:
+        raise TypeError("the values are no list")
+    return numpy.fromiter(values, object, len(values))
+
+
+def _numbers(values: Any, dtype: str) -> Any:
+    """Return a received array, or a list of numbers in which None is NaN, as a flat array."""
+    if type(values) is list and {*map(type, values)} <= {bool, int, float, type(None)}:
+        return numpy.array(values, dtype)
+    if not isinstance(values, numpy.ndarray) or values.ndim != 1 or values.dtype != dtype:
+        raise TypeError(f"the values are no flat array of {dtype}")
+    return values
+
+
+def _text_dtype(name: str, storage: Any) -> Any:
+    options = {"na_value": math.nan} if name == "str" else {}
+    for one in storage, None:
+        # pyarrow may be missing here, and pandas before 2.3 has no dtype "str".
+        with suppress(ImportError, TypeError):
+            return pandas.StringDtype(one, **options)
+    return object
+
+
+def _read_nullable(form: Form, name: str) -> Any:
+    if "values" in form:
+        cells = _cells(form["values"])
+        gaps = numpy.fromiter((one is None for one in cells), bool, len(cells))
+        cells[gaps] = 0
+        numbers = cells.tolist()
+    else:
+        numbers, gaps = form["numbers"], _numbers(form["gaps"], "bool")
+    return _NULLABLE[name](_numbers(numbers, name.lower().replace("boolean", "bool")), gaps)
+
+
+def _read_times(form: Form, dtype: str, zone: str | None) -> Any:
+    if "values" not in form:
+        times = _numbers(form["numbers"], "int64").view(dtype)
+    else:
+        cells = [one.removesuffix("Z") if type(one) is str else one for one in form["values"]]
+        times = _cells(cells).astype(dtype)
+    return times if zone is None else pandas.array(times).tz_localize("UTC").tz_convert(zone)
+
+
+def _read_categories(form: Form) -> Any:
+    codes, categories = form["codes"], form["categories"]
+    if not isinstance(codes, numpy.ndarray) or codes.ndim != 1 or categories["dtype"] == "category":
+        raise TypeError("the categories or their codes are invalid")
+    index = as_index(read_column(categories), categories.get("name"))
+    return pandas.Categorical.from_codes(codes, index, form["ordered"] is True)

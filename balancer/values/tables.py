@@ -1,0 +1,142 @@
+"""Convert a pandas ``DataFrame`` or ``Series`` to a form that can be sent, and back.
+
+An *axis* is the labels of the rows, or those of the columns. ``table_columns.py`` converts each
+column, and each level of an axis. This module imports pandas, so it is loaded only for a table.
+"""
+
+import reprlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any
+
+import pandas
+
+from balancer.values.table_columns import TO_TEXT, Form, as_index, read_column, write_column
+from balancer.values.unsendable import Unsendable
+from balancer.wire.size_limits import ARRAY_BYTES_LEAST
+
+_ROWS_WITHOUT_DATA_MAX = ARRAY_BYTES_LEAST // 8
+"""A range of labels takes no room in the payload, but 8 bytes for each row once it is used."""
+_AXES = {
+    "index": "the index, of which reset_index() makes a column",
+    "header": "the labels of the columns, of which rename(columns=str) makes texts",
+}
+"""How an error names each axis."""
+
+
+# --- writing --------------------------------------------------------------------------------------
+
+
+def to_form(table: Any, *, is_packed: bool) -> tuple[str, Form]:
+    """Return the name of the table's type and its form. Raise Unsendable. With ``is_packed``, long
+    columns are arrays of numbers."""
+    with _place_named(_AXES["index"]):
+        rest = {"index": _write_axis(table.index, is_packed)}
+    if not table.flags.allows_duplicate_labels:
+        rest["flags"] = {"allows_duplicate_labels": False}
+    if isinstance(table, pandas.Series):
+        return "*Series", _write_named(table, is_packed) | rest
+    with _place_named(_AXES["header"]):
+        rest["header"] = _write_axis(table.columns, is_packed)
+    columns = [_write_named(column, is_packed) for _, column in table.items()]
+    return "*DataFrame", {"columns": columns, **rest}
+
+
+@contextmanager
+def _place_named(place: str) -> Iterator[None]:
+    try:
+        yield
+    except Unsendable as error:
+        raise Unsendable(f"{place}: {error.problem}", error.kind) from None
+
+
+def _write_named(column: Any, is_packed: bool) -> Form:
+    try:
+        return {"name": column.name, **write_column(column, is_packed)}
+    except Unsendable as error:
+        raise Unsendable(f"{_column_named(column.name)}: {error.problem}") from None
+
+
+def _column_named(name: Any) -> str:
+    return f"the column {reprlib.repr(name)}"
+
+
+def _write_axis(axis: Any, is_packed: bool) -> Form:
+    if isinstance(axis, pandas.RangeIndex):
+        return {"name": axis.name, "range": [axis.start, axis.stop, axis.step]}
+    if isinstance(axis, pandas.MultiIndex):
+        levels = map(axis.get_level_values, range(axis.nlevels))
+        return {"levels": [_write_named(level, is_packed) for level in levels]}
+    form = {"name": axis.name, **write_column(axis, is_packed)}
+    if getattr(axis, "freq", None) is None:
+        return form
+    with suppress(ValueError):
+        if pandas.tseries.frequencies.to_offset(axis.freqstr) == axis.freq:
+            return form | {"freq": axis.freqstr}
+    raise Unsendable(f"the frequency {axis.freq!r} has no name; set its freq to None")
+
+
+def with_column_named(error: Unsendable, form: Form) -> Unsendable:
+    """Return the error for a cell that cannot be sent, with its place in the table."""
+    key, *steps = error.steps
+    if key == "columns" and steps[1:2] == ["name"]:
+        key = "header"
+    if key in _AXES:
+        place = _AXES[key]
+    else:
+        column = form["columns"][steps[0]] if key == "columns" else form
+        place = _column_named(column["name"])
+    return Unsendable(f"{place}: {error.problem}; or convert it with {TO_TEXT}", error.kind)
+
+
+# --- reading --------------------------------------------------------------------------------------
+
+
+def _read_series(form: Form) -> Any:
+    array = read_column(form)
+    index = _read_axis(form["index"], len(array))
+    return _with_flags(pandas.Series(array, index, array.dtype, form["name"], copy=False), form)
+
+
+def _read_frame(form: Form) -> Any:
+    arrays = [*map(read_column, form["columns"])]
+    if len({*map(len, arrays)}) > 1:
+        raise ValueError("the columns differ in length")
+    index = _read_axis(form["index"], len(arrays[0]) if arrays else None)
+    # A Series keeps pandas from inferring another dtype for objects. The copy joins the columns of
+    # one dtype into a block, without which pandas warns of a fragmented frame.
+    columns = [pandas.Series(one, dtype=object) if one.dtype == object else one for one in arrays]
+    rows = pandas.RangeIndex(len(index))
+    frame = pandas.DataFrame(dict(enumerate(columns)), rows, copy=len(columns) > 1)
+    frame.index, frame.columns = index, _read_axis(form["header"], len(columns))
+    return _with_flags(frame, form)
+
+
+def _with_flags(table: Any, form: Form) -> Any:
+    return table.set_flags(allows_duplicate_labels=False) if "flags" in form else table
+
+
+def _read_axis(form: Form, length: int | None) -> Any:
+    """Return an axis of this length. With None, no column tells the length."""
+    if "range" in form:
+        axis = pandas.RangeIndex(*map(int, form["range"]), name=form["name"])
+    elif "levels" in form:
+        axis = pandas.MultiIndex.from_arrays([*map(_read_level, form["levels"])])
+    else:
+        axis = _read_level(form)
+    if length is None and len(axis) > _ROWS_WITHOUT_DATA_MAX:
+        raise ValueError("its index needs far more memory than its payload")
+    if length not in (None, len(axis)):
+        raise ValueError(f"it has {len(axis)} labels in place of {length}")
+    return axis
+
+
+def _read_level(form: Form) -> Any:
+    level = as_index(read_column(form), form["name"])
+    if "freq" in form:
+        with suppress(ValueError):  # another version of pandas may not know the name
+            level.freq = str(form["freq"])
+    return level
+
+
+READERS: dict[str, Callable[[Form], Any]] = {"*DataFrame": _read_frame, "*Series": _read_series}

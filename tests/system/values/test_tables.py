@@ -1,0 +1,175 @@
+"""A table of pandas arrives equal, or is refused with a conversion that works."""
+
+import json
+import re
+from random import Random
+from urllib.request import urlopen
+
+import msgpack
+import numpy
+import pandas
+import polars
+import pytest
+from pandas.testing import assert_frame_equal, assert_series_equal
+from pydantic import BaseModel, field_serializer
+
+from balancer import Cluster
+from balancer.values import tables, writer
+from balancer.values.payloads import pack_value, plain_form, unpack_value
+from balancer.values.unsendable import Unsendable
+from balancer.wire.encoding import WireError
+from balancer.wire.raw_arrays import is_raw, unpack_raw
+from tests.support.ports import free_port
+from tests.support.waiting import PATIENCE_S
+from tests.system.values.drawn_tables import draw_frame
+
+pytestmark = pytest.mark.oldest_dependencies
+
+
+def journey(value, raw=True):
+    return unpack_value(pack_value(value, raw))
+
+
+def converted_as_advised(table, refusal):
+    """Return the table after the conversion that a refusal names."""
+    assert re.search("period|[Ii]nterval|Sparse|Fraction|frequency", refusal)
+    if refusal.startswith("the index"):
+        # The new label may turn the others into objects, among which NaT would arrive as None.
+        return table.reset_index(allow_duplicates=True).rename(columns=str)
+    if refusal.startswith("the labels"):
+        return table.rename(columns=str)
+    table = table.copy()
+    for place, (_, column) in enumerate(table.items()):
+        try:
+            pack_value(column.reset_index(drop=True).rename(None))
+        except Unsendable as error:
+            method = str(error).rpartition("convert it with ")[2]
+            assert method in refusal
+            table.isetitem(place, eval(f"column.{method}").array)
+            return table
+    pytest.fail(refusal)
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_drawn_table_arrives_equal_or_is_refused_with_advice_that_works(seed):
+    dice = Random(seed)
+    for _ in range(25):
+        frame, raw = draw_frame(dice), dice.random() < 0.7
+        rows = len(frame)
+        for _ in range(12):
+            try:
+                arrived = journey(frame, raw)
+                break
+            except Unsendable as error:
+                frame = converted_as_advised(frame, str(error))
+        else:
+            pytest.fail(f"the advice does not help: {frame}")
+        assert len(arrived) == rows
+        assert_frame_equal(arrived, frame, check_exact=True)
+        for _, column in [*frame.items()][:1]:
+            named = column.rename("first")
+            assert_series_equal(journey(named, raw), named, check_exact=True)
+
+
+def sales(request=None):
+    days = pandas.to_datetime(["2024-03-01 12:00", None]).as_unit("s").tz_localize("Europe/Berlin")
+    columns = {
+        "shop": pandas.Categorical(["north", None]),
+        "note": pandas.Series(["new", numpy.nan], dtype=object).array,
+        "amount": [1.5, numpy.nan],
+        "count": pandas.array([3, None], "Int64"),
+        "at": days,
+    }
+    return pandas.DataFrame(columns, index=[7, 7]) if request is None else request
+
+
+def test_a_handler_gets_a_table_and_curl_reads_its_columns():
+    host = f"127.0.0.1:{free_port()}"
+    long = pandas.concat([sales()] * 10_000)
+    with Cluster(sales, workers=1, http=host) as cluster:
+        assert_frame_equal(cluster.call(long), long)
+        with urlopen(f"http://{host}/", b"null", PATIENCE_S) as response:
+            form = json.load(response)
+    assert {one["name"]: one["values"] for one in form["columns"]} == {
+        "shop": ["north", None],
+        "note": ["new", None],
+        "amount": [1.5, None],
+        "count": [3, None],
+        "at": ["2024-03-01T11:00:00Z", None],
+    }
+    assert form["index"] == {"name": None, "dtype": "int64", "values": [7, 7]}
+
+
+def test_long_columns_travel_as_their_memory():
+    long = pandas.concat([sales().drop(columns="note")] * 40_000, ignore_index=True)
+    packed = pack_value(long, raw=True)
+    assert is_raw(packed)
+    assert len(unpack_raw(packed).plain) < 1000
+    assert_frame_equal(unpack_value(unpack_raw(packed).to_typed()), long)
+
+
+class Report(BaseModel, arbitrary_types_allowed=True):
+    table: pandas.DataFrame
+
+
+class OwnReport(Report):
+    @field_serializer("table", when_used="json")
+    def as_count(self, table):
+        return len(table)
+
+
+def test_the_serializer_of_a_model_comes_first():
+    assert journey(OwnReport(table=sales())) == {"table": 2}
+    assert_frame_equal(journey(Report(table=sales()))["table"], sales())
+
+
+ONE = {"name": "a", "dtype": "int64", "values": [1]}
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"index": {"name": None, "range": [0, 10**12, 1]}},
+        {"index": {"name": None, "range": [0, 10**12, 1]}, "columns": []},
+        {"index": {"levels": [{"name": None, "range": [0, 10**12, 1]}]}},
+        {"header": {"name": None, "range": [0, 10**12, 1]}},
+        {"columns": [ONE, ONE | {"values": [1, 2]}]},
+        {"columns": [ONE | {"values": [[1]]}]},
+        {"columns": [ONE | {"values": 1}]},
+        {"columns": [ONE | {"dtype": "U100000000"}]},
+        {"columns": [ONE | {"dtype": "datetime64[s, dateutil/UTC]"}]},
+        {"columns": [{"dtype": "category", "codes": numpy.array([5]), "categories": ONE}]},
+    ],
+)
+def test_a_form_that_does_not_fit_is_refused(change, monkeypatch):
+    frame = pandas.DataFrame({"a": [1]})
+    name, form = tables.to_form(frame, is_packed=False)
+    monkeypatch.setattr(tables, "to_form", lambda *_, **__: (name, form | change))
+    with pytest.raises(WireError, match="DataFrame"):
+        journey(frame)
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [
+        (polars.DataFrame({"a": [1, None], "b": ["x", "y"]}), {"a": [1, None], "b": ["x", "y"]}),
+        (numpy.ma.array([1.0, 2.0], mask=[False, True]), [1.0, None]),
+    ],
+    ids=["polars", "masked"],
+)
+def test_the_advice_for_other_tables_keeps_all_data(value, expected):
+    with pytest.raises(Unsendable) as refusal:
+        writer.write_payload(value)
+    method = re.search(r"send (\w+\(.*?\))", str(refusal.value))[1]
+    assert journey(eval(f"value.{method}")) == expected
+
+
+def test_a_missing_value_of_pandas_becomes_none():
+    ages = pandas.Series([31, None], dtype="Int64").tolist()
+    assert journey(ages) == plain_form(ages) == msgpack.unpackb(pack_value(ages)) == [31, None]
+
+
+def test_keys_that_would_merge_are_refused():
+    times = pandas.to_datetime([1_700_000_000_000_000_100, 1_700_000_000_000_000_200])
+    with pytest.raises(WireError, match="send a list of pairs"):
+        journey(dict.fromkeys(times, 1))

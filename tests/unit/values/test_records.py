@@ -1,0 +1,127 @@
+"""Many like records take a quicker way, which gives the same bytes, values and errors."""
+
+from dataclasses import dataclass, field
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum, IntEnum, StrEnum
+from pathlib import Path
+from random import Random
+from typing import Any, NamedTuple
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+import msgpack
+import pytest
+
+from balancer import register_type
+from balancer.values import record_reader, record_writer, writer
+from balancer.values.payloads import pack_value, unpack_value
+from balancer.values.unsendable import Unsendable
+from balancer.wire.encoding import WireError
+from balancer.wire.typed_payload import head_for
+
+
+@dataclass
+class Loose:
+    first: Any
+    second: Any
+
+
+@register_type
+@dataclass(frozen=True)
+class KnownRecord:
+    first: Any
+    second: Any
+    later: int = field(default=3, init=False)
+
+
+class Pair(NamedTuple):
+    first: Any
+    second: Any
+
+
+class Text(str):
+    pass
+
+
+Colour, Size, Key = Enum("Colour", "RED"), IntEnum("Size", "BIG"), StrEnum("Key", "a")
+DAY = datetime(2026, 10, 25, 2, 30)
+FIELDS = [
+    *(None, True, 1, 0.5, "a", b"b", [], [1, (2,)], (), {"x": 1}, {1}, Text("t"), 2**70, "\ud800"),
+    *(
+        DAY,
+        DAY.replace(fold=1),
+        DAY.replace(tzinfo=UTC),
+        DAY.replace(tzinfo=ZoneInfo("Europe/Oslo")),
+    ),
+    *(date(2026, 1, 1), time(9), timedelta(3), Decimal("1.50"), UUID(int=1), Path("a"), 1j),
+    *(Colour.RED, Size.BIG, Pair(1, 2), [date.max]),
+]
+SHAPES = [
+    lambda a, b: {"a": a, "b": b},
+    lambda a, b: {"b": a, "a": b},
+    lambda a, b: {Key.a: a, "b": b},
+    lambda a, b: {1: a, "b": b},
+    lambda a, b: (a, b),
+    lambda a, b: [a, b],
+    lambda a, b: a,
+    Loose,
+    KnownRecord,
+    Pair,
+]
+
+
+def draw_record(dice, levels=2):
+    if not levels or dice.random() < 0.25:
+        return dice.choice([*FIELDS, DAY, DAY, date.min, 1, 2, "c"])
+    return dice.choice(SHAPES)(draw_record(dice, levels - 1), draw_record(dice, levels - 1))
+
+
+def draw_odd(dice, record):
+    """Return a record that differs in one field, or altogether."""
+    if type(record) is dict and record and dice.random() < 0.7:
+        key = dice.choice([*record])
+        return record | {key: draw_odd(dice, record[key])}
+    return draw_record(dice, dice.randint(0, 2))
+
+
+def journey(value):
+    try:
+        packed = pack_value(value)
+        return packed, repr(unpack_value(packed))
+    except (Unsendable, WireError) as error:
+        return str(error)
+
+
+def one_by_one(monkeypatch):
+    for module in record_writer, record_reader:
+        monkeypatch.setattr(module, "RECORDS_MIN", 10**9)
+
+
+def test_the_bytes_and_values_are_those_of_the_general_way(monkeypatch):
+    dice, values = Random(1), []
+    for _ in range(1200):
+        records = [draw_record(dice)] * 50
+        if dice.random() < 0.4:
+            records.insert(dice.choice([0, 25, 50]), draw_odd(dice, records[0]))
+        values.append(dice.choice([records, tuple(records), KnownRecord(records, DAY)]))
+    quick = [*map(journey, values)]
+    one_by_one(monkeypatch)
+    for value, seen in zip(values, quick, strict=True):
+        assert seen == journey(value)
+
+
+@pytest.mark.parametrize("shape", [SHAPES[0], SHAPES[4], Loose, KnownRecord, Pair])
+def test_like_records_are_not_visited_one_by_one(shape, monkeypatch):
+    calls, write = [], writer._Writer.write
+    monkeypatch.setattr(writer._Writer, "write", lambda *given: calls.append(1) or write(*given))
+    pack_value([shape(number, DAY) for number in range(100)])
+    assert len(calls) == 1
+
+
+@pytest.mark.parametrize("odd", [{"at": "soon"}, {"at": "2026-01-01", "more": 1}, ["2026-01-01"]])
+def test_a_record_that_does_not_fit_is_refused_with_its_place(odd):
+    types = msgpack.packb(["list", 40, ["map", [1, None], [1, ["date"]]]])
+    plain = msgpack.packb([{"at": "2026-01-01"}] * 39 + [odd])
+    with pytest.raises(WireError, match=r"^at \[39\]"):
+        unpack_value(head_for(types) + plain)
