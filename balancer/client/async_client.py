@@ -132,6 +132,7 @@ class AsyncClient(BaseClient):
         window: int = IN_FLIGHT_MAX,
         return_exceptions: bool = False,
         ordered: bool = True,
+        chunksize: int | None = 1,
         **options: Unpack[CallOptions],
     ) -> AsyncIterator[Any]:
         """Return an asynchronous iterator over the results of many payloads, in their order.
@@ -140,7 +141,7 @@ class AsyncClient(BaseClient):
         asynchronous iterable.
         """
         plan, span = self._plan_map(
-            timeout, window, return_exceptions, ordered, once=once, **options
+            timeout, chunksize, window, return_exceptions, ordered, once=once, **options
         )
         results = _Map(self, plan, payloads).results()
         return results if span is None else span.around_async(results)
@@ -236,7 +237,7 @@ class _Map:
             self._plan.add_next(self._payloads)
             return True
         if self._fetch is None:
-            self._fetch = asyncio.create_task(_at_most_one(self._payloads))
+            self._fetch = asyncio.create_task(_at_most_one(self._payloads, self._plan))
             self._fetch.add_done_callback(lambda _: self._wake_up.set())
         if not self._fetch.done():
             return False
@@ -258,8 +259,10 @@ class _Map:
             timer.cancel()
 
 
-async def _at_most_one(payloads: AsyncIterator[Any]) -> list[Any]:
-    """Return a list with the iterator's next payload, or an empty list if it is exhausted."""
+async def _at_most_one(payloads: AsyncIterator[Any], plan: MapPlan) -> list[Any]:
+    """Return a list with the payload that completes the plan's next call, or an empty list if the
+    iterator is exhausted."""
     async for payload in payloads:
-        return [payload]
+        if not plan.hold(payload):
+            return [payload]
     return []

@@ -9,7 +9,7 @@ import os
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import Any, ClassVar, Generic, TypedDict, TypeVar
+from typing import Any, ClassVar, Generic, NamedTuple, TypedDict, TypeVar
 
 from balancer.client.error_replies import LOST, lost_reply
 from balancer.process import running_request
@@ -19,6 +19,7 @@ from balancer.values.argument_list import ArgumentList
 from balancer.values.payloads import pack_value, unpack_typed
 from balancer.values.unsendable import Unsendable
 from balancer.wire import client_request, encoding
+from balancer.wire.map_chunks import CHUNK_HEAD
 from balancer.wire.reply import Reply, decode_reply
 
 GRACE_S = 0.05
@@ -158,7 +159,7 @@ class PackedRequest:
         for name in unknown:
             fix = "put values for the handler into the payload, as a dict"
             if name == "chunksize":
-                fix = "the cluster's option batch_max groups requests"
+                fix = "only map takes chunksize"
             raise TypeError(f"unknown option {name!r}; a call has {', '.join(_OPTIONS)}; {fix}")
         if id is not None:
             _check_id(id)
@@ -178,8 +179,7 @@ class PackedRequest:
             is_several = type(payload) is ArgumentList
             packed = pack_value([*payload] if is_several else payload, True, is_several)
         except Unsendable as error:
-            text = f"payload cannot be packed as msgpack: {error}"
-            raise error.kind(text) from error.__cause__
+            raise unsendable_payload(error) from error.__cause__
         outer = running_request.find_id()
         return cls(packed, timeout_s, once, try_timeout, priority, route, key, id, outer)
 
@@ -199,9 +199,10 @@ class PackedRequest:
 
     @property
     def needs_welcome(self) -> bool:
-        """Return True if the request is large or has ``once``, and so must wait for the balancer to
-        tell its limits and run id."""
-        return self.once or len(self.payload) > WELCOME_BYTES
+        """Return True if the request is large, has ``once`` or is a map chunk, and so must wait
+        for the balancer to tell its limits, its run id and what it takes."""
+        payload = self.payload
+        return self.once or len(payload) > WELCOME_BYTES or payload.startswith(CHUNK_HEAD)
 
     @property
     def losses_max(self) -> int:
@@ -270,7 +271,7 @@ class Call(Generic[Owner]):
         """Return the ZeroMQ frames of the request, with the timeout that is left at ``now``."""
         request, extra = self.request, self.request.extra
         left_s = self.deadline - now if request.item_of is None else self.timeout_s
-        options = (
+        fields = (
             round(left_s * 1000) or 1,
             request.try_timeout_s,
             request.once,
@@ -283,6 +284,7 @@ class Call(Generic[Owner]):
             type(request.route) is FunctionName,
             request.wants_types,
         )
+        options = tuple.__new__(_HeaderOptions, fields)  # a third of the time of the usual call
         if request.request_id is None and (extra is None or extra is BEGIN_STREAM):
             header = _repeated_header(options, extra is not None)
         else:
@@ -334,30 +336,49 @@ class Call(Generic[Owner]):
         return reply
 
 
-def _header(options: tuple[Any, ...], id: bytes | str | None = None, **extra: Any) -> bytes:
-    timeout_ms, try_timeout_s, once, exclusive, priority, route, key, outer, item_of = options[:-2]
-    by_name, raw = options[-2:]
+class _HeaderOptions(NamedTuple):
+    """The fields of a request's header that many calls have in common."""
+
+    timeout_ms: int
+    try_timeout_s: float | None
+    once: bool
+    exclusive: bool
+    priority: int | None
+    route: str | None
+    key: str | None
+    outer: str | None
+    item_of: bytes | None
+    by_name: bool
+    raw: bool
+
+
+def _header(options: _HeaderOptions, id: bytes | str | None = None, **extra: Any) -> bytes:
     return client_request.encode_header(
-        timeout_ms=timeout_ms,
-        try_timeout_ms=try_timeout_s and max(1, int(try_timeout_s * 1000)),
-        once=once or None,
-        exclusive=exclusive or None,
-        priority=priority,
-        route=route,
-        key=key,
+        timeout_ms=options.timeout_ms,
+        try_timeout_ms=options.try_timeout_s and max(1, int(options.try_timeout_s * 1000)),
+        once=options.once or None,
+        exclusive=options.exclusive or None,
+        priority=options.priority,
+        route=options.route,
+        key=options.key,
         id=id,
-        outer=outer,
-        item_of=item_of,
-        by_name=by_name or None,
-        raw=raw or None,
+        outer=options.outer,
+        item_of=options.item_of,
+        by_name=options.by_name or None,
+        raw=options.raw or None,
         **extra,
     )
 
 
 @lru_cache(maxsize=64)
-def _repeated_header(options: tuple[Any, ...], begins_stream: bool) -> bytes:
+def _repeated_header(options: _HeaderOptions, begins_stream: bool) -> bytes:
     """Return the packed header for these options. It is cached, because calls repeat them."""
     return _header(options, None, **BEGIN_STREAM if begins_stream else {})
+
+
+def unsendable_payload(error: Unsendable) -> Exception:
+    """Return the exception that the caller gets for a payload that cannot be packed."""
+    return error.kind(f"payload cannot be packed as msgpack: {error}")
 
 
 def read_refusal(answer: bytes) -> Reply | None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from balancer.client.call import DEFAULT_TIMEOUT_S as DEFAULT_TIMEOUT_S
 from balancer.client.call import Call, CallOptions, PackedRequest
+from balancer.client.chunked_map_plan import ChunkedMapPlan
 from balancer.client.connection.dialer import KeyPath
 from balancer.client.connection.thread_connection import SharedConnection, Waiter
 from balancer.client.map_plan import MapPlan
@@ -54,11 +55,14 @@ class BaseClient:
         return span
 
     def _plan_map(
-        self, timeout: float | None, *arguments: Any, **options: Any
+        self, timeout: float | None, chunksize: int | None, *arguments: Any, **options: Any
     ) -> "tuple[MapPlan, CallSpan | None]":
         """Return the plan of a ``map``, and with ``otel`` its span."""
-        timeout_s = self._timeout_s if timeout is None else timeout
-        plan = MapPlan(*arguments, **options, timeout_s=timeout_s)
+        options["timeout_s"] = self._timeout_s if timeout is None else timeout
+        if chunksize is None or chunksize == 1:  # None is the default of multiprocessing
+            plan = MapPlan(*arguments, **options)
+        else:
+            plan = ChunkedMapPlan(chunksize, *arguments, **options)
         if self._new_span is None:
             return plan, None
         span = self._new_span("map", options.get("route"))
@@ -105,6 +109,8 @@ class Client(BaseClient):
     """
 
     _submitted: "SubmittedCalls | None" = None
+    _items_in_flight_max = IN_FLIGHT_MAX
+    """How many submitted calls with the default timeout may be in flight."""
 
     def __init__(
         self,
@@ -183,7 +189,8 @@ class Client(BaseClient):
 
         The client has up to 64 submitted calls in flight. Further ones wait until it sends them,
         and a timeout that the call or the client has set begins then. The default timeout begins
-        when the work begins.
+        when the work begins. A ``Cluster`` sends more calls with the default timeout, if each of
+        its pools has room for more.
         """
         request = self._pack(payload, timeout, once, id, options)
         span = self._start_span("call", request)
@@ -198,7 +205,8 @@ class Client(BaseClient):
 
         if self._submitted is None:
             # Several threads may get here at once. ``setdefault`` keeps the first one's object.
-            vars(self).setdefault("_submitted", SubmittedCalls(self._connection))
+            submitted = SubmittedCalls(self._connection, self._items_in_flight_max)
+            vars(self).setdefault("_submitted", submitted)
         assert self._submitted is not None
         return self._submitted.submit(request, self)
 
@@ -235,6 +243,7 @@ class Client(BaseClient):
         window: int = IN_FLIGHT_MAX,
         return_exceptions: bool = False,
         ordered: bool = True,
+        chunksize: int | None = 1,
         **options: Unpack[CallOptions],
     ) -> Iterator[Any]:
         """Return an iterator over the results of many payloads, in their order.
@@ -247,14 +256,17 @@ class Client(BaseClient):
         - ``return_exceptions``: yield the exception of a failed request in place of its result.
           Otherwise the first failure raises it and ends the map.
         - ``ordered``: if False, yield a pair of payload and result as soon as a result is there.
+        - ``chunksize``: so many payloads go to a worker together, and count as one call for time
+          limits, failover, errors and ``window``. It does not go with ``once`` or
+          ``return_exceptions``.
         - ``try_timeout``, ``priority``, ``route``, ``key``: as for ``call``.
 
         A request that was refused for lack of room, and has not run, is sent again.
         Raises TypeError, ValueError or OverflowError as ``call`` does, and ValueError if ``window``
-        is below 1.
+        or ``chunksize`` is below 1.
         """
         plan, span = self._plan_map(
-            timeout, window, return_exceptions, ordered, once=once, **options
+            timeout, chunksize, window, return_exceptions, ordered, once=once, **options
         )
         results = self._run_plan(plan, iter(payloads))
         return results if span is None else span.around(results)

@@ -94,6 +94,13 @@ def too_large_reply(may_have_run: bool, size_bytes: int, max_body: int) -> Reply
     )
 
 
+def no_chunks_reply(may_have_run: bool) -> Reply:
+    """Return the reply to a chunk of a ``map`` for a balancer that does not take chunks."""
+    fix = "upgrade it, or leave out chunksize"
+    text = f"Error 400: Bad Request. This cluster takes no chunks: {fix}."
+    return Reply(400, error=text, reason="malformed", may_have_run=may_have_run)
+
+
 def lost_reply(may_have_run: bool, text: str) -> Reply:
     """Return the reply to a call that lost its connection, or whose client was closed."""
     return Reply(

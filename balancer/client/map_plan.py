@@ -1,7 +1,8 @@
 """The state of one ``map``: which payloads are sent, and which results are handed out."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Any
 
 from balancer.client.call import Call, PackedRequest
@@ -21,7 +22,7 @@ argument ``window``. This bounds the answers that are kept while an earlier answ
 _NO_MORE = object()
 
 
-class _MapRequest(PackedRequest):
+class MapRequest(PackedRequest):
     """An item of a ``map``. If the map ends early, the item leaves the cluster's queue, but no
     worker is killed for it."""
 
@@ -42,11 +43,9 @@ class MapPlan:
         PackedRequest.pack(None, **options)
         if window < 1:
             raise ValueError(f"window must be 1 or more, not {window}")
-        self._options, self._returns_exceptions, self._is_ordered = (
-            options,
-            return_exceptions,
-            ordered,
-        )
+        self._options = options
+        self._returns_exceptions = return_exceptions
+        self._is_ordered = ordered
         self._name = os.urandom(8)
         self.extra: dict[str, Any] | None = None
         """Further header fields of each request, such as those of a trace."""
@@ -80,6 +79,11 @@ class MapPlan:
         can_send = self.wants_payload(now) or self.window.next_to_send(now) is not None
         return not (can_send or self._has_answer() or self.is_done)
 
+    def hold(self, payload: Any) -> bool:
+        """Keep a payload for the next call and return True, unless it would complete that call.
+        Without chunks, each payload does."""
+        return False
+
     def add_next(self, payloads: Iterator[Any]) -> None:
         """Queue the next payload, or note that there is none. An error in reading or packing it
         ends the input. With ``return_exceptions``, one in packing is the payload's result."""
@@ -95,22 +99,25 @@ class MapPlan:
         if not self._is_ordered:
             self._payloads[self._added] = payload
         try:
-            request = _MapRequest.pack(payload, **self._options)
+            request = MapRequest.pack(payload, **self._options)
         except (TypeError, ValueError, OverflowError) as error:
             if not self._returns_exceptions:
                 raise
             self._answers[self._added] = error
         else:
-            request.item_of, request.extra = self._name, self.extra
-            self._requests[self._added] = request
-            self.window.add(self._added, request)
+            self._queue(request)
         self._added += 1
+
+    def _queue(self, request: PackedRequest) -> None:
+        request.item_of, request.extra = self._name, self.extra
+        self._requests[self._added] = request
+        self.window.add(self._added, request)
 
     def next_to_send(self, now: float) -> tuple[int, PackedRequest] | None:
         """Return the index and the request that is to be sent now, if there is one."""
         if self._must_ask and len(self.window.in_flight) >= WINDOW_AT_START:
             self._must_ask = False
-            return HELLO, _MapRequest(pack_value(None), SECONDS_MAX, extra={"hello": True})
+            return HELLO, MapRequest(pack_value(None), SECONDS_MAX, extra={"hello": True})
         number = self.window.next_to_send(now)
         if number is None:
             return None
@@ -131,13 +138,20 @@ class MapPlan:
 
     def results(self) -> Iterator[Any]:
         """Yield the results that are due. Raise a failed item's error, and the input's last."""
+        return chain.from_iterable(self._results_by_call())
+
+    def _results_by_call(self) -> Iterator[Iterable[Any]]:
         while self._has_answer():
             number = self._taken if self._is_ordered else next(iter(self._answers))
             self._taken += 1
-            result = outcome(self._answers.pop(number), self._returns_exceptions)
-            yield result if self._is_ordered else (self._payloads.pop(number), result)
+            yield self._results_of(number)
         if self._input_error is not None and self.is_done:
             raise self._input_error
+
+    def _results_of(self, number: int) -> Iterable[Any]:
+        """Take the answer of an item, and return what the map yields for it."""
+        result = outcome(self._answers.pop(number), self._returns_exceptions)
+        return (result if self._is_ordered else (self._payloads.pop(number), result),)
 
     def _has_answer(self) -> bool:
         return self._taken in self._answers if self._is_ordered else bool(self._answers)

@@ -55,7 +55,7 @@ class CallFuture(GuardedFuture[Any]):
 class SubmittedCalls:
     """Sends the calls of ``Client.submit`` and completes their futures. It is thread-safe."""
 
-    def __init__(self, connection: SharedConnection) -> None:
+    def __init__(self, connection: SharedConnection, items_in_flight_max: int) -> None:
         self._connection = connection
         self._waiter = Waiter()
         """What the thread that completes the futures waits on. The replies to all calls arrive in
@@ -65,7 +65,7 @@ class SubmittedCalls:
         client is kept because its connection would be closed if it were garbage-collected."""
         self._lock = InterruptibleLock()
         """Protects the window and ``_has_thread``."""
-        self._window: SubmitWindow[Waiter] = SubmitWindow()
+        self._window: SubmitWindow[Waiter] = SubmitWindow(items_in_flight_max)
         self._has_thread = False
         self._woke_at = 0.0
         """When the thread last woke up to complete futures and send waiting calls."""

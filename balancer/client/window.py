@@ -137,7 +137,24 @@ class Window(Generic[Key]):
 
 class SubmitWindow(Window[Key]):
     """The window of a client's submitted calls. A call that has the default timeout is made an
-    item, so that its timeout begins only with its work."""
+    item, so that its timeout begins only with its work.
+
+    The window may be larger than IN_FLIGHT_MAX, but no more calls than that are in flight whose
+    timeout would run while they wait in the cluster's queue.
+    """
+
+    def __init__(self, size: int = IN_FLIGHT_MAX) -> None:
+        super().__init__(size, size)
+
+    def next_to_send(self, now: float) -> Key | None:
+        key = super().next_to_send(now)
+        if key is None or len(self.in_flight) < IN_FLIGHT_MAX or not self._is_timed(key):
+            return key
+        return key if sum(map(self._is_timed, self.in_flight)) < IN_FLIGHT_MAX else None
+
+    def _is_timed(self, key: Key) -> bool:
+        rank = self.ranks.get(key)
+        return rank is not None and rank[-1].item_of is None
 
     def add(self, key: Key, request: PackedRequest) -> None:
         if type(request.timeout_s) is DefaultTimeout:
@@ -146,7 +163,7 @@ class SubmitWindow(Window[Key]):
             request.item_of = b""
         # No call is open, so start afresh: earlier refusals say nothing about the cluster now.
         if not self.ranks:
-            self.size, self._refused_since = IN_FLIGHT_MAX, math.inf
+            self.size, self._refused_since = self._size_max, math.inf
         super().add(key, request)
 
     def drop_unreachable(self, call: Call[Any], reply: Reply) -> list[Key]:

@@ -23,12 +23,12 @@ from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
 from balancer.core.events import Action, Event, Reason
 from balancer.core.health.failing_workers import FailingWorkers
-from balancer.core.health.silence import silence_scale_s
 from balancer.core.outcomes.cancellation import Cancellation
 from balancer.core.outcomes.failover import Failover
 from balancer.core.outcomes.lane_faults import LaneFaults
 from balancer.core.outcomes.later_attempts import LaterAttempts
 from balancer.core.outcomes.replies import Replies
+from balancer.core.outcomes.silence import silence_scale_s
 from balancer.core.outcomes.streams import Streams
 from balancer.core.outcomes.timeouts import Timeouts
 from balancer.core.outcomes.workers import Workers

@@ -170,9 +170,9 @@ class TurnedAway(WorkerReply):
 
 
 @record
-class TooLarge(WorkerReply):
+class NotReceivable(WorkerReply):
     """The EXPIRED reply that the balancer gives in place of a worker that could not receive the
-    request. ``error`` names the worker's limit."""
+    request. ``error`` says why, for example by naming the worker's ``max_body``."""
 
 
 @record

@@ -14,8 +14,9 @@ from balancer.client.call import Call, PackedRequest
 from balancer.client.client import DEFAULT_TIMEOUT_S
 from balancer.client.map_plan import MapPlan
 from balancer.client.named_calls import CallableByName
+from balancer.client.window import IN_FLIGHT_MAX
 from balancer.config.addresses import read_directory
-from balancer.config.cluster import from_options
+from balancer.config.cluster import Config, from_options
 from balancer.control.queries import NotRunning, ask
 from balancer.control.runtime_directory import path_of
 from balancer.embedded.handler_names import name_of, refuse_during_import
@@ -126,6 +127,7 @@ class Cluster(Client):
             self._has_routes = self._local.has_routes
             self._timeout_s = checked_seconds("timeout", timeout)
             return
+        self._items_in_flight_max = max(IN_FLIGHT_MAX, _room_in(config))
         self._launcher = LauncherProcess(replace(config, is_embedded=True))
         self._stop = weakref.finalize(self, self._launcher.stop)
         try:
@@ -191,8 +193,10 @@ class Cluster(Client):
 
     def _run_plan(self, plan: MapPlan, payloads: Iterator[Any]) -> Iterator[Any]:
         if self._local is None:
-            yield from super()._run_plan(plan, payloads)
-            return
+            return super()._run_plan(plan, payloads)
+        return self._run_plan_here(plan, payloads)
+
+    def _run_plan_here(self, plan: MapPlan, payloads: Iterator[Any]) -> Iterator[Any]:
         while not plan.is_done:
             plan.add_next(payloads)
             if (item := plan.next_to_send(0.0)) is not None:
@@ -227,6 +231,18 @@ class Cluster(Client):
             if is_interrupted and self._local is None:
                 self._launcher.kill()  # after Ctrl-C the requests that are left need no answer
             self.close()
+
+
+def _room_in(config: Config) -> int:
+    """Return how many calls the smallest pool runs at once at its start, but at most half of what
+    one client may have open."""
+    rooms = [
+        (pool.workers if pool.workers_min is None else pool.workers_min)
+        * config.concurrency_of(pool)
+        + len(pool.endpoints)
+        for pool in config.pools
+    ]
+    return min(*rooms, config.limits.client_limit // 2) if rooms else 0
 
 
 def _pool(handler: Handler) -> Mapping[str, Any]:

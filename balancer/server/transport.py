@@ -53,10 +53,10 @@ from balancer.server.links.all_links import Links
 from balancer.server.reports.lost_attempts import LostAttempts
 from balancer.server.selector import PrioritySelector
 from balancer.wire import client_request
-from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
+from balancer.wire.trace_context import Trace
 
-_CALLER_ID = attrgetter("caller_id")
-_RAW = attrgetter("raw")
+_REQUEST_ID = attrgetter("request")
+_CALLER_ID = attrgetter("header.caller_id")
 STALL_S = 0.02
 """How late a timer must be for the balancer to conclude that its own process was paused, for
 example by SIGSTOP or on an overloaded machine. It then handles the input that has arrived during
@@ -349,41 +349,33 @@ class Transport:
         such as passing the worker's previous reply on to its client, can be done while the worker
         runs.
         """
-        _, _, header, payload = self.frontend.open_requests[action.request]
-        if not header.once or self._may_run_once(action, header, len(payload)):
+        request = self.frontend.open_requests[action.request]
+        header = request.header
+        if not header.once or self._may_run_once(action, header, len(request.payload)):
             # Most requests have no id from their caller. Their name is built here, which saves the
             # two calls of ``request_name``.
             name = f"{self._boot}-{action.request}"
             if header.caller_id:
                 name = self.request_name(action.request)
-            route = header.route
-            # A client may send a route of any length, but the header for a worker has a size limit.
-            # A route that is too long is left out.
-            if route is not None and len(route) > ROUTE_CHARACTERS_MAX:
-                route = None
             lost = self._lost_attempts
-            trace = None if lost is None else lost.trace_for(action.request, route)
-            self.links.forward(action, name, payload, route, trace, header.raw, is_hedge)
+            trace = None if lost is None else lost.trace_for(action.request)
+            self.links.forward(action, name, request, trace, is_hedge)
 
     def _forward_batch(self, action: ForwardBatch) -> None:
         """Send several requests to one worker immediately, in one message."""
-        boot = self._boot
-        open_requests = self.frontend.open_requests
-        # Without a caller's id, this is what ``request_name`` returns. Building the names here
-        # saves three calls for each request of the batch.
-        names = [f"{boot}-{one.request}" for one in action.forwards]
-        kept = [open_requests[one.request] for one in action.forwards]
-        _, _, headers, payloads = zip(*kept, strict=True)
-        if any(map(_CALLER_ID, headers)):
-            names = [self.request_name(one.request) for one in action.forwards]
-        routes = [header.route for header in headers]
-        has_routes = any(routes)
-        if has_routes:
-            routes = [one if one and len(one) <= ROUTE_CHARACTERS_MAX else None for one in routes]
-        lost = self._lost_attempts
-        traces = () if lost is None else lost.traces_for(action.forwards, routes)
-        raw = [*map(_RAW, headers)] if any(map(_RAW, headers)) else ()
-        self.links.forward_batch(action, names, payloads, routes if has_routes else (), traces, raw)
+        ids = [*map(_REQUEST_ID, action.forwards)]
+        requests = [*map(self.frontend.open_requests.__getitem__, ids)]
+        if any(map(_CALLER_ID, requests)):
+            names = [*map(self.request_name, ids)]
+        else:
+            # This is what ``request_name`` returns, without three calls for each request.
+            boot = self._boot
+            names = [f"{boot}-{id}" for id in ids]
+        traces: list[Trace | None] = [None] * len(ids)
+        if (lost := self._lost_attempts) is not None:
+            # Only the first request of the batch carries lost attempts.
+            traces = [lost.trace_for(id, has_room=id == ids[0]) for id in ids]
+        self.links.forward_batch(action, names, requests, traces)
 
     def _ask_next(self, action: Continue) -> None:
         """Ask a worker that streams its result for the next chunk."""

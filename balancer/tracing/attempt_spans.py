@@ -17,8 +17,8 @@ from opentelemetry.trace import Span, SpanKind, StatusCode, set_span_in_context
 from balancer.core.events import Outcome
 from balancer.tracing import http_requests
 from balancer.tracing.tracer import PROPAGATOR, TRACER, span_name
-from balancer.wire.binary_task import Task
 from balancer.wire.http_messages import HttpRequest
+from balancer.wire.task import Task
 from balancer.wire.trace_context import LostAttempt, lost_attempts_in, parent_in
 from balancer.wire.worker_reply import decode_worker_reply
 

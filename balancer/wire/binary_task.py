@@ -1,4 +1,4 @@
-"""A request as a worker gets it (``Task``), and a fast binary header for it.
+"""A fast binary header for a request to a worker.
 
 Where its fields suffice, the balancer uses the binary ("fixed") header instead of a msgpack map for
 workers on its own machine. For a single request, ``struct`` unpacks this header together with the
@@ -10,10 +10,10 @@ balancer and worker share one clock (CLOCK_MONOTONIC). All numbers are little-en
 from collections.abc import Iterable, Sequence
 from itertools import starmap
 from struct import Struct
-from typing import Any, NamedTuple
+from typing import Any
 
 from balancer.wire.encoding import Blob, WireError
-from balancer.wire.trace_context import Trace
+from balancer.wire.task import BEGIN, Task
 
 FIXED = b"\xc1"
 """The first byte of a binary header. No msgpack value begins with this byte, so a worker can tell
@@ -21,7 +21,6 @@ the two kinds of header apart."""
 WANTS_TIME, KEEPS_EMPTY, BEGINS_STREAM, HAS_ROUTE, RAW = 1, 2, 4, 8, 16
 """The flags in a binary header. With HAS_ROUTE, the request's id is followed by a NUL byte and its
 route."""
-BEGIN = "begin"
 _HEAD, _ENTRY, _LONE = Struct("<cB"), Struct("<Idd"), Struct("<cBIdd")
 _HEAD_BYTES, _ENTRY_BYTES, FIXED_BYTES = _HEAD.size, _ENTRY.size, _LONE.size
 _MESSAGE = Struct("<QQQcBIdd")
@@ -33,42 +32,15 @@ HEADER_AT = SHORTEST_BYTES - FIXED_BYTES
 _ID_SEPARATOR = "\0"
 
 
-class Task(NamedTuple):
-    """A request as a worker gets it: its payload, still in msgpack, and its header fields."""
-
-    payload: Blob
-    id: str = ""
-    attempt: int = 1
-    remaining_s: float | None = None
-    expires_at: float | None = None
-    is_ping: bool = False
-    wants_time: bool = False
-    """True if the balancer wants the reply to say how long the handler took."""
-    route: str | None = None
-    stream: str | None = None
-    """For a streamed request, the step to take: "begin", "next", "close" or "wait". Otherwise
-    None."""
-    declined: int = 0
-    """How many earlier attempts at this request did no work, so that the worker need not count them
-    as runs."""
-    keeps_empty: bool = False
-    """True if None or an empty text from the handler is a result. Otherwise it declines the
-    request, which then goes to another worker."""
-    asks_idle: bool = False
-    """True for a ping that asks whether the worker has background work, such as running threads,
-    that would be lost if it were stopped."""
-    trace: Trace | None = None
-    """The caller's trace context, and any attempts that other workers never answered, for which
-    this worker is to record the spans."""
-    raw: bool = False
-    """True if the answer may have arrays as their memory."""
-    asks_description: bool = False
-    """True for a ping that asks for the descriptions of the handler, for the HTTP gateway."""
+def _flags_of(task: Task) -> int:
+    flags = BEGINS_STREAM if task.stream else WANTS_TIME * task.wants_time
+    return flags | KEEPS_EMPTY * task.keeps_empty | RAW * task.raw
 
 
-def pack_task(id: str, attempt: int, remaining_s: float, expires_at: float, flags: int) -> bytes:
-    """Encode the binary header of one request from the balancer to a local worker."""
-    return _LONE.pack(FIXED, flags, attempt, remaining_s, expires_at) + id.encode()
+def pack_task(task: Task) -> bytes:
+    """Encode the binary header of one request, which has no route, for a local worker."""
+    numbers = task.attempt, task.remaining_s, task.expires_at
+    return _LONE.pack(FIXED, _flags_of(task), *numbers) + task.id.encode()
 
 
 def unpack_task(frames: Sequence[Blob]) -> Task | None:
@@ -121,35 +93,16 @@ def route_in(message: bytes, payload_at: int) -> str:
     return str(message[SHORTEST_BYTES:payload_at].partition(b"\0")[2], errors="replace")
 
 
-def pack_message(
-    id: str,
-    attempt: int,
-    remaining_s: float,
-    expires_at: float,
-    flags: int,
-    payload: bytes,
-    route: str | None = None,
-) -> bytes:
-    """Encode one request as a complete message for a local worker's Unix socket."""
-    if route is not None:
-        id, flags = id + _ID_SEPARATOR + route, flags | HAS_ROUTE
-    name = id.encode()
-    return b"".join(
-        (
-            _MESSAGE.pack(
-                2,
-                FIXED_BYTES + len(name),
-                len(payload),
-                FIXED,
-                flags,
-                attempt,
-                remaining_s,
-                expires_at,
-            ),
-            name,
-            payload,
-        )
-    )
+def pack_message(task: Task) -> bytes:
+    """Encode one small request as a complete message for a local worker's Unix socket."""
+    payload: Any = task.payload
+    name, flags = task.id, _flags_of(task)
+    if task.route is not None:
+        name, flags = name + _ID_SEPARATOR + task.route, flags | HAS_ROUTE
+    text = name.encode()
+    sizes = 2, FIXED_BYTES + len(text), len(payload)
+    numbers = task.attempt, task.remaining_s, task.expires_at
+    return b"".join((_MESSAGE.pack(*sizes, FIXED, flags, *numbers), text, payload))
 
 
 def pack_tasks(ids: Iterable[str], numbers: Iterable[tuple[Any, ...]], flags: int = 0) -> bytes:

@@ -150,6 +150,7 @@ class Welcome:
     """The longest time for any request. 0 if the balancer has sent none."""
     reads_raw: bool = False
     """True if a request may have arrays as their memory."""
+    takes_map_chunks: bool = False
 
 
 def read_welcome(frame: bytes) -> Welcome:
@@ -169,4 +170,5 @@ def read_welcome(frame: bytes) -> Welcome:
         body.get("ready") is not False,
         deadline_max_ms / 1000 if type(deadline_max_ms) is int else 0.0,
         body.get("raw") is True,
+        body.get("chunks") is True,
     )

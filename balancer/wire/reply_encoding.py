@@ -158,8 +158,9 @@ def encode_welcome(
     """Encode what the balancer tells a client that connects: the id of this run of the cluster, the
     size limit for requests, the total time for calls without a timeout, whether the cluster is
     ready, and the longest time for any call. ``items`` says that this balancer knows the header
-    field ``item_of``, and ``raw`` that it takes arrays as their memory."""
-    body: dict[str, Any] = {"life": cluster_run_id, "items": True, "raw": True}
+    field ``item_of``, ``raw`` that it takes arrays as their memory, and ``chunks`` that it takes
+    the chunks of a ``map``."""
+    body: dict[str, Any] = {"life": cluster_run_id, "items": True, "raw": True, "chunks": True}
     if not is_ready:
         body["ready"] = False
     if max_body_bytes is not None:

@@ -11,11 +11,9 @@ from typing import Any
 import msgpack
 
 from balancer.wire.binary_task import (
-    BEGIN,
     FIXED,
     KEEPS_EMPTY,
     RAW,
-    Task,
     pack_task,
     pack_tasks,
     unpack_task,
@@ -28,14 +26,15 @@ from balancer.wire.size_limits import (
     HEADER_BYTES_MAX,
     batch_header_bytes_max,
 )
+from balancer.wire.task import BEGIN, Task
 from balancer.wire.trace_context import Trace
 from balancer.wire.typed_payload import decode_task_header, join, split
 
 LONE_FRAMES_MAX = 2
 """A message with more frames than a header and a payload is a batch."""
 PING = [msgpack.packb({"op": "ping"}), b""]
-PONG_EACH = [msgpack.packb({"batch": "each", "raw": True})]
-PONG_WHOLE = [msgpack.packb({"batch": "whole", "raw": True})]
+PONG_EACH = [msgpack.packb({"batch": "each", "raw": True, "chunks": True})]
+PONG_WHOLE = [msgpack.packb({"batch": "whole", "raw": True, "chunks": True})]
 """The replies to a ping from a worker that takes batches. PONG_EACH says that its handler is called
 for each request, PONG_WHOLE that it is called once for the whole batch."""
 PONG_ALONE = [msgpack.packb({})]
@@ -83,67 +82,53 @@ _BIN_32 = b"\xc6"
 # --- tasks ----------------------------------------------------------------------------------------
 
 
-class StreamedPayload(bytes):
-    """The payload of a request that wants its result in chunks. Its type alone marks the request as
-    streamed, so that other requests need not carry a flag for that."""
+def encode_task(task: Task) -> list[Any]:
+    """Encode one request for a worker, as ``decode_task`` reads it.
 
-
-def encode_task(
-    id: str,
-    attempt: int,
-    remaining_s: float,
-    expires_at: float | None,
-    payload: Blob,
-    wants_time: bool = False,
-    route: str | None = None,
-    declined: int = 0,
-    keeps_empty: bool = False,
-    trace: Trace | None = None,
-    is_deadline: bool = False,
-    raw: bool = False,
-    move_on_s: float | None = None,
-) -> list[Any]:
-    """Encode one request for a worker.
-
-    Pass ``expires_at`` only for the cluster's local workers, which share the balancer's clock. They
-    get the faster binary header, unless the request is streamed, or has a route, a trace or earlier
-    attempts that were ``declined``. ``is_deadline`` tells a remote worker that the whole request is
-    over after ``remaining_s``, not only this attempt. ``raw`` allows arrays as memory in the
-    answer, and is only for a worker that reads them. ``move_on_s`` shortens the handler's time.
+    A task with ``expires_at``, which is for a local worker, gets the faster binary header, unless
+    it is streamed, or has a route, a trace or earlier attempts that were ``declined``.
     """
-    is_streamed = type(payload) is StreamedPayload
-    if expires_at is not None and route is None and not (declined or is_streamed or trace):
-        flags = int(wants_time) | KEEPS_EMPTY * keeps_empty | RAW * raw
-        return [pack_task(id, attempt, remaining_s, expires_at, flags), payload]
-    header: dict[str, Any] = {"id": id, "attempt": attempt}
-    header["remaining_ms"] = int(remaining_s * 1000)
-    if expires_at is not None:
-        header["expires_at"] = expires_at
-    if route is not None:
-        header["route"] = route
-    if declined:
-        header["declined"] = declined
-    if keeps_empty:
-        header["on_empty"] = "answer"
-    if trace:
-        header["trace"] = trace
-    if is_deadline:
-        header["is_deadline"] = True
-    if move_on_s is not None:
-        header["move_on_ms"] = int(move_on_s * 1000)
-    if raw:
+    is_local = task.expires_at is not None
+    if is_local and task.route is None and not (task.declined or task.stream or task.trace):
+        return [pack_task(task), task.payload]
+    header: dict[str, Any] = {"id": task.id, "attempt": task.attempt}
+    header["remaining_ms"] = _remaining_ms(task)
+    if is_local:
+        header["expires_at"] = task.expires_at
+    if task.route is not None:
+        header["route"] = task.route
+    if task.declined:
+        header["declined"] = task.declined
+    if task.trace:
+        header["trace"] = task.trace
+    if task.raw:
         header["raw"] = True
-    if is_streamed:
-        header["stream"] = BEGIN
-    elif wants_time:
+    if task.stream:
+        header["stream"] = task.stream
+    elif task.wants_time:
         header["tell"] = True
-    if expires_at is None and not raw:
-        # This is not one of the cluster's local workers, and it may know only plain msgpack. So
-        # move the payload's Python types into the header, where it can ignore them.
-        types, plain = split(payload)
+    _add_shared_fields(header, task, task.is_deadline)
+    if not is_local and not task.raw:
+        # The worker may know only plain msgpack. So move the payload's Python types into the
+        # header, where it can ignore them.
+        types, plain = split(task.payload)
         if types is not None:
             return [Packer().pack({"types": types, **header}), plain]
-    return [_pack_header(header), payload]
+    return [_pack_header(header), task.payload]
+
+
+def _remaining_ms(task: Task) -> int:
+    return int((task.remaining_s or 0.0) * 1000)
+
+
+def _add_shared_fields(header: dict[str, Any], task: Task, is_deadline: bool) -> None:
+    """Add the fields that a batch has only once, because they hold for all its requests."""
+    if task.keeps_empty:
+        header["on_empty"] = "answer"
+    if is_deadline:
+        header["is_deadline"] = True
+    if task.move_on_s is not None:
+        header["move_on_ms"] = int(task.move_on_s * 1000)
 
 
 def encode_ping(trace: Trace | None) -> list[bytes]:
@@ -169,48 +154,30 @@ def encode_close(remaining_s: float | None) -> list[bytes]:
     return [_pack_header({"stream": CLOSE, **limit}), _NIL]
 
 
-def encode_batch(
-    headers: Sequence[tuple[str, int, float, float | None]],
-    payloads: Sequence[Blob],
-    routes: Sequence[str | None] = (),
-    declined: Sequence[int] = (),
-    keeps_empty: bool = False,
-    traces: Sequence[Trace | None] = (),
-    is_deadline: bool = False,
-    raw: Sequence[bool] = (),
-    move_on_s: float | None = None,
-) -> list[Any]:
-    """Encode two or more requests as one message to a worker. Each header has the first four
-    arguments of ``encode_task``; all or none have an ``expires_at``. ``routes``, ``declined``,
-    ``traces`` and ``raw`` are empty if no request needs them."""
-    if headers[0][3] is not None and not (routes or declined or traces or raw):
-        ids = [header[0] for header in headers]
-        numbers = [header[1:] for header in headers]
-        return [pack_tasks(ids, numbers, KEEPS_EMPTY * keeps_empty), *payloads]
-    entries = [
-        (id, attempt, int(remaining_s * 1000), expires_at)
-        for id, attempt, remaining_s, expires_at in headers
-    ]
-    fields: dict[str, Any] = {"batch": entries}
-    if routes:
-        fields["routes"] = routes
-    if declined:
-        fields["declined"] = declined
-    if keeps_empty:
-        fields["on_empty"] = "answer"
-    if is_deadline:
-        fields["is_deadline"] = True
-    if move_on_s is not None:
-        fields["move_on_ms"] = int(move_on_s * 1000)
-    if raw:
-        fields["raw"] = raw
-    if traces:
+def encode_batch(tasks: Sequence[Task]) -> list[Any]:
+    """Encode two or more requests as one message to a worker, as ``decode_batch`` reads it. All or
+    none of them have an ``expires_at``."""
+    first, payloads = tasks[0], [one.payload for one in tasks]
+    is_local = first.expires_at is not None
+    columns: dict[str, list[Any]] = {
+        "routes": [one.route or None for one in tasks],
+        "declined": [one.declined for one in tasks],
+        "raw": [one.raw for one in tasks],
+        "traces": [one.trace for one in tasks],
+    }
+    columns = {key: column for key, column in columns.items() if any(column)}
+    if is_local and columns.keys() <= {"raw"} and all(columns.get("raw", ())):
+        numbers = [(one.attempt, one.remaining_s, one.expires_at) for one in tasks]
+        flags = KEEPS_EMPTY * first.keeps_empty | RAW * first.raw
+        return [pack_tasks([one.id for one in tasks], numbers, flags), *payloads]
+    entries = [(one.id, one.attempt, _remaining_ms(one), one.expires_at) for one in tasks]
+    fields: dict[str, Any] = {"batch": entries, **columns}
+    _add_shared_fields(fields, first, all(one.is_deadline for one in tasks))
+    if "traces" in fields and len(_pack_header(fields)) > batch_header_bytes_max(len(tasks)):
         # Together with very long routes, the traces may not fit into the header. Then leave them
         # out, because delivering the requests matters more.
-        with_traces = {**fields, "traces": traces}
-        if len(_pack_header(with_traces)) <= batch_header_bytes_max(len(headers)):
-            fields = with_traces
-    if headers[0][3] is None and not raw:
+        del fields["traces"]
+    if not is_local and "raw" not in fields:
         parts = [split(payload) for payload in payloads]
         if any(part[0] is not None for part in parts):
             fields = {"types": [part[0] for part in parts], **fields}
@@ -237,21 +204,22 @@ def decode_task(frames: Sequence[Blob]) -> Task:
         return Task(payload, is_ping=True, asks_description=True)
     id = get("id")
     attempt = get("attempt")
-    return _task(
+    task = Task(
         join(fields["types"], payload) if "types" in fields else payload,
         "" if id is None else id,
         1 if attempt is None else attempt,
-        get("move_on_ms", get("remaining_ms")),
+        to_duration_s(get("move_on_ms", get("remaining_ms")), "remaining_ms"),
         get("expires_at"),
-        is_ping,
-        get("tell") is True,
-        get("route"),
-        get("stream"),
-        get("declined") or 0,
-        get("on_empty") == "answer",
-        get("trace"),
-        get("raw") is True,
+        is_ping=is_ping,
+        wants_time=get("tell") is True,
+        route=get("route"),
+        stream=get("stream"),
+        declined=get("declined") or 0,
+        keeps_empty=get("on_empty") == "answer",
+        trace=_trace_or_none(get("trace")),
+        raw=get("raw") is True,
     )
+    return _checked(task)
 
 
 def decode_batch(frames: Sequence[Blob]) -> list[Task]:
@@ -290,66 +258,41 @@ def _read_entry(
     if type(entry) is not list or len(entry) != 4:
         raise WireError("a batch entry must be an array of 4")
     id, attempt, remaining_ms, expires_at = entry
-    return _task(
+    task = Task(
         payload,
         id,
         attempt,
-        remaining_ms,
+        to_duration_s(remaining_ms, "remaining_ms"),
         expires_at,
         route=route,
         declined=declined,
         keeps_empty=keeps_empty,
-        trace=trace,
+        trace=_trace_or_none(trace),
         raw=raw is True,
     )
+    return _checked(task)
 
 
-def _task(
-    payload: Blob,
-    id: Any,
-    attempt: Any,
-    remaining_ms: Any,
-    expires_at: Any,
-    is_ping: bool = False,
-    wants_time: bool = False,
-    route: Any = None,
-    stream: Any = None,
-    declined: Any = 0,
-    keeps_empty: bool = False,
-    trace: Any = None,
-    raw: bool = False,
-) -> Task:
-    """Validate the header fields of a request to a worker, and return it as a Task. The checks are
+def _trace_or_none(field: Any) -> Trace | None:
+    return field if type(field) is dict else None
+
+
+def _checked(task: Task) -> Task:
+    """Return a decoded request, or raise WireError if a field has the wrong type. The checks are
     inline, because a call for each would cost more than the decoding."""
-    if type(id) is not str:
+    if type(task.id) is not str:
         raise WireError("id must be of type str")
-    if type(attempt) is not int:  # isinstance would accept True as an int
+    if type(task.attempt) is not int:  # isinstance would accept True as an int
         raise WireError("attempt must be of type int")
-    if type(declined) is not int:
+    if type(task.declined) is not int:
         raise WireError("declined must be of type int")
-    if expires_at is not None and type(expires_at) is not float:
+    if task.expires_at is not None and type(task.expires_at) is not float:
         raise WireError("expires_at must be of type float")
-    if route is not None and type(route) is not str:
+    if task.route is not None and type(task.route) is not str:
         raise WireError("route must be of type str")
-    if stream is not None and stream not in (BEGIN, NEXT, CLOSE, WAIT):
+    if task.stream is not None and task.stream not in (BEGIN, NEXT, CLOSE, WAIT):
         raise WireError(f"stream must be {BEGIN}, {NEXT} or {CLOSE}")
-    remaining_s = to_duration_s(remaining_ms, "remaining_ms")
-    return Task(
-        payload,
-        id,
-        attempt,
-        remaining_s,
-        expires_at,
-        is_ping,
-        wants_time,
-        route,
-        stream,
-        declined,
-        keeps_empty,
-        False,
-        trace if type(trace) is dict else None,
-        raw,
-    )
+    return task
 
 
 # --- replies --------------------------------------------------------------------------------------

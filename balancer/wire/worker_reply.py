@@ -71,6 +71,11 @@ def reads_raw(pong: Sequence[Blob]) -> bool:
     return _pong_fields(pong).get("raw") is True
 
 
+def takes_map_chunks(pong: Sequence[Blob]) -> bool:
+    """Return True if a worker's reply to a ping says that it takes the chunks of a ``map``."""
+    return _pong_fields(pong).get("chunks") is True
+
+
 def max_body_in(pong: Sequence[Blob]) -> int | None:
     """Return the ``max_body`` that a worker names in its reply to a ping, or None."""
     size_bytes = _pong_fields(pong).get("max_body")

@@ -20,6 +20,7 @@ import zmq
 
 from balancer.core.events import WorkerReply
 from balancer.wire import worker_messages
+from balancer.wire.task import Task
 from balancer.wire.worker_reply import HandlerRaised, decode_worker_reply
 from tests.support.processes import is_alive, is_sleeping, running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
@@ -122,7 +123,7 @@ def serving(handler: str, *options: str) -> Iterator[tuple[Worker, zmq.SyncSocke
 
 
 def send(req: zmq.SyncSocket, request: Any) -> None:
-    req.send_multipart(worker_messages.encode_task("r1", 2, 5.0, None, msgpack.packb(request)))
+    req.send_multipart(worker_messages.encode_task(Task(msgpack.packb(request), "r1", 2, 5.0)))
 
 
 def without_traceback(reply: WorkerReply) -> WorkerReply:

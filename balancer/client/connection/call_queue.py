@@ -16,8 +16,9 @@ from balancer.client.call import (
     hello_frames,
 )
 from balancer.client.connection.dealer import Dealer
-from balancer.client.error_replies import LOST, lost_reply, too_large_reply
+from balancer.client.error_replies import LOST, lost_reply, no_chunks_reply, too_large_reply
 from balancer.text import ignored_settings
+from balancer.wire.map_chunks import is_map_chunk
 from balancer.wire.raw_arrays import is_raw, unpack_raw
 from balancer.wire.reply import Reply, Welcome
 
@@ -31,9 +32,10 @@ class CallQueue(Generic[Owner]):
     """The calls that a client has yet to send. Some wait until the balancer has told its limits.
 
     A *hello* is the message that asks for these limits, and the *welcome* is the balancer's answer.
-    Three kinds of call are held back until the welcome arrives. A call with ``once`` needs the id
+    Four kinds of call are held back until the welcome arrives. A call with ``once`` needs the id
     of the cluster's run (``life``). A large call needs ``max_body``. A call with the default
-    timeout needs the cluster's ``deadline``, which may extend that timeout.
+    timeout needs the cluster's ``deadline``, which may extend that timeout. A chunk of a ``map``
+    needs the balancer's word that it takes chunks.
     """
 
     def __init__(self) -> None:
@@ -114,6 +116,8 @@ class CallQueue(Generic[Owner]):
                 call.request.payload = unpack_raw(call.request.payload).to_typed()
             if max_body is not None and len(call.request.payload) > max_body:
                 yield call, too_large_reply(call.may_have_run, len(call.request.payload), max_body)
+            elif not self.welcome.takes_map_chunks and is_map_chunk(call.request.payload):
+                yield call, no_chunks_reply(call.may_have_run)
             elif call.request.once and call.may_have_run and call.cluster_run_id != cluster_run_id:
                 yield call, lost_reply(call.may_have_run, LOST)
             else:

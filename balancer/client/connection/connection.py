@@ -6,11 +6,10 @@ socket is therefore certain not to have run. When a connection ends, the client 
 and sends the unanswered requests again. ``several_addresses.py`` may move them elsewhere first.
 
 A *hello* is a message that asks the balancer for its limits and for the id of its cluster's run
-(``life``). Three kinds of call wait for the answer before they are sent. A call with ``once`` is
-sent again only to the same run of the same cluster, which recognizes the call's id and knows
-whether it may have run. A large call needs ``max_body``, because a payload far above that limit
-would end the connection for all calls. A call with the default timeout needs the cluster's
-``deadline``, which may extend that timeout.
+(``life``). ``CallQueue`` lists the calls that wait for the answer before they are sent. A call with
+``once`` is sent again only to the same run of the same cluster, which recognizes the call's id and
+knows whether it may have run. A payload far above ``max_body`` would end the connection for all
+calls, so it is not sent.
 
 The balancer of a stopping cluster refuses new requests and still answers those it has accepted. Its
 socket is then *retired*: it stays open for these answers, and a new socket is opened for all other

@@ -13,6 +13,7 @@ import socket
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 
+from balancer.client.connection.large_answer import LargeAnswer
 from balancer.net.source_port import bind_source
 from balancer.wire.zmtp.zmtp_client import OPENING, encode_message, encode_start
 from balancer.wire.zmtp.zmtp_frames import COMMAND, MORE, encode_command
@@ -36,6 +37,8 @@ _match_usual_start = re.compile(rb"(?s)\x01\x08(.{8})\x01\x00\x00.").match
 """Matches the start of a reply below 256 bytes: the frame with the id, the empty frame, and the
 head of the last frame. One match is a shortcut for decoding these frame by frame."""
 _USUAL_START_BYTES = 14
+_match_long_start = re.compile(rb"(?s)\x01\x08(.{8})\x01\x00\x02(.{8})").match
+"""Matches the same for a longer reply, whose last frame has a size of 8 bytes."""
 _READ_SIZES = (64 * 1024, *[1024 * 1024] * 32)
 """The size of each successive read in one call of ``_read``. Usually the first, small read is
 enough. The later reads are large, because each read gives up the GIL, and getting it back is slow
@@ -127,7 +130,7 @@ class PlainDealer(Dealer):
     A signal handler may raise an exception right after any call, and the call's result would be
     lost. So ``recv`` and ``send`` are called by unpacking a ``map``, after which Python runs no
     handler before the result is used. For the same reason this class has a decoder of its own: all
-    its state is the input buffer, so it can be interrupted anywhere.
+    its state is the input buffer and one large answer, so it can be interrupted anywhere.
     """
 
     def __init__(self, address: str, socket_address: SocketAddress) -> None:
@@ -136,6 +139,8 @@ class PlainDealer(Dealer):
         self._input, self._output = bytearray(), bytearray(OPENING)
         self._large: list[memoryview] = []
         """What is left of a large message, which is sent before ``_output`` and is not copied."""
+        self._answer: LargeAnswer | None = None
+        """The large answer that is read into a buffer of its own. It comes before ``_input``."""
         self._has_new_input = False
         self._silent_checks = 0
         family, target = socket_address
@@ -165,6 +170,9 @@ class PlainDealer(Dealer):
 
     def messages(self, *, wants_to_send: bool = False) -> Iterator[Sequence[bytes]]:
         self._read(to_the_end=wants_to_send)
+        if self._answer is not None and not self._answer.missing_bytes:
+            yield self._answer.frames
+            self._answer = None
         data, at = self._input, 0
         frames: list[bytes] = []
         if not self.is_ready:
@@ -206,20 +214,41 @@ class PlainDealer(Dealer):
         """Read the available bytes into the input buffer. With ``to_the_end``, read once more to
         notice a closed connection, which is needed before a request is sent."""
         for size_bytes in _READ_SIZES:
+            if self._input and self._answer is None and self.is_ready:
+                self._begin_large_answer()
+            answer = self._answer
             try:
-                [data] = map(self._socket.recv, (size_bytes,))
+                if answer is not None and answer.missing_bytes:
+                    [read_bytes] = map(self._socket.recv_into, (answer.missing_part(),))
+                    answer.missing_bytes -= read_bytes
+                    self._has_new_input, self._silent_checks = True, 0
+                    is_all = not answer.missing_bytes
+                else:
+                    [data] = map(self._socket.recv, (size_bytes,))
+                    self._input += data
+                    self._has_new_input, self._silent_checks = True, 0
+                    read_bytes, is_all = len(data), False
             except BlockingIOError:
                 return
             except OSError as error:
                 self._handle_error(error)
                 return
-            if not data:
+            if not read_bytes:
                 self.is_broken = True
                 return
-            self._input += data
-            self._has_new_input, self._silent_checks = True, 0
-            if len(data) < _READ_SIZES[0] and not to_the_end:
+            if (is_all or read_bytes < _READ_SIZES[0]) and not to_the_end:
                 return
+
+    def _begin_large_answer(self) -> None:
+        """If the input is the start of a large reply, move it into a buffer of the answer's size.
+        The rest is then received there, which saves two copies of it."""
+        data = self._input
+        if (start := _match_long_start(data)) is None:
+            return
+        size_bytes, received_bytes = int.from_bytes(start[2]), len(data) - start.end()
+        if max(received_bytes, _READ_SIZES[0]) < size_bytes <= REPLY_BYTES_MAX:
+            answer = LargeAnswer(bytes(start[1]), size_bytes, data[start.end() :])
+            self._answer, self._input = answer, bytearray()
 
     def _read_handshake(self) -> None:
         self.needs_libzmq = bool(self._input)

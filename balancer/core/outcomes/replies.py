@@ -23,11 +23,11 @@ from balancer.core.events import (
     ANSWER,
     AttemptFailure,
     BatchReplied,
+    NotReceivable,
     Outcome,
     ReplyArrived,
     ReplyDropped,
     RetryLater,
-    TooLarge,
     TurnedAway,
     WorkerReply,
 )
@@ -148,8 +148,8 @@ class Replies:
         _avoid_worker(request, worker, assignment, reply)
         if reply.outcome is Outcome.GARBLED:
             request.history = replace(request.history, invalid_reply=(worker.id.slot, reply.error))
-        elif isinstance(reply, TooLarge):
-            request.history = replace(request.history, too_large=(worker.id.slot, reply.error))
+        elif isinstance(reply, NotReceivable):
+            request.history = replace(request.history, not_received=(worker.id.slot, reply.error))
         if worker.id in request.runs.overdue:
             is_alone = len(assignment.requests) == 1
             self._failover.end_overdue(request, worker.id, failure, now, is_alone=is_alone)

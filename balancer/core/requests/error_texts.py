@@ -98,13 +98,13 @@ def explain_failure(request: Request, slot: str, failure: AttemptFailure) -> str
     history = request.history
     if failure is AttemptFailure.GARBLED:
         return history.invalid_reply[1]
-    is_too_large = failure is AttemptFailure.UNDELIVERED and history.too_large[0] == slot
-    return history.too_large[1] if is_too_large else ""
+    is_refused = failure is AttemptFailure.UNDELIVERED and history.not_received[0] == slot
+    return history.not_received[1] if is_refused else ""
 
 
-def explain_size(request: Request) -> str:
+def explain_not_received(request: Request) -> str:
     """Return the hint for a request that a worker could not receive, or an empty string."""
-    slot, why = request.history.too_large
+    slot, why = request.history.not_received
     return why and f"{slot} cannot receive it: {why}"
 
 

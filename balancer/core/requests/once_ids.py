@@ -1,5 +1,6 @@
 """Remember the ids of at-most-once requests (``once=True``), so that none is accepted twice."""
 
+from collections import OrderedDict
 from collections.abc import Iterable
 
 from balancer.core.core_state import CoreState
@@ -17,7 +18,7 @@ class OnceIds:
 
     def __init__(self, core: CoreState) -> None:
         self._core = core
-        self._ids: dict[bytes | str, RequestId | None] = {}
+        self._ids: OrderedDict[bytes | str, RequestId | None] = OrderedDict()
         """Maps each id that a client has given to the balancer's own number for that request,
         oldest first. The number is None for a request of an earlier balancer process, whose id
         ``forget`` never removes."""
@@ -39,7 +40,7 @@ class OnceIds:
     def _store(self, name: bytes | str, request: RequestId | None) -> None:
         self._ids[name] = request
         if len(self._ids) > self._core.limits.once_ids_limit:
-            del self._ids[next(iter(self._ids))]
+            self._ids.popitem(last=False)  # a plain dict would scan all its removed entries
 
     def forget(self, request: Request) -> None:
         """Remove the id of a request that is over and did not run, so that it can be sent again."""

@@ -208,8 +208,8 @@ class History:
     for other requests."""
     invalid_reply: tuple[str, str] = ("", "")
     """The slot whose worker has most recently sent an invalid reply, and what was wrong with it."""
-    too_large: tuple[str, str] = ("", "")
-    """The latest slot whose worker could not receive the request, and the text about its limit."""
+    not_received: tuple[str, str] = ("", "")
+    """The latest slot whose worker could not receive the request, and the text that says why."""
     lost_hosts: tuple[tuple[str, float], ...] = ()
     """For an item: each host that fell silent during one of its attempts, and when."""
     keeps_deadline: bool = False

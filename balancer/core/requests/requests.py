@@ -30,7 +30,7 @@ from balancer.core.requests.error_texts import (
     explain_last_attempt,
     explain_memory,
     explain_missed_deadline,
-    explain_size,
+    explain_not_received,
     explain_timeout,
 )
 from balancer.core.requests.failed_attempts import record_failure
@@ -233,7 +233,7 @@ class Requests:
             detail = "; ".join(filter(None, [detail, request.history.overrun.explain()]))
         if request.history.over_memory:
             detail = "; ".join(filter(None, [detail, explain_memory(request.history.over_memory)]))
-        detail = "; ".join(filter(None, [detail, explain_size(request)]))
+        detail = "; ".join(filter(None, [detail, explain_not_received(request)]))
         self._close(request, Step.REFUSED)
         retry_s = self._retry_after_s(reason)
         if is_overload:

@@ -3,6 +3,7 @@ that must run at most once.
 """
 
 import os
+from collections import OrderedDict
 from collections.abc import Callable
 
 from balancer.config.cluster import Config, to_json
@@ -46,7 +47,7 @@ class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
         self._pass_on = on_message
         self._on_start = on_start
         self._cluster_run_id = os.urandom(8).hex()
-        self._once_ids: dict[str, None] = {}
+        self._once_ids: OrderedDict[str, None] = OrderedDict()
         """The ids of the latest ``once`` requests, oldest first. The dict serves as an ordered
         set.
         """
@@ -108,4 +109,4 @@ class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
         self._once_ids.pop(once_id, None)
         self._once_ids[once_id] = None
         if len(self._once_ids) > self._context.config.limits.once_ids_limit:
-            del self._once_ids[next(iter(self._once_ids))]
+            self._once_ids.popitem(last=False)  # a plain dict would scan all its removed entries

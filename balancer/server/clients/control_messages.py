@@ -31,7 +31,6 @@ from balancer.wire import reply_encoding
 from balancer.wire.client_request import ID_LENGTH_MAX
 from balancer.wire.encoding import Blob, WireError, decode_map
 from balancer.wire.request_names import number_in
-from balancer.wire.worker_messages import StreamedPayload
 
 
 class ControlMessages:
@@ -104,9 +103,7 @@ class ControlMessages:
     ) -> RequestArrived:
         if not stream:
             raise WireError("stream may be true only after a frame with the id")
-        connection, envelope, header, payload = hello
-        data = StreamedPayload(payload if isinstance(payload, bytes) else payload.buffer)
-        self._open_requests[request] = ClientRequest(connection, envelope, header, data)
+        self._open_requests[request] = hello
         return _to_arrival(request, hello, sender, self._boot, stream)
 
 

@@ -8,6 +8,7 @@ from balancer.wire.client_request import (
     Header,
 )
 from balancer.wire.encoding import Blob
+from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
 
 
 class ClientRequest(NamedTuple):
@@ -17,6 +18,11 @@ class ClientRequest(NamedTuple):
     envelope: bytes
     header: Header
     payload: Blob
+
+
+def route_for_worker(header: Header) -> str | None:
+    """Return the route of a request, unless it is too long for the header that a worker gets."""
+    return header.route if len(header.route or "") <= ROUTE_CHARACTERS_MAX else None
 
 
 ONCE_ID_DIGEST_BYTES = 16

@@ -8,8 +8,6 @@ import selectors
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import compress
-from typing import Any
 
 import zmq
 
@@ -30,6 +28,7 @@ from balancer.core.events import (
     WorkerLost,
     WorkerReply,
 )
+from balancer.server.clients.open_requests import ClientRequest
 from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.keyed_link import KeyedLink
 from balancer.server.links.lane_link import LaneLink
@@ -39,8 +38,8 @@ from balancer.server.links.unix_stream_link import StreamLink
 from balancer.server.links.worker_diagnosis import Diagnosis
 from balancer.server.links.worker_heartbeat import allowed_silence_s
 from balancer.server.links.worker_socket import Target
-from balancer.wire.encoding import Blob
 from balancer.wire.supervisor_messages import Order
+from balancer.wire.task import Task
 from balancer.wire.trace_context import Trace
 from balancer.wire.zmtp.kill_order import encode_order
 
@@ -182,62 +181,62 @@ class Links:
         self,
         action: Forward,
         name: str,
-        payload: Blob,
-        route: str | None,
+        request: ClientRequest,
         trace: Trace | None,
-        raw: bool = False,
-        is_hedge: bool = False,
+        is_hedge: bool,
     ) -> None:
-        """Send a client's request to the chosen worker, under the request id ``name``. ``raw`` is
-        True if the client reads arrays as their memory."""
+        """Send a client's request to the chosen worker, under the request id ``name``."""
         link = self.open.get(action.worker) or self._link_of_lane(action.worker)
-        if link is not None and not link.takes_all:
-            fitted = link.fit(payload)
+        if link is None:
+            self._report_undelivered(action.worker, link)
+            return
+        task = link.task_for(action, name, request, trace)
+        if not link.takes_all:
+            fitted = link.fit(task)
             if isinstance(fitted, WorkerReply):
                 # A hedge that cannot be sent must not end a request that another worker runs.
                 reply = WorkerReply(Outcome.EXPIRED) if is_hedge else fitted
                 self._emit(ReplyArrived(action.worker, reply))
                 return
-            payload, raw = fitted, raw and link.reads_raw
-        if link is None or not link.send_request(name, action, payload, route, trace, raw):
-            self._report_undelivered(action.worker, link)
-        else:
+            task = fitted
+        if link.send_request(action, task):
             link.attempt = action
+        else:
+            self._report_undelivered(action.worker, link)
 
     def forward_batch(
         self,
         action: ForwardBatch,
         names: Sequence[str],
-        payloads: Sequence[Blob],
-        routes: Sequence[str | None],
+        requests: Sequence[ClientRequest],
         traces: Sequence[Trace | None],
-        raw: Sequence[bool] = (),
     ) -> None:
         """Send several requests to one worker in one message."""
-        link = self.open.get(action.worker)
-        batch = names, action.forwards, payloads, routes, traces, raw
-        if link is None or not (
-            link.send_batch(*batch) if link.takes_all else self._send_fitted(link, *batch)
-        ):
+        link, attempts = self.open.get(action.worker), action.forwards
+        if link is None:
+            is_sent = False
+        elif not any(traces) and (frames := link.encode_usual_batch(attempts, names, requests)):
+            is_sent = link.send(frames, len(requests))
+        else:
+            tasks = [*map(link.task_for, attempts, names, requests, traces)]
+            is_sent = self._send_fitted(link, attempts, tasks)
+        if not is_sent:
             self._report_undelivered(action.worker, link)
 
-    def _send_fitted(self, link: Link, *batch: Sequence[Any]) -> bool:
-        """Do ``link.send_batch(*batch)`` with the payloads fitted to the worker, and without those
-        that it cannot get."""
-        names, attempts, payloads, routes, traces, raw = batch
-        payloads = [*map(link.fit, payloads)]
-        batch = names, attempts, payloads, routes, traces, raw if link.reads_raw else ()
-        refusals = [one if isinstance(one, WorkerReply) else None for one in payloads]
-        if all(refusals):
-            self._emit(BatchReplied(link.worker, tuple(payloads)))
+    def _send_fitted(self, link: Link, attempts: Sequence[Forward], tasks: Sequence[Task]) -> bool:
+        """Send a batch that is fitted to its worker, without the requests that it cannot get."""
+        if link.takes_all:
+            return link.send_batch(tasks)
+        fitted = [*map(link.fit, tasks)]
+        rest = [one for one in fitted if isinstance(one, Task)]
+        refusals = [None if isinstance(one, Task) else one for one in fitted]
+        if not rest:
+            self._emit(BatchReplied(link.worker, tuple(filter(None, refusals))))
             return True
         link.refusals = refusals if any(refusals) else ()
-        is_sent = [one is None for one in refusals]
-        rest = [[*compress(one, is_sent)] for one in batch]
-        if sum(is_sent) > 1:
-            return link.send_batch(*rest)
-        single: list[Any] = [one[0] if one else None for one in rest]
-        return link.send_request(*single)
+        if len(rest) > 1:
+            return link.send_batch(rest)
+        return link.send_request(attempts[refusals.index(None)], rest[0])
 
     def ask_next(self, action: Forward, name: str) -> None:
         """Ask a worker that streams its result for the next chunk."""

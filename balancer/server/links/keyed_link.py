@@ -21,9 +21,8 @@ from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.wire import supervisor_messages
-from balancer.wire.encoding import Blob
 from balancer.wire.supervisor_messages import STOPPING_REPLY, Answer, Order
-from balancer.wire.trace_context import Trace
+from balancer.wire.task import Task
 from balancer.wire.worker_messages import KEY_REMOVED_REPLY
 
 KEY_CHECK_S = 0.25
@@ -107,29 +106,13 @@ class KeyedLink(Link):
         elif not super().send(*message):
             self._lose(LossCause.ALREADY_DISCONNECTED)
 
-    def send_request(
-        self,
-        name: str,
-        attempt: Forward,
-        payload: Blob,
-        route: str | None = None,
-        trace: Trace | None = None,
-        raw: bool = False,
-    ) -> bool:
+    def send_request(self, attempt: Forward, task: Task) -> bool:
         self._check_key()
-        return super().send_request(name, attempt, payload, route, trace, raw)
+        return super().send_request(attempt, task)
 
-    def send_batch(
-        self,
-        names: Sequence[str],
-        attempts: Sequence[Forward],
-        payloads: Sequence[Blob],
-        routes: Sequence[str | None] = (),
-        traces: Sequence[Trace | None] = (),
-        raw: Sequence[bool] = (),
-    ) -> bool:
+    def send_batch(self, tasks: Sequence[Task]) -> bool:
         self._check_key()
-        return super().send_batch(names, attempts, payloads, routes, traces, raw)
+        return super().send_batch(tasks)
 
     def _check_key(self) -> None:
         if not self._settings.has(self.target.secret):

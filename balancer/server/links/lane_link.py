@@ -39,10 +39,9 @@ from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
 from balancer.wire import lane_messages, supervisor_messages, worker_messages
-from balancer.wire.encoding import Blob
 from balancer.wire.lane_messages import PROCESS, lane_frame, lane_of
 from balancer.wire.supervisor_messages import Answer, Order
-from balancer.wire.trace_context import Trace
+from balancer.wire.task import Task
 
 PULSE_INTERVAL_S = 0.5
 PULSE_INTERVAL_MIN_S = 0.05
@@ -102,15 +101,7 @@ class LaneLink(Link):
 
     # --- to the worker ----------------------------------------------------------------------------
 
-    def send_request(
-        self,
-        name: str,
-        attempt: Forward,
-        payload: Blob,
-        route: str | None = None,
-        trace: Trace | None = None,
-        raw: bool = False,
-    ) -> bool:
+    def send_request(self, attempt: Forward, task: Task) -> bool:
         """Send a request in its lane, and always return True. If sending fails, the next ``read``
         reports that, in one WorkerLost event for all lanes of the link. If the link's secret was
         removed from the key file, nothing is sent, and ``read`` reports the request as not
@@ -122,8 +113,7 @@ class LaneLink(Link):
             self._attempts[attempt.worker.lane] = attempt
             self._sized.discard(attempt.worker.lane)
             self._cancelled.discard(attempt.worker.lane)
-            frames = self._encode_request(name, attempt, payload, route, trace, raw)
-            self._send_in(attempt.worker, frames)
+            self._send_in(attempt.worker, worker_messages.encode_task(task))
         return True
 
     def ask_next(self, name: str, attempt: Forward) -> bool:

@@ -45,15 +45,22 @@ from balancer.core.events import (
 )
 from balancer.net.tcp_liveness import CHECK_INTERVAL_S, LivenessCheck
 from balancer.net.zmq_socket import Part, ZmqSocket, has_message
+from balancer.server.clients.open_requests import ClientRequest, route_for_worker
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.links.loss_causes import LossCause
-from balancer.server.links.plain_requests import plain_or_refusal, too_large, with_refusals
+from balancer.server.links.plain_requests import (
+    NO_MAP_CHUNKS,
+    plain_or_refusal,
+    too_large,
+    with_refusals,
+)
 from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, RAW, pack_tasks
-from balancer.wire.encoding import Blob
+from balancer.wire.map_chunks import is_map_chunk
 from balancer.wire.size_limits import worker_frame_bytes_max
 from balancer.wire.supervisor_messages import Answer, Order
+from balancer.wire.task import BEGIN, Task
 from balancer.wire.trace_context import Trace
 from balancer.wire.worker_reply import (
     decode_batch_reply,
@@ -66,10 +73,13 @@ from balancer.wire.worker_reply import (
     max_body_in,
     offers_descriptions,
     reads_raw,
+    takes_map_chunks,
 )
 
 _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
 _DECLINED = attrgetter("declined")
+_ROUTE = attrgetter("route")
+_RAW = attrgetter("raw")
 
 _EXTRA_FRAMES = 2
 """How many frames of a worker's message are kept beyond one for each request: a header, and one
@@ -101,6 +111,8 @@ class Link:
         value."""
         self.reads_raw = False
         """True if the worker has said that it reads arrays as their memory."""
+        self._takes_map_chunks = False
+        """True if the worker has said that it takes the chunks of a ``map``."""
         self.takes_all = False
         """True if every payload can go to the worker as it is, so that ``fit`` is not needed."""
         self._own_max_body_bytes: int | None = None
@@ -179,14 +191,42 @@ class Link:
         and disconnects, then those that replies arrive on."""
         return [self._monitor.fileno(), int(self._socket.fileno())]
 
-    def fit(self, payload: Blob) -> Blob | WorkerReply:
-        """Return the payload in a form that the worker reads, or the reply that the balancer gives
+    def task_for(
+        self, attempt: Forward, name: str, request: ClientRequest, trace: Trace | None
+    ) -> Task:
+        """Return a client's request as this worker is to get it, under the id ``name``."""
+        header = request.header
+        fields = (
+            request.payload,
+            name,
+            attempt.attempt,
+            attempt.remaining_s,
+            attempt.expires_at if self._is_ours else None,
+            False,  # is_ping
+            attempt.wants_time,
+            header.route and route_for_worker(header),
+            BEGIN if header.hello else None,  # the only hello that goes to a worker begins a stream
+            attempt.declined,
+            self.keeps_empty,
+            False,  # asks_idle
+            trace,
+            header.raw and self.reads_raw,
+            False,  # asks_description
+            self._is_supervised and attempt.is_until_deadline,
+            attempt.move_on_s,
+        )
+        return tuple.__new__(Task, fields)  # a third of the time of Task(...)
+
+    def fit(self, task: Task) -> Task | WorkerReply:
+        """Return the request in a form that the worker reads, or the reply that the balancer gives
         in its place if there is none."""
-        fitted = payload if self.reads_raw else plain_or_refusal(payload, self._max_body_bytes)
-        if isinstance(fitted, WorkerReply) or len(fitted) <= self._payload_bytes_max():
+        if not self._takes_map_chunks and is_map_chunk(task.payload):
+            return NO_MAP_CHUNKS
+        fitted = task if self.reads_raw else plain_or_refusal(task, self._max_body_bytes)
+        if isinstance(fitted, WorkerReply) or len(fitted.payload) <= self._payload_bytes_max():
             return fitted
         assert self._own_max_body_bytes is not None
-        return too_large(len(fitted), self._own_max_body_bytes)
+        return too_large(len(fitted.payload), self._own_max_body_bytes)
 
     def _payload_bytes_max(self) -> float:
         """Return the size of the largest frame that the worker's socket accepts, if it is known."""
@@ -195,77 +235,32 @@ class Link:
         encryption_bytes = 0 if self.target.secret is None else _CURVE_OVERHEAD_BYTES
         return worker_frame_bytes_max(self._own_max_body_bytes) - encryption_bytes
 
-    def send_request(
-        self,
-        name: str,
-        attempt: Forward,
-        payload: Blob,
-        route: str | None = None,
-        trace: Trace | None = None,
-        raw: bool = False,
-    ) -> bool:
-        """Send one request to the worker, under the id ``name``. Return False if it was certainly
-        not delivered. ``raw`` allows arrays as memory in the answer."""
-        return self.send(self._encode_request(name, attempt, payload, route, trace, raw))
+    def send_request(self, attempt: Forward, task: Task) -> bool:
+        """Send one request to the worker. Return False if it was certainly not delivered."""
+        return self.send(worker_messages.encode_task(task))
 
-    def _encode_request(
-        self,
-        name: str,
-        attempt: Forward,
-        payload: Blob,
-        route: str | None,
-        trace: Trace | None,
-        raw: bool,
-    ) -> list[Any]:
-        return worker_messages.encode_task(
-            name,
-            attempt.attempt,
-            attempt.remaining_s,
-            attempt.expires_at if self._is_ours else None,
-            payload,
-            attempt.wants_time,
-            route,
-            attempt.declined,
-            self.keeps_empty,
-            trace,
-            self._is_supervised and attempt.is_until_deadline,
-            raw,
-            attempt.move_on_s,
-        )
+    def send_batch(self, tasks: Sequence[Task]) -> bool:
+        """Send several requests in one message. Return False if it was certainly not delivered."""
+        return self.send(worker_messages.encode_batch(tasks), len(tasks))
 
-    def send_batch(
-        self,
-        names: Sequence[str],
-        attempts: Sequence[Forward],
-        payloads: Sequence[Blob],
-        routes: Sequence[str | None] = (),
-        traces: Sequence[Trace | None] = (),
-        raw: Sequence[bool] = (),
-    ) -> bool:
-        """Send several requests in one message. ``routes`` and ``traces`` have an item for each
-        request, or are empty if no request has a route or a trace. Return False if the message was
-        certainly not delivered. ``raw`` likewise tells which answers may have arrays as memory."""
-        has_declined = any(map(_DECLINED, attempts))
-        if self._is_ours and all(raw) and not (routes or has_declined or traces):
-            # This is the usual case, and it is encoded without a Python loop over the requests.
-            flags = KEEPS_EMPTY * self.keeps_empty | RAW * bool(raw)
-            frames = [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
-        else:
-            headers = [
-                (
-                    name,
-                    forward.attempt,
-                    forward.remaining_s,
-                    forward.expires_at if self._is_ours else None,
-                )
-                for name, forward in zip(names, attempts, strict=True)
-            ]
-            declined = [*map(_DECLINED, attempts)] if has_declined else []
-            is_deadline = self._is_supervised and all(one.is_until_deadline for one in attempts)
-            options = routes, declined, self.keeps_empty, traces, is_deadline, raw
-            move_on_s = attempts[0].move_on_s  # it is the same for all requests of a batch
-            frames = worker_messages.encode_batch(headers, payloads, *options, move_on_s)
-        return self.send(frames, len(payloads))
+    def encode_usual_batch(
+        self, attempts: Sequence[Forward], names: Sequence[str], requests: Sequence[ClientRequest]
+    ) -> list[Any] | None:
+        """Return the frames that ``send_batch`` would send, if this is the usual batch: for a local
+        worker, without routes or declined attempts. Otherwise return None.
+
+        A request in such a batch costs the balancer only a few microseconds, of which a ``Task``
+        would be a noticeable part. This way has no Python loop over the requests.
+        """
+        _, _, headers, payloads = zip(*requests, strict=True)
+        is_local = self._is_ours and self.takes_all
+        if not is_local or any(map(_ROUTE, headers)) or any(map(_DECLINED, attempts)):
+            return None
+        raw = headers[0].raw
+        if (not raw) in map(_RAW, headers):
+            return None
+        flags = KEEPS_EMPTY * self.keeps_empty | RAW * raw
+        return [pack_tasks(names, map(_NUMBERS, attempts), flags), *payloads]
 
     def ask_next(self, name: str, attempt: Forward) -> bool:
         """Ask a worker that streams its result for the next chunk. Return False if the message was
@@ -395,7 +390,9 @@ class Link:
             return None
         self.reads_raw = reads_raw(frames)
         self._own_max_body_bytes = max_body_in(frames)
-        self.takes_all = self.reads_raw and self._payload_bytes_max() >= self._max_body_bytes
+        self._takes_map_chunks = takes_map_chunks(frames)
+        takes_all_sizes = self._payload_bytes_max() >= self._max_body_bytes
+        self.takes_all = self.reads_raw and self._takes_map_chunks and takes_all_sizes
         self.descriptions = descriptions_in(frames)
         return decode_pong(self.worker, frames)
 

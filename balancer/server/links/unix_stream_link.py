@@ -16,9 +16,9 @@ from balancer.net.zmq_socket import has_message
 from balancer.server.links.link import Link
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_socket import Target
-from balancer.wire.binary_task import BEGINS_STREAM, KEEPS_EMPTY, RAW, WANTS_TIME, pack_message
-from balancer.wire.encoding import LARGE_BYTES, Blob
-from balancer.wire.trace_context import Trace
+from balancer.wire.binary_task import pack_message
+from balancer.wire.encoding import LARGE_BYTES
+from balancer.wire.task import Task
 from balancer.wire.unix_stream_frames import frame_of
 
 STREAMED_BYTES_MAX = LARGE_BYTES - 4096
@@ -56,38 +56,20 @@ class StreamLink(Link):
         socket is still in use."""
         return self._stream is not None and size_bytes < STREAMED_BYTES_MAX
 
-    def send_request(
-        self,
-        name: str,
-        attempt: Forward,
-        payload: Blob,
-        route: str | None = None,
-        trace: Trace | None = None,
-        raw: bool = False,
-    ) -> bool:
+    def send_request(self, attempt: Forward, task: Task) -> bool:
         stream = self._stream
         if (
             stream is None
-            or attempt.declined
-            or trace is not None
-            or not isinstance(payload, bytes)
-            or len(payload) >= STREAMED_BYTES_MAX
+            or task.declined
+            or task.trace is not None
+            or not isinstance(task.payload, bytes)
+            or len(task.payload) >= STREAMED_BYTES_MAX
             or self._expected_replies
             or self.loss_cause is not None
         ):
-            return super().send_request(name, attempt, payload, route, trace, raw)
+            return super().send_request(attempt, task)
         self._is_streaming = True
-        flags = WANTS_TIME if attempt.wants_time else 0
-        if type(payload) is not bytes:
-            flags = BEGINS_STREAM
-        if self.keeps_empty:
-            flags |= KEEPS_EMPTY
-        if raw:
-            flags |= RAW
-        message = pack_message(
-            name, attempt.attempt, attempt.remaining_s, attempt.expires_at, flags, payload, route
-        )
-        is_sent = stream.offer_message(message)
+        is_sent = stream.offer_message(pack_message(task))
         self._expected_replies = 1 if is_sent else 0  # as in _on_sent, without the cost of a call
         self._was_undelivered = not is_sent
         return is_sent

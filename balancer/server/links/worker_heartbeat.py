@@ -26,7 +26,7 @@ MISSED_AFTER_S = 2 * HEARTBEAT_IVL_MS / 1000
 
 def allowed_silence_s(scale_s: float) -> float:
     """Return how long a remote worker may be silent: a fifth of the time limit of its work
-    (``core/health/silence.py``), but from SILENCE_MAX_S to BUSY_SILENCE_MAX_S."""
+    (``core/outcomes/silence.py``), but from SILENCE_MAX_S to BUSY_SILENCE_MAX_S."""
     return max(SILENCE_MAX_S, min(scale_s / 5, BUSY_SILENCE_MAX_S))
 
 

@@ -21,12 +21,11 @@ from balancer.core.events import (
     AttemptFailure,
     Event,
     Forget,
-    Forward,
     Refuse,
     RequestId,
     WorkerId,
 )
-from balancer.server.clients.open_requests import ClientRequest
+from balancer.server.clients.open_requests import ClientRequest, route_for_worker
 from balancer.server.reports.stream_requests import StreamRequests
 from balancer.wire.trace_context import (
     LOST_BYTES_MAX,
@@ -111,33 +110,21 @@ class LostAttempts:
             )
             self._waiting.append((failed.request, lost))
 
-    def trace_for(
-        self, request: RequestId, route: str | None, *, has_room: bool = True
-    ) -> Trace | None:
+    def trace_for(self, request: RequestId, *, has_room: bool = True) -> Trace | None:
         """Return the ``trace`` field for a request that is sent to a worker now, or None if there
         is nothing to send. The field has the caller's trace context and, with ``has_room``, lost
         attempts for the worker to record."""
-        trace: dict[str, Any] = {**(self._open_requests[request].header.parent or {})}
+        header = self._open_requests[request].header
+        trace: dict[str, Any] = {**(header.parent or {})}
         if trace:
             self._traced[request] = Sent(
-                trace["traceparent"], trace.get("tracestate", ""), route or ""
+                trace["traceparent"], trace.get("tracestate", ""), route_for_worker(header) or ""
             )
         if self._waiting and has_room:
             taken = self._take(lambda _: True)
             self._carried.setdefault(request, []).extend(taken)
             trace |= fields_for([lost for _, lost in taken])
         return trace or None
-
-    def traces_for(
-        self, batch: Sequence[Forward], routes: Sequence[str | None]
-    ) -> list[Trace | None]:
-        """Return the ``trace`` field for each request of a batch, or an empty list if none has one.
-        Only the first request of the batch carries lost attempts."""
-        traces = [
-            self.trace_for(forward.request, route, has_room=forward is batch[0])
-            for forward, route in zip(batch, routes, strict=True)
-        ]
-        return traces if any(traces) else []
 
     def trace_for_ping(self) -> Trace | None:
         """Return the ``trace`` field for a new worker's first ping, with lost attempts for it to

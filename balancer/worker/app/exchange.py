@@ -61,8 +61,8 @@ from typing import Protocol
 from balancer.errors.handler import Decline, Retry
 from balancer.text.units import format_size_bytes
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import Task
 from balancer.wire.http_messages import FILE_OF_APP, FileRange, HttpRequest
+from balancer.wire.task import Task
 from balancer.wire.worker_messages import CHUNK_HEADER, encode_bytes, encode_value
 from balancer.worker.app.flush_thread import TICK_S
 from balancer.worker.app.response import AppResponse

@@ -12,9 +12,9 @@ from functools import partial
 from wsgiref.types import WSGIApplication
 
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import Task
 from balancer.wire.encoding import WireError
 from balancer.wire.http_messages import TELLS_VERSION
+from balancer.wire.task import Task
 from balancer.worker.app.asgi import TASKS_SHARE_OF_GRACE, running
 from balancer.worker.app.asgi_call import AsgiCall
 from balancer.worker.app.exchange import SILENCE_S, Exchange

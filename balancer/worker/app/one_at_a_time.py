@@ -8,8 +8,9 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, cast
 
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import BEGIN, Task, whole_task_of
+from balancer.wire.binary_task import whole_task_of
 from balancer.wire.encoding import Blob, WireError
+from balancer.wire.task import BEGIN, Task
 from balancer.worker.app.exchange import Exchange
 from balancer.worker.app.flush_thread import Ticker
 from balancer.worker.app.open_exchange import open_exchange

@@ -4,8 +4,8 @@ from time import monotonic
 
 from balancer.values.payloads import unpack_value
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import Task
 from balancer.wire.http_messages import HttpRequest
+from balancer.wire.task import Task
 from balancer.worker.app.exchange import Exchange, Sockets
 
 NO_HTTP_REQUEST = "this worker serves a web application: send an HTTP request"

@@ -8,16 +8,27 @@ from typing import Any
 from balancer.values.argument_list import ArgumentList, is_marked
 from balancer.values.payloads import unpack_value
 from balancer.wire import encoding, worker_messages
-from balancer.wire.binary_task import Task
+from balancer.wire.map_chunks import NOT_FOR_BATCH, is_map_chunk
+from balancer.wire.task import Task
 
 
 class TaskRefused(Exception):
-    """Raised if the handler must not be called for a request. ``reply`` is sent instead of a
-    result."""
+    """Raised if the handler must not be called for a request, or for the rest of a map chunk.
+    ``reply`` is sent instead of a result."""
 
     def __init__(self, reply: list[bytes]) -> None:
         super().__init__()
         self.reply = reply
+
+
+class IsMapChunk(TaskRefused):
+    """Raised for a chunk of a ``map``, which holds several requests. A caller that can run a chunk
+    catches this. So no other request pays for the question whether it is one."""
+
+
+def refusal_for(error: str) -> list[bytes]:
+    """Return the reply with status 400 to a request for which the handler was not called."""
+    return worker_messages.mark_as_not_entered(worker_messages.encode_error(400, error))
 
 
 def request_of(task: Task, argument_counts: Container[int] = ()) -> tuple[Any, float]:
@@ -27,14 +38,15 @@ def request_of(task: Task, argument_counts: Container[int] = ()) -> tuple[Any, f
     try:
         request = encoding.unpack(task.payload, strict_map_key=False)
     except Exception:
+        if is_map_chunk(task.payload):
+            raise IsMapChunk(refusal_for(NOT_FOR_BATCH)) from None
         # The payload is not plain msgpack, or a signal handler of user code has raised meanwhile.
         # Decode it again in the general way, which reads typed values such as dates, and reports an
         # invalid payload as WireError.
         try:
             request = unpack_value(task.payload)
         except encoding.WireError as error:
-            reply = worker_messages.encode_error(400, str(error))
-            raise TaskRefused(worker_messages.mark_as_not_entered(reply)) from None
+            raise TaskRefused(refusal_for(str(error))) from None
         if type(request) is list and len(request) in argument_counts and is_marked(task.payload):
             request = ArgumentList(request)
     # Check the time after decoding, because a large request may expire while it is decoded.

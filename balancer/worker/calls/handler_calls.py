@@ -13,11 +13,12 @@ from typing import Any
 
 from balancer.text.printable_text import printable_line
 from balancer.wire import encoding, worker_messages
-from balancer.wire.binary_task import Task
 from balancer.wire.encoding import Blob
+from balancer.wire.task import Task
 from balancer.worker.before_call import mark_before_call
 from balancer.worker.calls import streams, traced_calls
-from balancer.worker.calls.decoding import TaskRefused, request_of
+from balancer.worker.calls.decoding import IsMapChunk, TaskRefused, request_of
+from balancer.worker.calls.map_chunks import answer_chunk
 from balancer.worker.calls.replies import (
     current_for,
     encode_reply,
@@ -167,13 +168,17 @@ def _respond(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
         handler = handler.for_route(task.route)
     try:
         request, now = request_of(task, handler.argument_counts)
+    except IsMapChunk:
+        pass  # inside this block, IsMapChunk would become the context of a handler's exception
     except TaskRefused as refused:
         return refused.reply
-    try:
-        result = handler.handle(request, partial(current_for, task, now))
-    except BaseException as error:
-        return reply_to_error(task, error)
-    return encode_reply(task, result, handler, max_body_bytes)
+    else:
+        try:
+            result = handler.handle(request, partial(current_for, task, now))
+        except BaseException as error:
+            return reply_to_error(task, error)
+        return encode_reply(task, result, handler, max_body_bytes)
+    return answer_chunk(task, handler, max_body_bytes)
 
 
 # --- a batch, with one call of batch() for all requests -------------------------------------------

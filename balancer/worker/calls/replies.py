@@ -15,7 +15,7 @@ from balancer.values.payloads import pack_typed
 from balancer.values.registry import NOT_PLAIN
 from balancer.values.unsendable import Unsendable
 from balancer.wire import typed_payload, worker_messages
-from balancer.wire.binary_task import Task
+from balancer.wire.task import Task
 from balancer.wire.worker_messages import encode_value
 from balancer.worker.before_call import take_mark
 from balancer.worker.handler import (

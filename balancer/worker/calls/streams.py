@@ -11,7 +11,7 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import BEGIN, Task
+from balancer.wire.task import BEGIN, Task
 from balancer.worker.calls.decoding import TaskRefused, request_of
 from balancer.worker.calls.replies import (
     current_for,

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from balancer.wire.binary_task import BEGIN, Task
+from balancer.wire.task import BEGIN, Task
 from balancer.wire.worker_messages import EMPTY_REPLY
 from balancer.worker.handler import Handler, current_request
 

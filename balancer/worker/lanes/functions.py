@@ -12,10 +12,12 @@ from types import AsyncGeneratorType
 from typing import Any
 
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import BEGIN, Task
+from balancer.wire.map_chunks import is_map_chunk
+from balancer.wire.task import BEGIN, Task
 from balancer.worker.calls import streams
 from balancer.worker.calls.decoding import TaskRefused, request_of
 from balancer.worker.calls.handler_calls import answer_task, task_timeouts_s
+from balancer.worker.calls.map_chunks import answer_chunk_async
 from balancer.worker.calls.replies import encode_reply, log_failure, reply_to_error
 from balancer.worker.handler import Handler, current_request
 from balancer.worker.lanes.asyncio_tasks import Tasks
@@ -96,6 +98,8 @@ class AsyncCall:
 
     async def _last_reply(self) -> list[bytes] | None:
         task = self._lane.task
+        if is_map_chunk(task.payload):
+            return await answer_chunk_async(task, self._handler, self._max_body_bytes)
         assert self._handler.call_async is not None
         result = self._handler.call_async(request_of(task, self._handler.argument_counts)[0])
         if isawaitable(result):

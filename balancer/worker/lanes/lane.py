@@ -14,7 +14,7 @@ from time import monotonic
 from typing import NamedTuple, Protocol
 
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import Task
+from balancer.wire.task import Task
 from balancer.worker.calls.replies import current_for
 from balancer.worker.handler import Current, own_request, owned_by
 from balancer.worker.lifetime.handler_forks import exit_if_forked

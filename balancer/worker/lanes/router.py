@@ -21,9 +21,9 @@ from time import monotonic
 from typing import NamedTuple
 
 from balancer.wire import lane_messages, worker_messages
-from balancer.wire.binary_task import BEGIN, Task
 from balancer.wire.encoding import Blob, WireError
 from balancer.wire.lane_messages import PROCESS, Notice
+from balancer.wire.task import BEGIN, Task
 from balancer.worker.calls import streams
 from balancer.worker.calls.handler_calls import answer_ping
 from balancer.worker.calls.traced_calls import record_lost

@@ -12,6 +12,7 @@ from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply, read_welcome
 from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
 from balancer.wire.request_names import suffix_for
+from balancer.wire.task import Task
 from balancer.wire.worker_messages import continues_stream, time_limit
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.damage import damage_frame, damage_message
@@ -32,7 +33,7 @@ def requests(dice):
     assert decode_reply(encode_welcome("run", header.id)).id == header.id
     if header.caller_id:
         assert re.fullmatch(r"@[\w.~%=+:-]{1,128}", suffix_for(header.caller_id), re.ASCII)
-    task = worker_messages.decode_task(worker_messages.encode_task("id", 1, 1.0, None, payload))
+    task = worker_messages.decode_task(worker_messages.encode_task(Task(payload, "id", 1, 1.0)))
     assert task.payload == frames[-1]
     return True
 

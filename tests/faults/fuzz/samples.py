@@ -7,6 +7,7 @@ from msgpack import packb
 from balancer.values.payloads import pack_value
 from balancer.wire import worker_messages
 from balancer.wire.client_request import encode_header
+from balancer.wire.task import Task
 from balancer.wire.zmtp import curve_handshake, zmtp_handshake
 from balancer.wire.zmtp.zmtp_client import encode_opening
 from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, encode_command
@@ -62,12 +63,12 @@ def request(dice):
 def task(dice):
     """Return the frames of a message to a worker."""
     expires_at, route = dice.choice((None, 1e9)), dice.choice((None, "resize"))
-    bodies, header = dice.sample(payloads(), 2), ("id", 1, 5.0, expires_at)
-    extra = ([route, None], [0, 1]) if route else ()
+    first, second = (Task(body, "id", 1, 5.0, expires_at) for body in dice.sample(payloads(), 2))
+    first = first._replace(wants_time=True, route=route, declined=dice.randrange(2))
     return dice.choice(
         [
-            worker_messages.encode_task(*header, bodies[0], True, route, dice.randrange(2)),
-            worker_messages.encode_batch([header] * 2, bodies, *extra),
+            worker_messages.encode_task(first),
+            worker_messages.encode_batch([first, second]),
             worker_messages.encode_next("id", 5.0, expires_at),
             worker_messages.PING,
         ]

@@ -12,6 +12,7 @@ from balancer.values.payloads import pack_value, unpack_value
 from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.http_request import FORM, URL_ENCODED
 from balancer.web.gateway.http_response import Refusal
+from balancer.wire.task import Task
 from balancer.wire.worker_messages import encode_task
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import load
@@ -37,7 +38,7 @@ class Served:
         return self._answer(PackedRequest.pack(payload, timeout_s=60, once=False).payload)
 
     def _answer(self, payload):
-        *header, value = answer(encode_task("a", 1, 60, None, payload), self.handler, 1 << 20)
+        *header, value = answer(encode_task(Task(payload, "a", 1, 60)), self.handler, 1 << 20)
         if header:
             return "{status}: {error}".format(**unpack_value(header[0]))
         return unpack_value(value)

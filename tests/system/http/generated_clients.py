@@ -20,7 +20,7 @@ TRIP = {"start": {"x": 1}, "end": {"x": 4}}
 
 @pytest.fixture(scope="module")
 def api():
-    with gateway("tests.system.http.generated_handlers:Api", "-w", "1", workers=1) as running:
+    with gateway("tests.support.handlers.generated_handlers:Api", "-w", "1", workers=1) as running:
         yield running
 
 

@@ -17,6 +17,7 @@ from balancer.core.events import Forward, IdleAnswered, ReplyArrived, WorkerId, 
 from balancer.server.links.keyed_link import KeyedLink, KeySettings
 from balancer.server.links.lane_link import LaneLink
 from balancer.server.links.worker_socket import Target
+from balancer.wire.task import Task
 from tests.support.clusters.background_work import (
     PROGRAMS,
     Notes,
@@ -244,7 +245,7 @@ def test_a_worker_with_a_key_names_its_background_work(options, notes, monkeypat
             assert ask() == ""
             holder = WorkerId("w-1", 1, lane=1) if options else process
             attempt = Forward(request=1, worker=holder, attempt=1, remaining_s=60.0, expires_at=0.0)
-            link.send_request("r-1", attempt, msgpack.packb("task"))
+            link.send_request(attempt, Task(msgpack.packb("task"), "r-1", 1, 60.0))
             read_until(link, ReplyArrived)
             assert ask() == "task mail (work_async)"
             notes.open_gate()

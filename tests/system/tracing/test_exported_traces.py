@@ -14,6 +14,7 @@ import balancer
 from balancer import AsyncClient, Client
 from balancer.errors import ClusterError
 from balancer.wire.client_request import encode_payload
+from balancer.wire.task import Task
 from balancer.wire.worker_messages import encode_batch
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.http import HttpClient
@@ -303,12 +304,11 @@ def test_requests_that_share_a_message_have_a_span_each(collector):
     address = free_address()
     command = [sys.executable, "-m", "balancer.worker", f"{JOBS}:Jobs", "--otel", "--bind", address]
     trace_ids, parents = zip(new_traceparent(), new_traceparent(), strict=True)
-    batch = encode_batch(
-        [("a", 1, PATIENCE_S, None), ("b", 1, PATIENCE_S, None)],
-        [encode_payload(["answer"]), encode_payload(["raise"])],
-        routes=["plain", "plain"],
-        traces=[{"traceparent": parent} for parent in parents],
-    )
+    tasks = [
+        Task(encode_payload([job]), id, 1, PATIENCE_S, route="plain", trace={"traceparent": parent})
+        for id, job, parent in zip("ab", ["answer", "raise"], parents, strict=True)
+    ]
+    batch = encode_batch(tasks)
     with (
         subprocess.Popen(command, cwd=PROJECT, env=os.environ | collector.env) as worker,
         zmq.Context() as context,

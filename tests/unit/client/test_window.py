@@ -2,7 +2,9 @@
 
 import pytest
 
+from balancer.client.call import DEFAULT_TIMEOUT_S, PackedRequest
 from balancer.client.map_plan import HELLO, WINDOW_AT_START
+from balancer.client.window import SubmitWindow
 from balancer.wire.reply import Reply
 from tests.unit.client.simulated_map import (
     DONE,
@@ -74,3 +76,17 @@ def test_a_halved_window_grows_again_however_long_the_jobs_take() -> None:
     for number in range(20):
         end(plan, number, DONE, START + 0.9 * TIMEOUT_S)
     assert plan.window.size == 21
+
+
+def test_only_items_use_a_window_beyond_64():
+    def sent_of(timeouts_s):
+        window = SubmitWindow(100)
+        for number, timeout_s in enumerate(timeouts_s):
+            window.add(number, PackedRequest(b"", timeout_s))
+        while (number := window.next_to_send(START)) is not None:
+            window.record_sent(number, START)
+        return len(window.in_flight)
+
+    assert sent_of([DEFAULT_TIMEOUT_S] * 200) == 100
+    assert sent_of([5.0] * 200) == 64
+    assert sent_of([DEFAULT_TIMEOUT_S] * 70 + [5.0] * 10) == 80

@@ -4,6 +4,7 @@ import pytest
 
 from balancer.core.events import SlotAdded, WorkerConnected
 from balancer.wire import worker_messages as wire
+from balancer.wire.task import Task
 from tests.support.core.story import POOL, START, Story, ready, request, worker_id
 
 
@@ -18,7 +19,7 @@ def test_the_handlers_time_ends_when_its_attempt_fails(overtime, has_key, handle
     story.at(START, request(1))
     [sent] = story.actions
     for frames in (
-        wire.encode_task("id", 1, sent.remaining_s, None, b"1", move_on_s=sent.move_on_s),
+        wire.encode_task(Task(b"1", "id", 1, sent.remaining_s, move_on_s=sent.move_on_s)),
         wire.encode_next("id", sent.remaining_s, None, sent.move_on_s),
     ):
         assert wire.decode_task(frames).remaining_s == handler_s
@@ -26,6 +27,6 @@ def test_the_handlers_time_ends_when_its_attempt_fails(overtime, has_key, handle
 
 
 def test_a_request_of_a_batch_keeps_its_earlier_deadline():
-    frames = wire.encode_batch([("a", 1, 12, None), ("b", 1, 3, None)], [b"1"] * 2, move_on_s=10)
+    frames = wire.encode_batch([Task(b"1", "a", 1, left_s, move_on_s=10) for left_s in (12, 3)])
     assert [task.remaining_s for task in wire.decode_batch(frames)] == [10, 3]
     assert wire.time_limit(frames)[0] == 12

@@ -7,19 +7,19 @@ import pytest
 
 from balancer.core.events import Outcome, WorkerReply
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import Task
 from balancer.wire.encoding import WireError
+from balancer.wire.task import Task
 from balancer.wire.worker_reply import decode_took_s
 from tests.unit.wire.samples import PAYLOAD, classified
 
 
 def test_a_task_for_our_worker_has_the_fixed_header() -> None:
-    header, payload = worker_messages.encode_task("r-7", 2, 1.5, 1001.25, PAYLOAD)
+    header, payload = worker_messages.encode_task(Task(PAYLOAD, "r-7", 2, 1.5, 1001.25))
     assert header == b"\xc1\x00" + struct.pack("<Idd", 2, 1.5, 1001.25) + b"r-7"
     assert payload == PAYLOAD
 
 
-FIXED_HEADER = worker_messages.encode_task("", 2, 1.5, 1001.25, PAYLOAD)[0]
+FIXED_HEADER = worker_messages.encode_task(Task(PAYLOAD, "", 2, 1.5, 1001.25))[0]
 
 
 def test_a_fixed_header_may_have_an_empty_id_or_one_that_is_not_utf_8() -> None:
@@ -35,14 +35,14 @@ def test_a_truncated_fixed_header_is_a_wire_error() -> None:
 
 
 def test_a_fixed_header_can_ask_the_worker_for_the_duration() -> None:
-    frames = worker_messages.encode_task("r-7", 2, 1.5, 1001.25, PAYLOAD, wants_time=True)
+    frames = worker_messages.encode_task(Task(PAYLOAD, "r-7", 2, 1.5, 1001.25, wants_time=True))
     assert worker_messages.decode_task(frames) == Task(
         PAYLOAD, "r-7", 2, 1.5, 1001.25, wants_time=True
     )
 
 
 def test_a_msgpack_header_can_ask_the_worker_for_the_duration() -> None:
-    frames = worker_messages.encode_task("r-7", 2, 1.5, None, PAYLOAD, wants_time=True)
+    frames = worker_messages.encode_task(Task(PAYLOAD, "r-7", 2, 1.5, wants_time=True))
     assert msgpack.unpackb(frames[0])["tell"] is True
     assert worker_messages.decode_task(frames) == Task(PAYLOAD, "r-7", 2, 1.5, wants_time=True)
 

@@ -6,10 +6,10 @@ from hypothesis import strategies as st
 
 from balancer.core.events import Outcome, WorkerReply
 from balancer.wire import client_request, worker_messages
-from balancer.wire.binary_task import Task
 from balancer.wire.client_request import Header
 from balancer.wire.reply import Reply, decode_reply
 from balancer.wire.reply_encoding import encode_answer
+from balancer.wire.task import Task
 from tests.support.values.strategies import PLAIN_VALUES, TEXTS
 
 NAMES = TEXTS.filter(bool)
@@ -40,6 +40,8 @@ def tasks(expires_at):
         is_ping=st.just(False),
         asks_idle=st.just(False),
         asks_description=st.just(False),
+        is_deadline=st.just(False),
+        move_on_s=st.none(),
         wants_time=st.just(False),
         stream=st.none(),
         route=st.none() | NAMES,
@@ -65,32 +67,13 @@ def test_a_request_reaches_the_balancer(header, value):
 
 @given(tasks(st.none() | DURATIONS_S))
 def test_a_task_reaches_the_worker(task):
-    frames = worker_messages.encode_task(
-        *task[1:5],
-        task.payload,
-        route=task.route,
-        declined=task.declined,
-        keeps_empty=task.keeps_empty,
-        trace=task.trace,
-        raw=task.raw,
-    )
-    assert worker_messages.decode_task(frames) == task
+    assert worker_messages.decode_task(worker_messages.encode_task(task)) == task
 
 
 @given(st.one_of(st.lists(tasks(at), min_size=2, max_size=4) for at in (st.none(), DURATIONS_S)))
 def test_a_batch_reaches_the_worker(batch):
     batch = [task._replace(keeps_empty=batch[0].keeps_empty) for task in batch]
-    routes, declined = [task.route for task in batch], [task.declined for task in batch]
-    frames = worker_messages.encode_batch(
-        [task[1:5] for task in batch],
-        [task.payload for task in batch],
-        routes if any(routes) else (),
-        declined if any(declined) else (),
-        batch[0].keeps_empty,
-        [task.trace for task in batch] if any(task.trace for task in batch) else (),
-        raw=[task.raw for task in batch] if any(task.raw for task in batch) else (),
-    )
-    assert worker_messages.decode_batch(frames) == batch
+    assert worker_messages.decode_batch(worker_messages.encode_batch(batch)) == batch
 
 
 @given(PLAIN_VALUES, NAMES, st.integers(1, 1000), IDS)

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from balancer.core.events import Outcome, Reason, Refuse, RequestId, WorkerReply
 from balancer.wire import client_request, encoding, reply_encoding, size_limits, worker_messages
-from balancer.wire.binary_task import Task
 from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply
+from balancer.wire.task import Task
 from balancer.wire.worker_reply import decode_worker_reply
 from tests.support.values.frame_strategies import damaged
 from tests.unit.wire.samples import PAYLOAD, TRIED, pack
@@ -33,7 +33,7 @@ def test_an_invalid_count_of_declined_attempts_is_a_wire_error(declined: object)
 
 
 def test_a_task_for_a_worker_elsewhere_has_no_instant() -> None:
-    frames = worker_messages.encode_task("r-7", 1, 0.0004, None, PAYLOAD)
+    frames = worker_messages.encode_task(Task(PAYLOAD, "r-7", 1, 0.0004))
     assert msgpack.unpackb(frames[0]) == {"id": "r-7", "attempt": 1, "remaining_ms": 0}
     assert worker_messages.decode_task(frames) == Task(PAYLOAD, "r-7", 1, 0.0)
 
@@ -117,8 +117,8 @@ GOOD_FRAMES = [
     *client_request.encode_request({"x": [1, 2]}, timeout_ms=5, id=b"1", once=True, route="r"),
     *worker_messages.encode_error(500, "ValueError: no"),
     *worker_messages.encode_retry("Retry: locked", 2.0),
-    *worker_messages.encode_task("r-1", 1, 1.0, 1001.0, PAYLOAD),
-    *worker_messages.encode_task("r-1", 1, 1.0, None, PAYLOAD),
+    *worker_messages.encode_task(Task(PAYLOAD, "r-1", 1, 1.0, 1001.0)),
+    *worker_messages.encode_task(Task(PAYLOAD, "r-1", 1, 1.0)),
     reply_encoding.encode_answer(WorkerReply(Outcome.ANSWER, value=b"\x01"), "a", 3, TRIED, "one"),
     reply_encoding.encode_refusal(
         Refuse(RequestId(1), Reason.EXHAUSTED, 2, TRIED, True, 0.5), b"1"

@@ -11,9 +11,10 @@ from hypothesis import strategies as st
 
 from balancer.core.events import Batching, WorkerId
 from balancer.wire import size_limits, worker_messages
-from balancer.wire.binary_task import Task
 from balancer.wire.encoding import WireError
+from balancer.wire.task import Task
 from balancer.wire.worker_reply import decode_batch_reply, decode_pong
+from tests.support.tasks import batch_frames
 from tests.support.values.frame_strategies import damaged
 from tests.unit.wire.samples import pack
 
@@ -55,11 +56,11 @@ HEADERS = [("r-1", 1, 1.5, None), ("r-2", 3, 0.0004, None)]
 ENTRIES = [["r-1", 1, 1500, None], ["r-2", 3, 0, 1001.25]]
 OUR_HEADERS = [("r-1", 1, 1.5, 1001.25), ("r-2", 3, 0.0004, 1002.5)]
 OUR_TASKS = [Task(b"\x01", *OUR_HEADERS[0]), Task(b"\x02", *OUR_HEADERS[1])]
-FIXED_HEADER = worker_messages.encode_batch(OUR_HEADERS, [b"\x01", b"\x02"])[0]
+FIXED_HEADER = batch_frames(OUR_HEADERS, [b"\x01", b"\x02"])[0]
 
 
 def test_a_batch_arrives_as_it_was_sent() -> None:
-    frames = worker_messages.encode_batch(HEADERS, [b"\x01", b"\x02"])
+    frames = batch_frames(HEADERS, [b"\x01", b"\x02"])
     assert msgpack.unpackb(frames[0]) == {"batch": [["r-1", 1, 1500, None], ["r-2", 3, 0, None]]}
     assert worker_messages.decode_batch(frames) == [
         Task(b"\x01", "r-1", 1, 1.5),
@@ -70,7 +71,7 @@ def test_a_batch_arrives_as_it_was_sent() -> None:
 def test_a_batch_for_our_worker_has_the_fixed_header() -> None:
     entries = struct.pack("<IddIdd", 1, 1.5, 1001.25, 3, 0.0004, 1002.5)
     header = b"\xc1\x00" + entries + b"r-1\0r-2"
-    assert worker_messages.encode_batch(OUR_HEADERS, [b"\x01", b"\x02"])[0] == header
+    assert batch_frames(OUR_HEADERS, [b"\x01", b"\x02"])[0] == header
     assert worker_messages.decode_batch([FIXED_HEADER, b"\x01", b"\x02"]) == OUR_TASKS
 
 
@@ -85,22 +86,20 @@ def test_a_fixed_header_for_another_number_of_tasks_is_a_wire_error() -> None:
 
 
 def test_a_single_task_has_fewer_frames_than_any_batch() -> None:
-    alone = worker_messages.encode_task(*OUR_HEADERS[0], b"\x01")
+    alone = worker_messages.encode_task(Task(b"\x01", *OUR_HEADERS[0]))
     for frames in (
         alone,
-        worker_messages.encode_task(*HEADERS[0], b"\x01"),
+        worker_messages.encode_task(Task(b"\x01", *HEADERS[0])),
         [b"\x01"],
         worker_messages.PING,
     ):
         assert len(frames) <= worker_messages.LONE_FRAMES_MAX
-    assert (
-        len(worker_messages.encode_batch(OUR_HEADERS, [b"", b""])) > worker_messages.LONE_FRAMES_MAX
-    )
+    assert len(batch_frames(OUR_HEADERS, [b"", b""])) > worker_messages.LONE_FRAMES_MAX
 
 
 def test_the_largest_batch_arrives() -> None:
     headers = [("r" * 200, 1000, 1e6, 1e6)] * size_limits.BATCH_MAX
-    frames = worker_messages.encode_batch(headers, [b"\x01"] * size_limits.BATCH_MAX)
+    frames = batch_frames(headers, [b"\x01"] * size_limits.BATCH_MAX)
     assert len(frames[0]) <= size_limits.worker_frame_bytes_max(1)
     assert worker_messages.decode_batch(frames) == [Task(b"\x01", *header) for header in headers]
 
@@ -108,9 +107,7 @@ def test_the_largest_batch_arrives() -> None:
 def test_a_batch_above_the_maximum_is_a_wire_error() -> None:
     count = size_limits.BATCH_MAX + 1
     with pytest.raises(WireError):
-        worker_messages.decode_batch(
-            worker_messages.encode_batch(HEADERS[:1] * count, [b"\x01"] * count)
-        )
+        worker_messages.decode_batch(batch_frames(HEADERS[:1] * count, [b"\x01"] * count))
 
 
 @pytest.mark.parametrize(
@@ -151,8 +148,8 @@ def test_an_invalid_batch_header_is_a_wire_error(header: bytes) -> None:
 # --- noise ----------------------------------------------------------------------------------------
 
 GOOD_MESSAGES: list[Sequence[bytes]] = [
-    worker_messages.encode_batch(HEADERS, [b"\x01", b"\x02"]),
-    worker_messages.encode_batch(OUR_HEADERS, [b"\x01", b"\x02"]),
+    batch_frames(HEADERS, [b"\x01", b"\x02"]),
+    batch_frames(OUR_HEADERS, [b"\x01", b"\x02"]),
     worker_messages.encode_batch_reply(
         [worker_messages.EMPTY_REPLY, worker_messages.encode_value([1, 2])]
     ),

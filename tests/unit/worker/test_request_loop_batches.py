@@ -13,12 +13,13 @@ from balancer.wire.worker_reply import decode_batch_reply, decode_pong
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import load
 from tests.support.processes import is_alive
+from tests.support.tasks import batch_frames
 from tests.support.worker_process import ask, serving, wait_for_log, wait_until_gone
 
 
 def send_batch(req: zmq.SyncSocket, *requests: Any) -> None:
     headers = [(f"r{number}", 1, 5.0, None) for number in range(len(requests))]
-    req.send_multipart(worker_messages.encode_batch(headers, [msgpack.packb(r) for r in requests]))
+    req.send_multipart(batch_frames(headers, [msgpack.packb(r) for r in requests]))
 
 
 def receive_batch(req: zmq.SyncSocket, count: int) -> tuple[WorkerReply, ...]:

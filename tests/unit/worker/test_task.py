@@ -11,6 +11,7 @@ import pytest
 from balancer import task
 from balancer.core.events import Batching, Outcome, WorkerId, WorkerReady
 from balancer.wire import worker_messages
+from balancer.wire.task import Task
 from balancer.wire.worker_reply import decode_pong, decode_worker_reply
 from balancer.worker.calls.handler_calls import answer, pong
 from balancer.worker.handler import load
@@ -89,7 +90,7 @@ def test_a_request_is_not_run_more_often_than_retries_allow(
     handler, outcomes = load(f"{TASKS}:attempt"), []
     for attempt, declined in ((1, 0), (2, 0), (3, 0), (3, 2), (3, 1), (9, 6)):
         frames = worker_messages.encode_task(
-            "r1", attempt, 5.0, None, msgpack.packb(None), declined=declined
+            Task(msgpack.packb(None), "r1", attempt, 5.0, declined=declined)
         )
         outcomes.append(decode_worker_reply(answer(frames, handler, 100), 100, False).outcome)
     assert outcomes == [Outcome.ANSWER, Outcome.ANSWER, Outcome.EMPTY] * 2

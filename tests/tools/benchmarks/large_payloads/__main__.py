@@ -1,11 +1,11 @@
-"""Measure arrays and tables beside ProcessPoolExecutor, and uploads beside mosec and FastAPI.
+"""Measure large values beside ProcessPoolExecutor, and uploads beside mosec and FastAPI.
 
 Each contestant has 2 workers and one caller. The contestants take turns. A time is the median of
 the rounds, and a ratio is the median of the rounds' ratios. Processor time is that of the caller
 and of all processes of the contestant. Growth is the peak of a process's resident memory above what
 it had before its first large request, as a multiple of the payload.
 
-Arrays and tables are sent back. This needs Linux, NumPy and the extra ``bench``.
+Bytes, arrays and tables are sent back. This needs Linux, NumPy and the extra ``bench``.
 uvicorn uses uvloop if that is installed. mosec refuses bodies above 10 MiB.
 """
 
@@ -93,6 +93,15 @@ def echoing():
             )
 
 
+def plain_bytes(rounds):
+    with echoing() as (here, in_pool):
+        for size_bytes in 100_000, 1_000_000, 80_000_000:
+            value = os.urandom(size_bytes)
+            contestants = {"here": here(value), POOL: in_pool(value)}
+            assert contestants["here"][0]() == value
+            compare("bytes", contestants, size_bytes, rounds)
+
+
 def arrays(rounds):
     with echoing() as (here, in_pool):
         for title, (shape, dtype) in ARRAYS.items():
@@ -159,7 +168,7 @@ def http(rounds):
 
 
 if __name__ == "__main__":
-    rows = {"arrays": arrays, "tables": tables, "http": http}
+    rows = {"bytes": plain_bytes, "arrays": arrays, "tables": tables, "http": http}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rows", nargs="+", choices=rows, default=rows)
     parser.add_argument("--rounds", type=int, default=7)

@@ -7,7 +7,9 @@ import pytest
 
 from balancer.core.default_limits import Limits
 from balancer.core.events import Forward, ForwardBatch, Outcome
+from balancer.server.clients.open_requests import ClientRequest
 from balancer.values.payloads import pack_value
+from balancer.wire.client_request import NO_HEADER
 from balancer.wire.worker_messages import decode_batch, encode_batch_reply
 from tests.support.fakes.worker_peers import peer
 from tests.unit.server.transport_loop import WORKER, Loop
@@ -40,7 +42,8 @@ def test_a_hedge_that_cannot_be_converted_does_not_end_its_request():
     with closing(Loop()) as loop, peer() as worker:
         loop.connect(worker.address)
         attempt = Forward(WORKER, 1, 2, 2.5, 1_000.25)
-        loop.transport.links.forward(attempt, "id", TOO_LARGE, None, None, is_hedge=True)
+        request = ClientRequest(None, b"", NO_HEADER, TOO_LARGE)
+        loop.transport.links.forward(attempt, "id", request, None, is_hedge=True)
         assert loop.next().reply.outcome is Outcome.EXPIRED
 
 

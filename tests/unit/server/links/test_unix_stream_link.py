@@ -20,6 +20,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.wire import encoding, worker_messages
+from balancer.wire.task import Task
 from balancer.wire.unix_stream_frames import encode
 from tests.support.fakes.worker_peers import Peer, StreamPeer
 from tests.support.link_events import read_until
@@ -56,7 +57,8 @@ def test_a_request_sent_by_the_stream_arrives_with_its_id_expiry_and_payload(
     streaming: Streaming,
 ) -> None:
     link, _, _, stream = streaming
-    assert link.send_request("r1", Forward(WORKER, RequestId(1), 1, 2.5, 1_000.25), ANSWER)
+    task = Task(ANSWER, "r1", 1, 2.5, 1_000.25)
+    assert link.send_request(Forward(WORKER, RequestId(1), 1, 2.5, 1_000.25), task)
     task = worker_messages.decode_task(stream.receive() or [])
     assert (task.id, task.expires_at, task.payload) == ("r1", 1_000.25, ANSWER)
     stream.send([ANSWER])

@@ -3,11 +3,12 @@
 import msgpack
 import pytest
 
-from balancer.core.events import AttemptFailed, AttemptFailure, Forward, Reason, Refuse, WorkerId
+from balancer.core.events import AttemptFailed, AttemptFailure, Reason, Refuse, WorkerId
 from balancer.server.clients.open_requests import ClientRequest
 from balancer.server.reports.lost_attempts import WAITING_MAX, LostAttempts
 from balancer.wire.client_request import Header
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
+from balancer.wire.task import Task
 from balancer.wire.trace_context import lost_attempts_in
 from balancer.wire.worker_messages import decode_batch, decode_task, encode_batch, encode_task
 
@@ -24,12 +25,12 @@ def wire(trace):
 
 def after_deaths(count, route):
     """Return the state after so many requests were lost and refused, and a new request."""
-    traced = ClientRequest(None, b"", Header(parent=LONGEST), b"\x01")
+    traced = ClientRequest(None, b"", Header(route=route, parent=LONGEST), b"\x01")
     requests = {}
     lost = LostAttempts(requests, lambda number: f"{number:0150}", lambda worker: worker)
     for number in range(count):
         requests[number] = traced
-        lost.trace_for(number, route, has_room=False)
+        lost.trace_for(number, has_room=False)
         ends = [
             AttemptFailed(WORKER, number, 1, AttemptFailure.DIED, 1.0),
             Refuse(number, Reason.EXHAUSTED),
@@ -44,8 +45,10 @@ def after_deaths(count, route):
 def test_many_lost_attempts_are_spread_over_the_following_requests(route):
     lost, request = after_deaths(100, route)
     recorded = []
-    while "lost" in (trace := lost.trace_for(request, route)):
-        task = decode_task(encode_task(LONGEST_ID, 1, 1.0, 1.0, b"\x01", route=route, trace=trace))
+    while "lost" in (trace := lost.trace_for(request)):
+        task = decode_task(
+            encode_task(Task(b"\x01", LONGEST_ID, 1, 1.0, 1.0, route=route, trace=trace))
+        )
         recorded += [int(one.request) for one in lost_attempts_in(task.trace)]
     assert sorted(recorded) == [*range(100)]
 
@@ -60,8 +63,7 @@ def test_only_the_latest_lost_attempts_wait():
 @pytest.mark.parametrize(("route", "has_traces"), [("short", True), (LONGEST_ROUTE, False)])
 def test_a_batch_is_delivered_even_if_its_traces_do_not_fit(route, has_traces):
     lost, request = after_deaths(100, route)
-    batch = [Forward(WORKER, request, 1, 1.0, 1.0) for _ in range(64)]
-    traces = lost.traces_for(batch, [route] * 64)
-    headers = [(LONGEST_ID, 1, 1.0, 1.0)] * 64
-    tasks = decode_batch(encode_batch(headers, [b"\x01"] * 64, [route] * 64, traces=traces))
+    task = Task(b"\x01", LONGEST_ID, 1, 1.0, 1.0, route=route)
+    traces = [lost.trace_for(request, has_room=place == 0) for place in range(64)]
+    tasks = decode_batch(encode_batch([task._replace(trace=trace) for trace in traces]))
     assert [bool(task.trace) for task in tasks] == [has_traces] * 64

@@ -86,4 +86,4 @@ def test_parts_before_an_error_are_delivered(kind):
 def test_the_ping_of_a_new_balancer_ends_a_stream(kind):
     with serving(of_kind(kind, (bytes(1 << 16) for _ in count()))) as balancer:
         balancer.begin()
-        assert balancer.ask({"op": "ping"}) == {}
+        assert balancer.ask({"op": "ping"}).keys() == {"max_body"}

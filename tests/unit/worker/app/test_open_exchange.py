@@ -4,7 +4,7 @@ import msgpack
 import pytest
 
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import Task
+from balancer.wire.task import Task
 from balancer.worker.app import open_exchange as module
 from balancer.worker.app.open_exchange import NO_HTTP_REQUEST, open_exchange
 

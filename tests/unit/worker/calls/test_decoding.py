@@ -7,7 +7,7 @@ import pytest
 
 from balancer.values.payloads import pack_value
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import Task
+from balancer.wire.task import Task
 from balancer.wire.worker_reply import decode_worker_reply
 from balancer.worker.calls.decoding import TaskRefused, request_of
 from tests.support.waiting import NEVER_S

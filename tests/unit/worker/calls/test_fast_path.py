@@ -8,14 +8,15 @@ import pytest
 
 import workers
 from balancer.wire import worker_messages
-from balancer.wire.binary_task import BEGINS_STREAM, pack_message, task_of
+from balancer.wire.binary_task import pack_message, task_of
 from balancer.wire.encoding import LARGE_BYTES
+from balancer.wire.task import BEGIN, Task
 from balancer.wire.unix_stream_frames import Assembler, encode
-from balancer.wire.worker_messages import StreamedPayload
 from balancer.worker.calls.fast_path import answer_single
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import Handler, load
 from tests.support.handlers import worker_jobs as jobs
+from tests.support.tasks import batch_frames
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
 MAX_BODY_BYTES = 200_000
@@ -40,7 +41,7 @@ OUTCOMES = [
 def task(request: Any, expires_in_s: float = HOUR_S, *, wants_time: bool = False) -> list[bytes]:
     expires_at = time.monotonic() + expires_in_s
     return worker_messages.encode_task(
-        "r-1", 2, NEVER_S, expires_at, msgpack.packb(request), wants_time
+        Task(msgpack.packb(request), "r-1", 2, NEVER_S, expires_at, wants_time=wants_time)
     )
 
 
@@ -68,9 +69,10 @@ def test_both_ways_come_to_the_same(
 @pytest.mark.parametrize("route", ["echo", "ü/chunks", "fail", "none", ""])
 def test_the_fast_path_gives_the_same_replies_for_routes_and_streams(route, is_streamed):
     payload, expires_at = msgpack.packb(2), time.monotonic() + HOUR_S
-    long_way = StreamedPayload(payload) if is_streamed else payload
-    frames = worker_messages.encode_task("r-1", 2, 5.0, expires_at, long_way, route=route)
-    message = pack_message("r-1", 2, 5.0, expires_at, BEGINS_STREAM * is_streamed, payload, route)
+    sent = Task(
+        payload, "r-1", 2, 5.0, expires_at, route=route, stream=BEGIN if is_streamed else None
+    )
+    frames, message = worker_messages.encode_task(sent), pack_message(sent)
     assert task_of(message) == worker_messages.decode_task(frames)
     first, second = (load("tests.support.handlers.http_handlers:Api") for _ in range(2))
     reply = frames_of(answer_single(message, first, MAX_BODY_BYTES))
@@ -143,8 +145,8 @@ def test_the_fast_path_takes_only_a_single_valid_task_with_the_fixed_header() ->
     for frames in (
         task("x", expires_in_s=0.0),
         task("x", wants_time=True),
-        worker_messages.encode_task("r-1", 2, 5.0, None, payload),
-        worker_messages.encode_batch([entry, entry], [payload, payload]),
+        worker_messages.encode_task(Task(payload, "r-1", 2, 5.0)),
+        batch_frames([entry, entry], [payload, payload]),
         [header, b"\xc1"],
         [header, b""],
         [payload],
@@ -174,7 +176,7 @@ def test_the_fast_path_skips_a_handler_that_takes_batches() -> None:
 
 def test_pack_message_equals_the_encoded_frames_of_the_task() -> None:
     for wants_time in (False, True):
-        frames = worker_messages.encode_task("r-7", 3, 1.5, 1001.25, b"\x01", wants_time)
-        message = pack_message("r-7", 3, 1.5, 1001.25, wants_time, b"\x01")
+        sent = Task(b"\x01", "r-7", 3, 1.5, 1001.25, wants_time=wants_time)
+        frames, message = worker_messages.encode_task(sent), pack_message(sent)
         assert message == encode(frames)
         assert task_of(message) == worker_messages.decode_task(frames)

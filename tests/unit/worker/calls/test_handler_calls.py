@@ -9,10 +9,12 @@ import pytest
 from balancer.core.events import NotEntered, Outcome, WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.encoding import NOT_MSGPACK
+from balancer.wire.task import Task
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import Handler, load
 from tests.support.handlers import worker_jobs as jobs
+from tests.support.tasks import batch_frames
 from tests.support.worker_process import without_traceback
 
 MAX_BODY_BYTES = 2_000_000
@@ -39,7 +41,7 @@ def reply_to(
         for n in range(count)
     ]
     payloads = [r if r is UNREADABLE else msgpack.packb(r) for r in requests]
-    frames = worker_messages.encode_batch(headers, payloads)
+    frames = batch_frames(headers, payloads)
     return answer(frames, load(f"tests.support.handlers.worker_jobs:{handler}"), MAX_BODY_BYTES)
 
 
@@ -60,7 +62,7 @@ def statuses_of(reply: list[bytes]) -> list[int | None]:
 
 def alone(handler: str, request: Any, expires_in_s: float = HOUR_S) -> WorkerReply:
     expires_at = time.monotonic() + expires_in_s
-    frames = worker_messages.encode_task("r0", 2, 5.0, expires_at, msgpack.packb(request))
+    frames = worker_messages.encode_task(Task(msgpack.packb(request), "r0", 2, 5.0, expires_at))
     reply = answer(frames, load(f"tests.support.handlers.worker_jobs:{handler}"), MAX_BODY_BYTES)
     return without_traceback(decode_worker_reply(reply, MAX_BODY_BYTES, is_trusted=False))
 
@@ -260,7 +262,7 @@ def test_an_unreadable_batch_gets_a_single_400() -> None:
 
 def test_a_task_without_an_expiry_time_gets_the_old_empty_reply_for_none() -> None:
     """Only workers that a launcher of this version has started are told when a try expires."""
-    frames = worker_messages.encode_task("r0", 1, 5.0, None, msgpack.packb(1))
+    frames = worker_messages.encode_task(Task(msgpack.packb(1), "r0", 1, 5.0))
     assert answer(frames, Handler(lambda request: None, None), MAX_BODY_BYTES) == [b""]
 
 

@@ -10,6 +10,7 @@ import pytest
 
 from balancer.core.events import Outcome, WorkerReply
 from balancer.wire import worker_messages
+from balancer.wire.task import Task
 from balancer.wire.worker_reply import HandlerRaised, decode_worker_reply
 from balancer.worker.calls.handler_calls import answer
 from balancer.worker.handler import load
@@ -29,7 +30,7 @@ def frames_of(
 ) -> list[bytes]:
     """What a handler of tests.support.handlers.worker_jobs comes to, without a process."""
     expires_at = time.monotonic() + expires_in_s
-    frames = worker_messages.encode_task("r1", 2, 5.0, expires_at, msgpack.packb(request))
+    frames = worker_messages.encode_task(Task(msgpack.packb(request), "r1", 2, 5.0, expires_at))
     return answer(frames, load(f"tests.support.handlers.worker_jobs:{handler}"), max_body_bytes)
 
 

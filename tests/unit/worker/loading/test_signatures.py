@@ -6,8 +6,10 @@ import pytest
 
 from balancer.values.argument_list import PLAIN_HEAD
 from balancer.values.payloads import pack_value, unpack_value
-from balancer.wire.worker_messages import encode_batch, encode_task
+from balancer.wire.task import Task
+from balancer.wire.worker_messages import encode_task
 from balancer.worker.calls.handler_calls import answer
+from tests.support.tasks import batch_frames
 from tests.support.web.direct_requests import Served, returning_arguments
 
 
@@ -88,10 +90,10 @@ def test_a_decorator_must_show_that_it_passes_its_arguments_on(wraps, passed, ex
 
 def test_each_request_of_a_batch_has_its_own_mark():
     pair, handler = pack_value([5, 3]), Served("def f(a, b=2): return a * b").handler
-    frames = encode_batch([("a", 1, 60, None)] * 2, [PLAIN_HEAD + pair, pair])
+    frames = batch_frames([("a", 1, 60, None)] * 2, [PLAIN_HEAD + pair, pair])
     assert [*map(unpack_value, answer(frames, handler, 1000)[1:])] == [15, [5, 3, 5, 3]]
 
 
 def test_a_worker_at_an_endpoint_gets_the_plain_list():
     pair = pack_value([5, 3])
-    assert encode_task("a", 1, 60, None, PLAIN_HEAD + pair)[1] == pair
+    assert encode_task(Task(PLAIN_HEAD + pair, "a", 1, 60))[1] == pair

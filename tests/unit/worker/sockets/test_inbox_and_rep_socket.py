@@ -20,6 +20,7 @@ from balancer.core.events import Outcome, WorkerReply
 from balancer.net.unix_stream import Stream, connect
 from balancer.wire import encoding, worker_messages
 from balancer.wire.encoding import Blob
+from balancer.wire.task import Task
 from balancer.wire.unix_stream_frames import encode
 from balancer.wire.worker_reply import decode_batch_reply, decode_worker_reply
 from balancer.worker.calls.fast_path import answer_single
@@ -29,6 +30,7 @@ from balancer.worker.sockets import rep_socket
 from balancer.worker.sockets.inbox import Inbox
 from balancer.worker.sockets.rep_socket import RepSocket
 from tests.support.processes import is_alive
+from tests.support.tasks import batch_frames
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.support.worker_process import (
     Worker,
@@ -62,7 +64,7 @@ def stream_to(path: str) -> closing[Stream]:
 
 def task(request: Any) -> list[bytes]:
     return worker_messages.encode_task(
-        "r1", 1, 5.0, time.monotonic() + 3600, msgpack.packb(request)
+        Task(msgpack.packb(request), "r1", 1, 5.0, time.monotonic() + 3600)
     )
 
 
@@ -110,7 +112,7 @@ def test_a_worker_answers_on_both_its_socket_and_its_stream(tmp_path: Path) -> N
 def test_a_batch_comes_by_the_stream(tmp_path: Path) -> None:
     with serving("workers.demo:echo", tmp_path) as (_, _, path), stream_to(path) as stream:
         payloads = [msgpack.packb(number) for number in range(3)]
-        stream.offer(worker_messages.encode_batch([("r", 1, 5.0, None)] * 3, payloads))
+        stream.offer(batch_frames([("r", 1, 5.0, None)] * 3, payloads))
         replies, _ = decode_batch_reply(received(stream), 3, MAX_BODY_BYTES, is_trusted=False)
         assert replies == tuple(answer(number) for number in range(3))
 

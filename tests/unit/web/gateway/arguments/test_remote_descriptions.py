@@ -14,7 +14,7 @@ from balancer.web.gateway.http_request import BINARY, URL_ENCODED
 from balancer.web.gateway.http_response import Refusal
 from balancer.web.gateway.openapi import Operation, openapi
 from balancer.worker.loading.descriptions import describe_handler
-from tests.system.http import generated_handlers
+from tests.support.handlers import generated_handlers
 
 DESCRIPTIONS = describe_handler(f"{generated_handlers.__name__}:Api")
 ODD_VALUES = [None, True, 7, "", "x", [], [7], ["x"], [[]], {}, {"x": 7}, {"x": {}}]

@@ -1,0 +1,117 @@
+"""The state of a ``map`` with ``chunksize``, in which each call is a *chunk* of payloads."""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from itertools import islice
+from typing import Any
+
+from balancer.client.call import unsendable_payload
+from balancer.client.map_plan import MapPlan, MapRequest
+from balancer.errors import error_for
+from balancer.text.printable_text import quoted
+from balancer.values.chunked_items import ItemPacker, items_in
+from balancer.values.unsendable import Unsendable
+from balancer.wire.encoding import WireError
+from balancer.wire.map_chunks import CHUNK_HEAD, NOT_FOR_BATCH, NOT_FOR_GENERATORS
+from balancer.wire.reply import Reply
+
+_SEQUENCE_ITERATORS = {type(iter([])), type(iter(())), type(iter(range(0)))}
+_ADVICE = "A chunk counts as one call, so a lower chunksize needs less."
+
+
+class ChunkedMapPlan(MapPlan):
+    """A map whose window, numbers and answers are those of chunks, and not of single payloads."""
+
+    def __init__(
+        self, chunksize: int, window: int, return_exceptions: bool, ordered: bool, **options: Any
+    ) -> None:
+        """Take the arguments of ``Client.map``. Raise TypeError or ValueError if one is invalid."""
+        if type(chunksize) is bool or not hasattr(chunksize, "__index__"):
+            raise TypeError(f"chunksize must be an int, not {quoted(chunksize)}")
+        if chunksize < 1:
+            raise ValueError(f"chunksize must be 1 or more, not {chunksize}")
+        if options["once"] or return_exceptions:
+            option = "once" if options["once"] else "return_exceptions"
+            raise ValueError(
+                f"chunksize does not go with {option}, which is about each payload: leave out "
+                "chunksize, and let the cluster's option batch_max group the requests"
+            )
+        super().__init__(window, return_exceptions, ordered, **options)
+        self._chunksize = int(chunksize)
+        self._lengths: dict[int, int] = {}
+        self._packer = ItemPacker()
+        """The payloads of the next chunk."""
+        self._unpacked: list[Any] = []
+        """For an unordered map: the same payloads as the caller has given them."""
+
+    def hold(self, payload: Any) -> bool:
+        if len(self._packer) + 1 == self._chunksize:
+            return False
+        self._pack((payload,))
+        return True
+
+    def _add_next(self, payloads: Iterator[Any]) -> None:
+        rest = islice(payloads, self._chunksize - len(self._packer))
+        try:
+            # A generator may change a payload that it has yielded, so each must be packed at once.
+            self._pack([*rest] if type(payloads) in _SEQUENCE_ITERATORS else rest)
+            self._is_complete = len(self._packer) < self._chunksize
+        finally:
+            if self._packer:  # also after an error, because the results before it come first
+                self._add_chunk()
+
+    def _pack(self, payloads: Iterable[Any]) -> None:
+        try:
+            self._packer.extend(payloads if self._is_ordered else self._keeping(payloads))
+        except Unsendable as error:
+            raise unsendable_payload(error) from error.__cause__
+
+    def _keeping(self, payloads: Iterable[Any]) -> Iterator[Any]:
+        for payload in payloads:
+            yield payload
+            self._unpacked.append(payload)  # it has been packed
+
+    def _add_chunk(self) -> None:
+        request = MapRequest.pack(None, **self._options)
+        request.payload = self._packer.to_bytes(CHUNK_HEAD)
+        self._queue(request)
+        self._payloads[self._added], self._lengths[self._added] = self._unpacked, len(self._packer)
+        self._packer, self._unpacked = ItemPacker(), []
+        self._added += 1
+
+    def _results_of(self, number: int) -> Iterable[Any]:
+        reply = self._answers.pop(number)
+        assert isinstance(reply, Reply)
+        payloads, length = self._payloads.pop(number), self._lengths.pop(number)
+        if reply.status != 200:
+            raise error_for(_as_for_chunk(reply))
+        results = _results_in(reply, length)
+        return results if self._is_ordered else zip(payloads, results, strict=True)
+
+
+def _results_in(reply: Reply, length: int) -> list[Any]:
+    """Return the results in the answer to a chunk, or raise the ClusterError of a garbled reply."""
+    try:
+        # A handler that never returns a value answers a whole chunk with None.
+        results = [None] * length if reply.body is None else [*items_in(reply.body)]
+        if len(results) != length:
+            raise WireError(f"it has {len(results)} results for {length} payloads")
+    except WireError as problem:
+        text = f"Error 502: Bad Gateway. The answer of {reply.worker} cannot be read: {problem}"
+        garbled = replace(reply, status=502, error=text, reason="garbled", may_have_run=True)
+        raise error_for(garbled) from None
+    return results
+
+
+def _as_for_chunk(reply: Reply) -> Reply:
+    """Return an error reply with the advice and the ``may_have_run`` of a chunk."""
+    is_beyond_limit = reply.status in (413, 504) or "max_body" in reply.error
+    error = f"{reply.error.rstrip('.')}. {_ADVICE}" if is_beyond_limit else reply.error
+    return replace(reply, error=error, may_have_run=reply.may_have_run or _was_begun(reply))
+
+
+def _was_begun(reply: Reply) -> bool:
+    """Return True if a worker has begun the chunk. An item that is declined or refused has not run,
+    but the items before it have."""
+    has_answered = bool(reply.worker) and reply.error not in (NOT_FOR_BATCH, NOT_FOR_GENERATORS)
+    return has_answered or any(one.why != "undelivered" for one in reply.tried)

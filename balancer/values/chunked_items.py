@@ -1,0 +1,74 @@
+"""Pack the payloads of a map chunk, or their results, as one msgpack value.
+
+That value is ``[items, typed]``. ``items`` has each item that plain msgpack can represent, and nil
+for any other. ``typed`` has the others by their index, each packed as if it travelled alone. So an
+item arrives just as it does without a chunk, and the plain ones are decoded in one step.
+"""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from typing import Any
+
+import msgpack
+
+from balancer.values import registry
+from balancer.values.payloads import pack_value, unpack_value
+from balancer.values.registry import NOT_PLAIN
+from balancer.wire.encoding import WireError
+
+_NIL = msgpack.packb(None)
+_PAIR_AND_ARRAY_32 = b"\x92\xdd"
+
+
+class ItemPacker:
+    """Packs each item when it is added, because its owner may change it afterwards."""
+
+    def __init__(self) -> None:
+        self._pack = registry.new_packer().pack
+        self._parts: list[bytes] = []
+        self._count = 0
+        self._typed: dict[int, bytes] = {}
+
+    def __len__(self) -> int:
+        return self._count
+
+    def add(self, item: Any) -> None:
+        """Raise Unsendable, or what a user's encoder raises."""
+        try:
+            self._parts.append(self._pack(item))
+        except NOT_PLAIN:
+            self._typed[self._count] = pack_value(item, raw=True)
+            self._parts.append(_NIL)
+        self._count += 1
+
+    def extend(self, items: Iterable[Any]) -> None:
+        """Add each of the items. A list of plain values is packed in one step."""
+        if type(items) is list:
+            with suppress(*NOT_PLAIN):
+                head_bytes = len(msgpack.Packer().pack_array_header(len(items)))
+                self._parts.append(self._pack(items)[head_bytes:])
+                self._count += len(items)
+                return
+        for item in items:
+            self.add(item)
+
+    def has_only_none(self) -> bool:
+        return not self._typed and self._parts[:1] == [_NIL] and len({*self._parts}) == 1
+
+    def to_bytes(self, head: bytes = b"") -> bytes:
+        count = self._count.to_bytes(4)
+        return b"".join((head, _PAIR_AND_ARRAY_32, count, *self._parts, msgpack.packb(self._typed)))
+
+
+def items_in(decoded: Any) -> Iterable[Any]:
+    """Return the items in the decoded bytes of an ItemPacker. Raise WireError if they are invalid,
+    for a typed item only when its turn comes."""
+    match decoded:
+        case [list(items), dict(typed)] if all(type(one) is bytes for one in typed.values()):
+            return _with_types(items, typed) if typed else items
+    raise WireError("a chunk must be an array of its items and a map of those with types")
+
+
+def _with_types(items: list[Any], typed: dict[Any, bytes]) -> Iterator[Any]:
+    for index, item in enumerate(items):
+        yield unpack_value(typed[index]) if index in typed else item

@@ -1,0 +1,98 @@
+"""Run a *map chunk*: several payloads of a client's ``map``, which count as one call.
+
+The handler is called for one item after another. The first exception, or the first empty result
+that declines, ends the chunk and is the reply to all of it.
+"""
+
+from collections.abc import Awaitable, Iterator
+from functools import partial
+from typing import Any
+
+from balancer.values.chunked_items import ItemPacker, items_in
+from balancer.wire.encoding import WireError
+from balancer.wire.map_chunks import CHUNK_HEAD, NOT_FOR_GENERATORS
+from balancer.wire.task import Task
+from balancer.wire.typed_payload import view_of
+from balancer.worker.calls.decoding import TaskRefused, refusal_for, request_of
+from balancer.worker.calls.replies import (
+    TEXTS,
+    current_for,
+    encode_reply,
+    reply_to_error,
+    reply_to_too_large,
+    reply_to_unpackable,
+)
+from balancer.worker.handler import Handler, current_request
+from balancer.worker.lifetime import handler_forks
+
+
+def answer_chunk(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
+    """Call the handler for each item of a chunk, and return the reply."""
+    try:
+        chunk = _Chunk(task, handler, max_body_bytes)
+        call, add = handler.call, chunk.add
+        current_request.make_current = partial(current_for, task, chunk.began_at)
+        try:
+            for request in chunk.requests():
+                add(call(request))
+        finally:
+            current_request.make_current = None
+    except TaskRefused as refused:
+        return refused.reply
+    except BaseException as error:
+        return reply_to_error(task, error)
+    return chunk.reply()
+
+
+async def answer_chunk_async(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
+    """Do what ``answer_chunk`` does for an async handler in a lane, but raise its exception, and
+    TaskRefused."""
+    assert handler.call_async is not None
+    chunk = _Chunk(task, handler, max_body_bytes)
+    for request in chunk.requests():
+        result = handler.call_async(request)
+        chunk.add(await result if isinstance(result, Awaitable) else result)
+    return chunk.reply()
+
+
+class _Chunk:
+    """The items of a chunk, and their results so far. A step that ends the chunk early raises
+    TaskRefused with the reply."""
+
+    def __init__(self, task: Task, handler: Handler, max_body_bytes: int) -> None:
+        if handler.begin_stream is not None:
+            raise TaskRefused(refusal_for(NOT_FOR_GENERATORS))
+        self._task, self._handler, self._max_body_bytes = task, handler, max_body_bytes
+        packed = bytes(view_of(task.payload)[len(CHUNK_HEAD) :])
+        self._decoded, self.began_at = request_of(task._replace(payload=packed))
+        self._results = ItemPacker()
+        self._may_be_empty = task.keeps_empty or handler.never_returns
+
+    def requests(self) -> Iterator[Any]:
+        try:
+            yield from items_in(self._decoded)
+        except WireError as error:
+            raise TaskRefused(refusal_for(str(error))) from None
+
+    def add(self, result: Any) -> None:
+        if not handler_forks.is_original[0]:  # the condition saves a call for each item
+            handler_forks.exit_if_forked()
+        is_empty = result is None or (isinstance(result, TEXTS) and not result)
+        if is_empty and not self._may_be_empty:
+            raise TaskRefused(self._reply_without_value())
+        try:
+            self._results.add(result)
+        except BaseException as error:  # packing runs user code, which may raise anything
+            raise TaskRefused(reply_to_unpackable(self._task, result, error)) from None
+
+    def reply(self) -> list[bytes]:
+        """Return the reply to a chunk whose items have all run."""
+        if not self._task.keeps_empty and self._results.has_only_none():
+            return self._reply_without_value()
+        packed = self._results.to_bytes()
+        if len(packed) > self._max_body_bytes:
+            return reply_to_too_large(self._task, len(packed), self._max_body_bytes)
+        return [packed]
+
+    def _reply_without_value(self) -> list[bytes]:
+        return encode_reply(self._task, None, self._handler, self._max_body_bytes)
