@@ -237,9 +237,7 @@ def _room_in(config: Config) -> int:
     """Return how many calls the smallest pool runs at once at its start, but at most half of what
     one client may have open."""
     rooms = [
-        (pool.workers if pool.workers_min is None else pool.workers_min)
-        * config.concurrency_of(pool)
-        + len(pool.endpoints)
+        pool.first_workers * config.concurrency_of(pool) + len(pool.endpoints)
         for pool in config.pools
     ]
     return min(*rooms, config.limits.client_limit // 2) if rooms else 0

@@ -8,6 +8,7 @@ balancer and worker share one clock (CLOCK_MONOTONIC). All numbers are little-en
 """
 
 from collections.abc import Iterable, Sequence
+from functools import cache
 from itertools import starmap
 from struct import Struct
 from typing import Any
@@ -33,8 +34,10 @@ _ID_SEPARATOR = "\0"
 
 
 def _flags_of(task: Task) -> int:
-    flags = BEGINS_STREAM if task.stream else WANTS_TIME * task.wants_time
-    return flags | KEEPS_EMPTY * task.keeps_empty | RAW * task.raw
+    flags = BEGINS_STREAM if task.stream else WANTS_TIME if task.wants_time else 0
+    if task.keeps_empty:
+        flags |= KEEPS_EMPTY
+    return flags | RAW if task.raw else flags
 
 
 def pack_task(task: Task) -> bytes:
@@ -96,13 +99,22 @@ def route_in(message: bytes, payload_at: int) -> str:
 def pack_message(task: Task) -> bytes:
     """Encode one small request as a complete message for a local worker's Unix socket."""
     payload: Any = task.payload
-    name, flags = task.id, _flags_of(task)
-    if task.route is not None:
-        name, flags = name + _ID_SEPARATOR + task.route, flags | HAS_ROUTE
-    text = name.encode()
-    sizes = 2, FIXED_BYTES + len(text), len(payload)
-    numbers = task.attempt, task.remaining_s, task.expires_at
-    return b"".join((_MESSAGE.pack(*sizes, FIXED, flags, *numbers), text, payload))
+    flags = _flags_of(task)
+    if task.route is None:
+        name = task.id.encode()
+    else:
+        name, flags = (task.id + _ID_SEPARATOR + task.route).encode(), flags | HAS_ROUTE
+    head = _MESSAGE.pack(
+        2,
+        FIXED_BYTES + len(name),
+        len(payload),
+        FIXED,
+        flags,
+        task.attempt,
+        task.remaining_s,
+        task.expires_at,
+    )
+    return b"".join((head, name, payload))
 
 
 def pack_tasks(ids: Iterable[str], numbers: Iterable[tuple[Any, ...]], flags: int = 0) -> bytes:
@@ -118,11 +130,17 @@ def unpack_tasks(header: bytes, payloads: Sequence[Blob]) -> list[Task]:
     if len(header) < names_at or len(ids) != len(payloads):
         raise WireError(f"a fixed header that is not of {len(payloads)} tasks")
     entries: Iterable[tuple[int, float, float]] = _ENTRY.iter_unpack(header[_HEAD_BYTES:names_at])
-    keeps, raw = header[1] & KEEPS_EMPTY != 0, header[1] & RAW != 0
+    rest = _last_fields(header[1])
     # ``tuple.__new__`` skips the Python code in ``Task(...)``. That saves half a microsecond for
     # each request, which counts in a batch, where a request costs little else.
-    rest = Task(b"", keeps_empty=keeps, raw=raw)[Task._fields.index("is_ping") :]
     return [
-        tuple.__new__(Task, (data, id, attempt, left_s, end, *rest))
-        for data, id, (attempt, left_s, end) in zip(payloads, ids, entries, strict=True)
+        tuple.__new__(Task, (data, id) + entry + rest)  # noqa: RUF005 (unpacking takes longer)
+        for data, id, entry in zip(payloads, ids, entries, strict=True)
     ]
+
+
+@cache
+def _last_fields(flags: int) -> tuple[Any, ...]:
+    """Return the fields of a Task after ``expires_at``, which all requests of a batch share."""
+    task = Task(b"", keeps_empty=flags & KEEPS_EMPTY != 0, raw=flags & RAW != 0)
+    return task[Task._fields.index("is_ping") :]

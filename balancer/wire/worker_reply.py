@@ -7,6 +7,7 @@ from typing import Any
 import msgpack
 
 from balancer.core.events import (
+    ANSWER,
     CHUNK_STATUS,
     END_STATUS,
     BadRequestReply,
@@ -224,9 +225,7 @@ def _read_batch(
     if type(entries) is int and entries == count:  # isinstance would accept True as an int
         if is_trusted and all(values):
             return [
-                WorkerReply(
-                    Outcome.ANSWER, 200, value if isinstance(value, bytes) else value.buffer
-                )
+                WorkerReply(ANSWER, 200, value if type(value) is bytes else view_of(value))
                 for value in values
             ]
         return [_read_value(value, is_trusted) for value in values]

@@ -57,6 +57,8 @@ from balancer.wire.encoding import Blob
 from balancer.wire.request_names import number_in
 from balancer.wire.zmtp.zmtp_frames import Message
 
+_USUAL_PRIORITY = client_request.NO_HEADER.priority
+
 
 class Frontend:
     """Reads clients' requests, keeps them while they are open, and sends their replies. It needs no
@@ -193,7 +195,7 @@ class Frontend:
             self._on_control_message(request, kept, frames)
             return
         self.open_requests[request] = kept
-        if header.priority != client_request.NO_HEADER.priority:
+        if header.priority != _USUAL_PRIORITY:
             self.has_priorities = True
         # The arguments are positional, because keywords would double the cost of this call, which
         # is made for every request.
