@@ -29,14 +29,15 @@ if TYPE_CHECKING:
         TooLarge,
         Unavailable,
     )
+    from balancer.errors.handler import BadRequest, Decline, Retry
     from balancer.executor.errors import CallTimedOut, WorkerDied
     from balancer.executor.executor import Executor
     from balancer.values.registry import register_type
-    from balancer.worker.handler import BadRequest, Current, Decline, Retry, current, replace_worker
+    from balancer.worker.current_request import Current, current, replace_worker
     from balancer.worker.task import task
 
 # Raise it for each release: pip does not replace a package by one with the same version.
-__version__ = "0.12.0"
+__version__ = "0.13.0"
 
 __all__ = [
     "AsyncClient",
@@ -68,10 +69,11 @@ __all__ = [
 _MODULES = {
     "client": ("AsyncClient", "Client"),
     "embedded.cluster": ("Cluster",),
+    "errors.handler": ("BadRequest", "Decline", "Retry"),
     "executor.errors": ("CallTimedOut", "WorkerDied"),
     "executor.executor": ("Executor",),
     "values.registry": ("register_type",),
-    "worker.handler": ("BadRequest", "Current", "Decline", "Retry", "current", "replace_worker"),
+    "worker.current_request": ("Current", "current", "replace_worker"),
     "worker.task": ("task",),
 }
 """The public names of each module, for importing them on demand. A public name that is not listed

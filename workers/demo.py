@@ -6,7 +6,7 @@ import signal
 import time
 from typing import Any
 
-from balancer.worker.handler import Decline
+from balancer.errors.handler import Decline
 
 
 def server1(request: Any) -> str:

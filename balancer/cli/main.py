@@ -21,8 +21,10 @@ try:
     from balancer.cli.check_command import check_handlers
     from balancer.cli.help_texts import COMMANDS
     from balancer.cli.key_command import print_key
-    from balancer.config.cluster import Config, load, to_toml
+    from balancer.config.cluster import Config
     from balancer.config.config_error_and_checks import ConfigError
+    from balancer.config.json_and_toml import to_toml
+    from balancer.config.loading import load
     from balancer.process.descriptor_limit import raise_descriptor_limit
 except ImportError:
     # These modules import a part of the core. If an old compiled module hides its source, the

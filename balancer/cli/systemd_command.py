@@ -10,8 +10,9 @@ from typing import NamedTuple
 from balancer.cli.arguments import OK, parse_cluster
 from balancer.cli.cluster_commands import STOP_MARGIN_S
 from balancer.config.addresses import unix_path_of
-from balancer.config.cluster import Config, load
+from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import load
 from balancer.config.options import VARIABLES
 from balancer.control.discovery import user_name
 from balancer.net.keys.key_file import read_secrets
@@ -88,7 +89,7 @@ def _cluster(argv: Sequence[str], environ: Mapping[str, str]) -> Service:
 
 def _worker(argv: list[str]) -> Service:
     options = parse_arguments(argv)
-    if options.bind is None:
+    if not options.bind:
         raise ConfigError("the unit of a worker needs an address: write --bind in place of --check")
     try:
         if options.key is not None:

@@ -108,7 +108,9 @@ class Prompt:
 
     def __init__(self, log: socket.socket) -> None:
         self._log = log
-        self._keyboard, self._screen, self._line = Keyboard(), Screen(log), TypedLine()
+        self._keyboard = Keyboard()
+        self._screen = Screen(log)
+        self._line = TypedLine()
 
     def read_line(self, prompt: str) -> str:
         """Like ``input``. Raise KeyboardInterrupt if the launcher has ended."""

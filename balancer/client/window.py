@@ -47,7 +47,9 @@ class Window(Generic[Key]):
     ) -> None:
         """Create a window of ``size`` requests, which may grow to ``size_max``. An item is sent
         again if the status and reason of its reply are in ``refusals``."""
-        self.size, self._size_max, self._refusals = size, size_max, refusals
+        self.size = size
+        self._size_max = size_max
+        self._refusals = refusals
         self.ranks: dict[Key, tuple[int, int, Key, PackedRequest]] = {}
         """The *rank* of each request that waits or is in flight: its priority, its sequence number,
         its key and the request. The lowest rank is sent first."""

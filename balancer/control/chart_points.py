@@ -53,7 +53,9 @@ class ChartPoints:
 
     def _point(self, now: float, totals: Mapping[str, Any], latency: Counts, queued: int) -> Point:
         elapsed_s, before = now - self._at, self._totals
-        by_status, failovers, took = Counter(totals["by_status"]), totals["failovers"], latency
+        by_status = Counter(totals["by_status"])
+        failovers = totals["failovers"]
+        took = latency
         if not _has_restarted(totals, before):
             by_status.subtract(before["by_status"])
             failovers -= before["failovers"]

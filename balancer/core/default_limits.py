@@ -22,7 +22,10 @@ class Limits:
     overtime: bool = False
     """Whether a worker that exceeds ``try_timeout_s`` may still finish, until the request's
     deadline. A new process takes the worker's slot meanwhile. A request that brings its own,
-    different ``try_timeout_s`` never has overtime."""
+    different ``try_timeout_s`` never has overtime.
+
+    A cluster's default is True, unless the user sets ``try_timeout`` or ``hang_kill_after``
+    (``config/loading.py``). The default here is the simpler case, with which most tests begin."""
     keeps_slow_workers: bool = False
     """Whether a slow worker with ``overtime`` keeps its slot for as long as a whole request may
     take, even if no client waits for its answer any more. This is meant for web applications, which

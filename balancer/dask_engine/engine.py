@@ -20,7 +20,8 @@ from itertools import count
 from pathlib import Path
 from typing import cast
 
-from balancer.config.cluster import Config, from_json
+from balancer.config.cluster import Config
+from balancer.config.json_and_toml import from_json
 from balancer.control.balancer_protocol import RestartRequest
 from balancer.control.channel import LINE_BYTES_MAX, Message, read_first_message
 from balancer.control.dask_commands import DaskCommand, EngineSettings, KillWorker

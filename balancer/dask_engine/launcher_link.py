@@ -6,6 +6,7 @@ from typing import Any, cast
 
 from balancer.control.channel import LOG_BACKLOG_BYTES_MAX, decode_message, encode_message
 from balancer.control.dask_commands import DaskCommand
+from balancer.control.log_events import LogEvent
 
 
 class LauncherLink:
@@ -46,7 +47,7 @@ class LauncherLink:
         unsent.
         """
         if self._writer.transport.get_write_buffer_size() < LOG_BACKLOG_BYTES_MAX:
-            fields = fields or {"event": "cluster"}
+            fields = fields or {"event": LogEvent.CLUSTER}
             self.send("log", source=source, text=text, level=level, fields=fields)
 
     def log_output(self, worker: str, line: str) -> None:

@@ -16,6 +16,7 @@ from typing import Any
 
 from balancer.config.pools import slot_name
 from balancer.control.channel import Message
+from balancer.control.log_events import LogEvent
 from balancer.dask_engine.hosts import Host
 from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.project_code import ProjectVersion
@@ -260,7 +261,9 @@ class PoolPlacement:
             is_lost = not worker.host.is_responsive and not worker.is_in_use
             waited_s = time.monotonic() - worker.seen_at
             if is_lost:
-                self._log(worker, f"Dask worker {worker.host.address} is silent", "warning", "died")
+                self._log(
+                    worker, f"Dask worker {worker.host.address} is silent", "warning", LogEvent.DIED
+                )
             elif worker.host.is_retiring:
                 text = f"Dask worker {worker.host.address} is retiring"
                 self._launcher.log(text, "info", worker.name)
@@ -391,9 +394,9 @@ class PoolPlacement:
         self._launcher.send("routes", pool=self.name, routes=routes, descriptions=descriptions)
         text = f"ready after {took_ms:.0f} ms (pid {report['pid']}) at {worker.address}"
         if worker.number in self._on_demand:
-            self._launcher.publish(text, worker.name, event="ready", worker=worker.name)
+            self._launcher.publish(text, worker.name, event=LogEvent.READY, worker=worker.name)
         else:
-            self._log(worker, text, "info", "ready")
+            self._log(worker, text, "info", LogEvent.READY)
 
     def on_exit(self, worker: PlacedWorker, cause: str) -> None:
         del self._workers[worker.id]
@@ -405,7 +408,9 @@ class PoolPlacement:
                 now, now - worker.ready_at, held_request=worker.is_blameless
             )
             self._restart_at[worker.number] = now + delay_s
-            self._log(worker, f"{cause}; restarting {describe_delay(delay_s)}", "warning", "died")
+            self._log(
+                worker, f"{cause}; restarting {describe_delay(delay_s)}", "warning", LogEvent.DIED
+            )
         elif worker.version is self._version and worker.host in self._hosts:
             if not worker.error:
                 self._log_once(worker, cause)
@@ -440,7 +445,7 @@ class PoolPlacement:
         text = f"cannot start on Dask worker {worker.host.address}:\n{error}"
         if text not in self._logged_errors:
             self._logged_errors.add(text)
-            self._log(worker, text, "error", "failed")
+            self._log(worker, text, "error", LogEvent.FAILED)
 
-    def _log(self, worker: PlacedWorker, text: str, level: str, event: str) -> None:
+    def _log(self, worker: PlacedWorker, text: str, level: str, event: LogEvent) -> None:
         self._launcher.log(text, level, worker.name, event=event, worker=worker.name)

@@ -16,7 +16,8 @@ from balancer.client.map_plan import MapPlan
 from balancer.client.named_calls import CallableByName
 from balancer.client.window import IN_FLIGHT_MAX
 from balancer.config.addresses import read_directory
-from balancer.config.cluster import Config, from_options
+from balancer.config.cluster import Config
+from balancer.config.loading import from_options
 from balancer.control.queries import NotRunning, ask
 from balancer.control.runtime_directory import path_of
 from balancer.embedded.handler_names import name_of, refuse_during_import
@@ -237,7 +238,7 @@ def _room_in(config: Config) -> int:
     """Return how many calls the smallest pool runs at once at its start, but at most half of what
     one client may have open."""
     rooms = [
-        pool.first_workers * config.concurrency_of(pool) + len(pool.endpoints)
+        pool.first_workers * config.for_pool(pool).concurrency + len(pool.endpoints)
         for pool in config.pools
     ]
     return min(*rooms, config.limits.client_limit // 2) if rooms else 0

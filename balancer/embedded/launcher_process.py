@@ -13,8 +13,10 @@ import weakref
 from dataclasses import replace
 from typing import IO, Any
 
-from balancer.config.cluster import Config, to_json
+from balancer.config.cluster import Config
+from balancer.config.json_and_toml import to_json
 from balancer.config.value_types import WORKERS_MAX
+from balancer.control.log_events import LogEvent
 from balancer.errors import ClusterFailed
 from balancer.process.child_process import python
 from balancer.text.printable_text import marked_lines, printable_block
@@ -133,9 +135,9 @@ class LauncherProcess:
             record = {"level": "error", "text": line.decode(errors="replace").rstrip()}
         if record["level"] == "error" and not record.get("output"):
             self._last_error = record["text"]
-        if record.get("event") in ("ready", "died"):
+        if record.get("event") in (LogEvent.READY, LogEvent.DIED):
             self._starting.discard(record["worker"])
-        if record.get("event") == "ready":
+        if record.get("event") == LogEvent.READY:
             worker = record["worker"]
             self._unready_pools = [slots for slots in self._unready_pools if worker not in slots]
         self._is_announced |= bool(record.get("is_ready"))

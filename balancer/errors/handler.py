@@ -15,6 +15,7 @@ class Decline(Exception):
 
 class BadRequest(Exception):
     """Raise this in a handler if the request is wrong: ``raise BadRequest("size is missing")``.
+    ``status``, from 400 to 499, is what an HTTP client gets.
 
     The client gets this text at once, with status 400. No other worker gets the request. In a
     Python client the call raises ``balancer.errors.BadRequest``, which is a subclass of this. Raise

@@ -42,7 +42,8 @@ class CallPickler(ValuePickler):
         """Create the pickler. ``offers`` records the globals that are sent; it is None if workers
         keep no globals between calls."""
         super().__init__(file, take_buffer, sender)
-        self._offers, self._has_own_globals = offers, is_call and sender.is_for_joblib
+        self._offers = offers
+        self._has_own_globals = is_call and sender.is_for_joblib
         self._namespaces: dict[str, Deferred] = {}
         self._names: set[str] = set()
         """The names of the globals and attributes that are used by the functions pickled so far."""

@@ -20,7 +20,7 @@ from contextlib import suppress
 from functools import cache
 from math import inf
 from time import monotonic
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from balancer.client.interruptible_lock import InterruptibleLock
 from balancer.containment.marks import NO_MARK, NO_MARK_WARNING, new_mark
@@ -33,6 +33,9 @@ from balancer.executor.passed_descriptors import PassedDescriptor, record_keys
 from balancer.executor.pickling import loads
 from balancer.executor.worker_process import ExecutorWorker, Start
 from balancer.process.assumptions import assumption
+
+if TYPE_CHECKING:
+    from balancer.containment.memory_watch import MarkedProcesses
 
 with assumption("concurrent.futures has no _RemoteTraceback that shows its text") as check:
     # ProcessPoolExecutor gives an exception a cause of this type, and programs look for it.
@@ -77,9 +80,6 @@ class Manager(threading.Thread):
     the user's code is never called under the lock.
     """
 
-    sender: CallSender
-    """Pickles the calls. This attribute does not exist until the first worker is started."""
-
     def __init__(self, pool: ExecutorPool, start: Start) -> None:
         super().__init__(name="executor", daemon=True)
         self.open: dict[CallFuture[Any], SubmittedCall] = {}
@@ -87,22 +87,45 @@ class Manager(threading.Thread):
         self.processes: dict[Worker, ExecutorWorker] = {}
         self.failure: BaseException | None = None
         """The error that keeps all further calls from running, or None."""
-        self._is_asleep = self._is_closed = self._has_news = self._has_begun = False
-        self._pool, self._start, self._pid = pool, start, os.getpid()
-        self._lock, self._has_ended = InterruptibleLock(), threading.Event()
+        self._is_asleep = False
+        self._is_closed = False
+        self._has_news = False
+        self._has_begun = False
+        self._pool = pool
+        self._start = start
+        self._pid = os.getpid()
+        self._lock = InterruptibleLock()
+        self._has_ended = threading.Event()
+        self._senders: list[CallSender] = []
+        """Empty until ``sender`` is first used."""
         self._in_doubt: set[str] = set()
         self._pickled_keys: set[int] = set()
         """The keys under which multiprocessing keeps the file descriptors of the call that is being
         pickled."""
-        self._grace_s, self._look_at, self._measure_at = EXIT_S, 0.0, inf
+        self._grace_s = EXIT_S
+        self._look_at = 0.0
+        self._marked: MarkedProcesses | None = None
+        """The processes of each worker, if their memory is measured."""
+        self._measure_at = inf
+        self._measure_every_s = inf
         if sys.platform == "linux" and new_mark() == NO_MARK:
             _warn_once(NO_MARK_WARNING)
         if start.memory_limit_bytes and sys.platform != "linux":
             _warn_once("memory_limit needs Linux: it has no effect")
         elif start.memory_limit_bytes:
-            from balancer.containment.memory_watch import CHECK_INTERVAL_S, MarkedProcesses  # slow
+            from balancer.containment import memory_watch  # it is slow to import
 
-            self._marked, self._measure_at, self._every_s = MarkedProcesses(), 0.0, CHECK_INTERVAL_S
+            self._marked = memory_watch.MarkedProcesses()
+            self._measure_at = 0.0
+            self._measure_every_s = memory_watch.CHECK_INTERVAL_S
+
+    @property
+    def sender(self) -> CallSender:
+        """The object that pickles the calls. It is made when the first worker is started."""
+        if not self._senders:
+            # Two threads may get here at once, and both then use the first sender.
+            self._senders.append(self._start.new_sender())
+        return self._senders[0]
 
     # --- called by any thread -------------------------------------------------------------------
 
@@ -164,9 +187,6 @@ class Manager(threading.Thread):
 
     def _start_process(self, worker: Worker) -> None:
         try:
-            # Two threads may get here at once. ``setdefault`` makes both use the first sender.
-            if not hasattr(self, "sender"):
-                vars(self).setdefault("sender", self._start.new_sender())
             self.processes[worker] = new = ExecutorWorker(self._start, self.sender, worker.slot)
             # The Executor's thread may have ended meanwhile, and would not tell this worker to
             # exit.
@@ -223,7 +243,10 @@ class Manager(threading.Thread):
         for future in list(self.open):
             future.cancel()
         for process in [] if self.is_foreign else list(self.processes.values()):
-            process.send_signal(first_signal) if grace_s else process.kill()
+            if grace_s:
+                process.send_signal(first_signal)
+            else:
+                process.kill()
         self.close()
 
     def interrupt(self) -> None:
@@ -424,6 +447,7 @@ class Manager(threading.Thread):
                 process.kill()
 
     def _limit_memory(self) -> None:
+        assert self._marked is not None
         marked = self._marked.by_mark()
         for worker, process in list(self.processes.items()):
             pids = process.pid, marked[process.mark] - {process.pid}
@@ -436,7 +460,7 @@ class Manager(threading.Thread):
                     self._pool.on_ending(worker, monotonic())
                     process.kill(dumps_stack=not process.kill_reason)
                     process.kill_reason = f"used {used >> 20} MiB of memory, above memory_limit"
-        self._measure_at = monotonic() + self._every_s
+        self._measure_at = monotonic() + self._measure_every_s
 
     def _look_at_workers(self, now: float) -> None:
         if is_time := now >= self._look_at:
@@ -538,7 +562,10 @@ def _end_all(keeps_open: bool = False) -> None:
     with suppress(KeyboardInterrupt):
         if type(getattr(sys, _UNHANDLED_EXCEPTION, None)) is not KeyboardInterrupt:
             for manager in managers:
-                wait(list(manager.open)) if keeps_open else manager.close()
+                if keeps_open:
+                    wait(list(manager.open))
+                else:
+                    manager.close()
             for manager in [] if keeps_open else managers:
                 manager.wait()
             return

@@ -40,7 +40,9 @@ class PassedDescriptor:
 
     def __init__(self, key: int, is_repeatable: bool) -> None:
         """Take over the copy. Unless ``is_repeatable``, the first fetch closes it."""
-        self._key, self._pid, self._is_repeatable = key, os.getpid(), is_repeatable
+        self._key = key
+        self._pid = os.getpid()
+        self._is_repeatable = is_repeatable
         self._send, close = _sharer._cache[key]
         self._close_once = weakref.finalize(self, close)
         self._close_once.atexit = False

@@ -66,11 +66,15 @@ class ExecutorWorker:
 
     def __init__(self, start: Start, sender: CallSender, slot: int) -> None:
         """Start the process, and return before it is ready."""
-        self.is_connected, self.is_ready, self.start_error = True, False, ""
+        self.is_connected = True
+        self.is_ready = False
+        self.start_error = ""
         self._tickets_sent = 0
         self._frozen_checks = 0
         self._is_retired = False
-        self.mark, self.kill_reason, self.meter = marks.new_mark(), "", start.new_meter()
+        self.mark = marks.new_mark()
+        self.kill_reason = ""
+        self.meter = start.new_meter()
         with ExitStack() as theirs, ExitStack() as ours:
             own_end, their_end = socket.socketpair()
             self.channel = ExecutorChannel(ours.enter_context(own_end))

@@ -8,8 +8,9 @@ import json
 import socket
 import sys
 
-from balancer.config.cluster import Config, from_json
+from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.json_and_toml import from_json
 from balancer.launcher.launcher import run
 
 

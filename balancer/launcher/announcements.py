@@ -4,6 +4,7 @@ import os
 
 from balancer.config.options import APP_ADDRESS
 from balancer.config.pools import PoolConfig
+from balancer.control.log_events import LogEvent
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.demo import Demo
 from balancer.process import systemd
@@ -102,7 +103,7 @@ class Announcements:
                 http = config.http if passed is None else address_of(passed)
                 address = describe_address(config.web_scheme, http)
             text = f"ready on {address}"
-            self._context.console.write("cluster", text, event="cluster", is_ready=True)
+            self._context.console.write("cluster", text, event=LogEvent.CLUSTER, is_ready=True)
             if self._demo is not None:
                 self._demo.on_ready(self._context.console)
         self._notify_if_started()

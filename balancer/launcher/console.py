@@ -16,6 +16,7 @@ from itertools import chain, count
 from operator import itemgetter
 from typing import Any
 
+from balancer.control.log_events import EVENTS_OF_REQUESTS
 from balancer.process import systemd
 from balancer.process.output_records import OutputRecord, read_records
 from balancer.process.parent_death import start_launcher_thread
@@ -36,10 +37,6 @@ _NumberedLine = tuple[int, str]
 
 EVENTS_MAX = 1000
 """How many events about requests are kept. The same number of other events is kept beside them."""
-_OF_REQUESTS = {
-    *("try_failed", "failed_over", "refused", "left_out"),
-    *("handler_error", "app_error", "malformed"),
-}
 Record = dict[str, Any]
 _COLOURS = {"warning": "33", "error": "31"}
 """Yellow and red as SGR codes (ECMA-48). Other levels keep the terminal's own colour."""
@@ -70,7 +67,7 @@ class Feed:
         self._number += 1
         # Use ``get``: a record from the balancer may lack the field ``event``, and that must not
         # crash the launcher.
-        kept = self._of_requests if record.get("event") in _OF_REQUESTS else self._others
+        kept = self._of_requests if record.get("event") in EVENTS_OF_REQUESTS else self._others
         kept.append((self._number, record))
         for callback in list(self._subscribers):
             callback(record)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from balancer.config.cluster import Config
 from balancer.control.balancer_protocol import Answer, Command, Query
+from balancer.control.log_events import LogEvent
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory
 from balancer.launcher.console import Console
 from balancer.launcher.endpoint_lists import EndpointLists
@@ -73,7 +74,7 @@ class LauncherContext:
 
     def log(self, text: str, level: str = "info") -> None:
         """Log a line about the cluster as a whole."""
-        self.console.write("cluster", text, level, event="cluster")
+        self.console.write("cluster", text, level, event=LogEvent.CLUSTER)
 
     def release(self) -> Release | None:
         """Return the directory and the interpreter of the currently deployed version, for a new

@@ -22,6 +22,7 @@ from typing import Generic, TypeVar, cast
 
 from balancer.control.balancer_protocol import Pulse
 from balancer.control.channel import Channel, Message
+from balancer.control.log_events import LogEvent
 from balancer.launcher.context import LauncherContext
 from balancer.process.child_process import NoProcess, Process, python
 from balancer.process.event_loop import ResettableTimer
@@ -50,7 +51,7 @@ class SupervisedProcess(Generic[Sent, Received]):
 
     name = "cluster"
     """The name under which the log shows the lines about this process."""
-    log_event = "cluster"
+    log_event = LogEvent.CLUSTER
     module = ""
     arguments: Sequence[str] = ()
     effect_of_restart = "the cluster goes on"

@@ -69,7 +69,9 @@ class Process:
         This amount does not count towards the worker's memory limit.
         """
         self.before_group_kill: Callable[[], None] = lambda: None
-        self._command, self._environment, self._directory = command, environment, directory
+        self._command = command
+        self._environment = environment
+        self._directory = directory
         self._blocked_signals = [signal.SIGTERM] if outlives_sigterm else []
         self._popen: subprocess.Popen[bytes] | None = None
         self._pipes: list[LineReader] = []

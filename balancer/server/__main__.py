@@ -5,7 +5,7 @@ import signal
 import sys
 from typing import cast
 
-from balancer.config.cluster import from_json
+from balancer.config.json_and_toml import from_json
 from balancer.control.balancer_protocol import Configure
 from balancer.control.channel import read_first_message
 from balancer.net.listener import CannotBind

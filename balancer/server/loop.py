@@ -30,7 +30,8 @@ import socket
 import time
 from collections.abc import Iterable
 
-from balancer.config.cluster import Config, from_json
+from balancer.config.cluster import Config
+from balancer.config.json_and_toml import from_json
 from balancer.config.value_types import WORKERS_MAX
 from balancer.control.balancer_protocol import Command, Dial, Figures, Pulse
 from balancer.core.dispatcher import Dispatcher

@@ -16,6 +16,7 @@ from time import monotonic
 
 from balancer.config.options import PROCESS_LIMITS
 from balancer.control.balancer_protocol import RestartEndpoints
+from balancer.control.log_events import LogEvent
 from balancer.core.events import SlotVacated, WorkerId, WorkerReady
 from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.launcher_channel import LauncherChannel
@@ -294,7 +295,7 @@ class RemoteRestarts:
         )
 
     def _log(self, level: str, slot: str, text: str) -> None:
-        fields = {"event": "restart", "worker": slot}
+        fields = {"event": LogEvent.RESTART, "worker": slot}
         self._launcher.log([LogMessage(level, f"worker {slot} {text}", fields)])
 
 

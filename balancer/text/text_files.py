@@ -21,7 +21,9 @@ def read_lines(chunks: Iterable[bytes], encoding: str = "utf-8") -> Iterator[str
     line end would fill the memory.
     """
     unfinished: list[str] = []
-    follows_return, number, characters = False, 1, 0
+    follows_return = False
+    number = 1
+    characters = 0
     for text in filter(None, _decode(iter(chunks), encoding)):
         text = text.removeprefix("\n") if follows_return else text
         # A very long line arrives in many chunks without a line end. For such a chunk, the two

@@ -9,14 +9,13 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
-import msgpack
-
 from balancer.values import registry
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.values.registry import NOT_PLAIN
 from balancer.wire.encoding import WireError
+from balancer.wire.worker_messages import Packer
 
-_NIL = msgpack.packb(None)
+_NIL = b"\xc0"
 _PAIR_AND_ARRAY_32 = b"\x92\xdd"
 
 
@@ -45,7 +44,7 @@ class ItemPacker:
         """Add each of the items. A list of plain values is packed in one step."""
         if type(items) is list:
             with suppress(*NOT_PLAIN):
-                head_bytes = len(msgpack.Packer().pack_array_header(len(items)))
+                head_bytes = len(Packer().pack_array_header(len(items)))
                 self._parts.append(self._pack(items)[head_bytes:])
                 self._count += len(items)
                 return
@@ -57,7 +56,7 @@ class ItemPacker:
 
     def to_bytes(self, head: bytes = b"") -> bytes:
         count = self._count.to_bytes(4)
-        return b"".join((head, _PAIR_AND_ARRAY_32, count, *self._parts, msgpack.packb(self._typed)))
+        return b"".join((head, _PAIR_AND_ARRAY_32, count, *self._parts, Packer().pack(self._typed)))
 
 
 def items_in(decoded: Any) -> Iterable[Any]:

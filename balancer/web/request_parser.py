@@ -127,7 +127,9 @@ class RequestParser:
         if self._is_resuming:
             self._is_resuming = self.is_in_head = False
             return
-        parser, target, request = self._parser, self._target, self._template.copy()
+        parser = self._parser
+        target = self._target
+        request = self._template.copy()
         if self._head_bytes + len(target) > HEAD_BYTES_MAX:
             raise self._too_large()
         request["method"] = method = parser.get_method().decode()

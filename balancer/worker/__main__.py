@@ -19,10 +19,8 @@ because a service manager sends SIGTERM to all processes at once, while the requ
 cluster has accepted still need their workers.
 """
 
-import argparse
 import atexit
 import faulthandler
-import json
 import os
 import signal
 import sys
@@ -42,16 +40,14 @@ from balancer.process.output_records import RECORDS_VARIABLE
 from balancer.text.app_names import without_arguments
 from balancer.worker import stack_output, temp_dir
 from balancer.worker.arguments import parse_arguments
-from balancer.worker.handler import (
+from balancer.worker.current_request import (
     ALARM_DELAY_S,
-    Handler,
-    build,
     current,
     current_id,
     current_request,
-    load,
     set_alarm,
 )
+from balancer.worker.handler import Handler, build, load
 from balancer.worker.lifetime.exit_codes import (
     EXIT_ASKED_FOR_REPLACEMENT,
     EXIT_BOOT_ERROR,
@@ -68,6 +64,7 @@ from balancer.worker.loading.handler_import import (
     takes_batches,
 )
 from balancer.worker.logs.error_log import log_error, switch_to_json
+from balancer.worker.options import WorkerOptions
 from balancer.worker.project_modules import HiddenModule, install
 from balancer.worker.request_loop import serve
 from balancer.worker.sockets.inbox import Poll
@@ -83,7 +80,7 @@ def main() -> int:
         # Set the thread limits of native libraries here, so that all workers inherit them. If there
         # are several workers, each gets its own WORKER_NUMBER later.
         os.environ.update(thread_limits(os.environ, options.workers), WORKER_NUMBER="1")
-    lacks_supervisor = options.key is not None and options.private_dir is None
+    lacks_supervisor = options.key is not None and not options.private_dir
     lacks_log_writer = options.log_format == "json" and options.launcher_fd is None
     if options.bind and (lacks_supervisor or lacks_log_writer):
         _become_supervisor(options)
@@ -160,7 +157,7 @@ def _apply_handover() -> None:
         unwind_on_signal(stack_output.descriptor, handover.mark if handover else NO_MARK)
 
 
-def _build(options: argparse.Namespace) -> tuple[Any, Any]:
+def _build(options: WorkerOptions) -> tuple[Any, Any]:
     """Import the handler or the web application. Return it, and its instance if the handler is a
     class. With ``--preload`` this runs once in the template, and the workers share the result."""
     if not options.app:
@@ -177,7 +174,7 @@ def _build(options: argparse.Namespace) -> tuple[Any, Any]:
         raise
 
 
-def _refuse_batches_in_lanes(target: Any, options: argparse.Namespace) -> None:
+def _refuse_batches_in_lanes(target: Any, options: WorkerOptions) -> None:
     if options.concurrency > 1 and not options.app and takes_batches(target):
         raise UnknownHandler(
             f"{options.handler} has batch(), which takes its requests together: leave out "
@@ -185,7 +182,7 @@ def _refuse_batches_in_lanes(target: Any, options: argparse.Namespace) -> None:
         )
 
 
-def _start_again_in_event_loop(options: argparse.Namespace, loop_module: str) -> NoReturn:
+def _start_again_in_event_loop(options: WorkerOptions, loop_module: str) -> NoReturn:
     """Exec this program again, with an option that makes it import the application inside a running
     event loop. The exec leaves nothing of the import that has just failed.
 
@@ -199,13 +196,14 @@ def _start_again_in_event_loop(options: argparse.Namespace, loop_module: str) ->
     # The launcher starts a worker with SIGTERM blocked, and ``_handle_signals`` unblocks it. The
     # new program must start in the same way.
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    assert options.start is not None
     directory, environment, arguments = options.start
     os.chdir(directory)
     command = [sys.executable, *arguments, f"--import-in-loop={loop_module}"]
     os.execve(sys.executable, command, environment)
 
 
-def _handle_signals(options: argparse.Namespace) -> None:
+def _handle_signals(options: WorkerOptions) -> None:
     """Keep the signals that are meant for the launcher from ending this process."""
     if options.launcher_fd is not None:
         # Ctrl-C at a terminal reaches all processes; the launcher decides when each stops.
@@ -223,7 +221,7 @@ def _handle_signals(options: argparse.Namespace) -> None:
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
 
 
-def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace, tuple[Any, Any]]:
+def _fork_from_template(options: WorkerOptions) -> tuple[WorkerOptions, tuple[Any, Any]]:
     """Run this process as a template, which loads the handler once and forks workers from itself.
 
     The call returns only in a forked worker, with that worker's options and the result of
@@ -231,6 +229,8 @@ def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace
     """
     from balancer.worker.preload.template_process import serve_as_template
 
+    assert options.launcher_pid is not None, "only the launcher starts a template"
+    assert options.launcher_fd is not None
     parent_death.die_with_parent(options.launcher_pid)
     built, arguments, fd = serve_as_template(partial(_build, options), options.launcher_fd)
     own = parse_arguments([*arguments, f"--launcher-fd={fd}"])
@@ -240,16 +240,16 @@ def _fork_from_template(options: argparse.Namespace) -> tuple[argparse.Namespace
     return own, built
 
 
-def _become_supervisor(options: argparse.Namespace) -> None:
+def _become_supervisor(options: WorkerOptions) -> None:
     """Replace this process by the supervisor, which then starts the worker as its child. The exec
     frees the memory of libzmq and of the worker's modules, which the supervisor does not need."""
     runner = os.path.join(os.path.dirname(parent_death.__file__), "run_module.py")
     module = "balancer.remote.supervisor"
-    supervisor = [sys.executable, "-P", runner, module, json.dumps(vars(options))]
+    supervisor = [sys.executable, "-P", runner, module, options.to_json()]
     os.execv(sys.executable, [*supervisor, sys.executable, *sys.orig_argv[1:]])
 
 
-def _check(options: argparse.Namespace, launcher: LauncherPipe) -> None:
+def _check(options: WorkerOptions, launcher: LauncherPipe) -> None:
     began_at = time.monotonic()
     spec = options.handler
     fields = {}
@@ -269,7 +269,7 @@ def _check(options: argparse.Namespace, launcher: LauncherPipe) -> None:
 
 
 def _run_handler(
-    handler: Handler, context: zmq.SyncContext, options: argparse.Namespace, launcher: LauncherPipe
+    handler: Handler, context: zmq.SyncContext, options: WorkerOptions, launcher: LauncherPipe
 ) -> int:
     """Answer requests until the worker ends. Return the exit code."""
     has_alarm = handler.has_try_timeout and options.key is None and options.concurrency == 1
@@ -293,7 +293,7 @@ def _run_handler(
 
 
 def _run_app(
-    app: Any, context: zmq.SyncContext, options: argparse.Namespace, launcher: LauncherPipe
+    app: Any, context: zmq.SyncContext, options: WorkerOptions, launcher: LauncherPipe
 ) -> int:
     """Answer HTTP requests until the worker ends. Return the exit code."""
     from balancer.worker.app.loading import serve_app, serve_app_in_lanes

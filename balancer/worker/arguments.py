@@ -9,6 +9,7 @@ from typing import NoReturn
 from balancer.text.printable_text import quoted, short_message
 from balancer.text.units import parse_duration_s, parse_size_bytes
 from balancer.wire.size_limits import LANES_MAX
+from balancer.worker.options import WorkerOptions
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
 
@@ -20,7 +21,7 @@ class _WorkerParser(argparse.ArgumentParser):
 
 def parse_arguments(
     arguments: list[str] | None = None, *, is_own_command: bool = True
-) -> argparse.Namespace:
+) -> WorkerOptions:
     """Parse the worker's options, by default from the command line. ``is_own_command`` is False if
     the worker was started by its older name, ``python -m workers``, which the usage text then
     shows."""
@@ -34,7 +35,7 @@ def parse_arguments(
     parser.add_argument("--app", action="store_true", help=help)
     task = parser.add_mutually_exclusive_group(required=True)
     help = "where the cluster connects: tcp://HOST:PORT or ipc://PATH; beyond loopback with --key"
-    task.add_argument("--bind", metavar="ADDR", help=help)
+    task.add_argument("--bind", default="", metavar="ADDR", help=help)
     task.add_argument("--check", action="store_true", help="import the handler and end")
     task.add_argument("--fork-workers", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--template", action="store_true", help=argparse.SUPPRESS)
@@ -46,7 +47,7 @@ def parse_arguments(
     )
     help = "with --key: run N workers on consecutive ports, each with its share of the CPUs"
     parser.add_argument("-w", "--workers", type=_count, metavar="N", help=help)
-    parser.add_argument("--private-dir", metavar="DIR", help=argparse.SUPPRESS)
+    parser.add_argument("--private-dir", default="", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--name", help="what this worker is called in its messages")
     help = "largest request or reply; give the --max-body of the cluster (default: 16MiB)"
     parser.add_argument(
@@ -78,10 +79,10 @@ def parse_arguments(
     parser.add_argument("--import-path", action="append", metavar="DIR", help=argparse.SUPPRESS)
     parser.add_argument("--launcher-fd", type=int, metavar="N", help=argparse.SUPPRESS)
     parser.add_argument("--launcher-pid", type=int, metavar="P", help=argparse.SUPPRESS)
-    options = parser.parse_args(arguments)
-    if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
+    options = parser.parse_args(arguments, WorkerOptions())
+    if options.bind and (problem := _address_problem(options.bind, options.key)):
         parser.error(f"argument --bind: {quoted(options.bind)} {problem}")
-    if options.bind and (options.workers or 1) > 1 and (problem := _several_problem(options)):
+    if options.bind and options.count > 1 and (problem := _several_problem(options)):
         parser.error(f"argument -w/--workers: {problem}")
     if options.memory_limit is not None and options.key is None:
         parser.error("argument --memory-limit: needs --key, whose supervisor measures the worker")
@@ -111,12 +112,12 @@ def _address_problem(text: str, key: str | None) -> str:
     )
 
 
-def _several_problem(options: argparse.Namespace) -> str:
+def _several_problem(options: WorkerOptions) -> str:
     if options.key is None:
         return "several workers need --key FILE and --bind tcp://HOST:PORT; add them, or omit -w"
     port = options.bind.rpartition(":")[2]
-    if port != "*" and int(port) + options.workers - 1 > 65535:
-        return f"{options.workers} ports from {port} on go beyond 65535; give --bind a lower port"
+    if port != "*" and int(port) + options.count - 1 > 65535:
+        return f"{options.count} ports from {port} on go beyond 65535; give --bind a lower port"
     return ""
 
 

@@ -7,23 +7,16 @@ requests. If it has neither ``__call__`` nor ``batch()``, its public methods ser
 their names (``routes_of`` says which).
 
 Each of these functions may be ``async def``. They all run on one event loop.
-
-User code can ask for its current request with ``current()``.
 """
 
-import signal
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextvars import ContextVar
 from types import AsyncGeneratorType, GeneratorType
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any
 
-from balancer.errors.handler import BadRequest as BadRequest
-from balancer.errors.handler import Decline as Decline
-from balancer.errors.handler import Retry as Retry
-from balancer.text.printable_text import printable_line
-from balancer.wire.request_names import caller_id_in
+from balancer.errors.handler import Decline
+from balancer.worker.current_request import Current, current, current_request
 from balancer.worker.loading.call_arguments import (
     batch_validator,
     counts_to_spread,
@@ -43,213 +36,7 @@ from balancer.worker.loading.return_statements import (
     yields_async,
 )
 from balancer.worker.logs.error_log import log_error
-from balancer.worker.logs.exception_text import ERROR_CHARS_MAX, describe
 from balancer.worker.task import NO_LIMITS, TaskLimits, limits_of
-from balancer.worker.temp_dir import TempDirOwner, making_lock
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from balancer.tracing.attempt_spans import AttemptSpans
-
-
-class Current(NamedTuple):
-    """What ``current()`` returns: the request that the handler works on.
-
-    In ``batch()`` one object describes the whole batch.
-    """
-
-    id: str
-    """The id of the request, as in the logs. In ``batch()``: the id of the first request."""
-    attempt: int
-    """1 for the first worker that gets the request, then 2. In ``batch()``: the highest one."""
-    deadline: float
-    """When this worker is given up, on the clock of ``time.monotonic()``; infinite if there is no
-    limit. In ``batch()``: the earliest deadline."""
-    earlier_runs: int = 0
-    """How many earlier attempts may have done work. In ``batch()``: the highest number."""
-
-    @property
-    def caller_id(self) -> str | None:
-        """The ``X-Request-Id`` of an HTTP request, or None."""
-        return caller_id_in(self.id)
-
-    @property
-    def temp_dir(self) -> "Path":
-        """A directory of this attempt, made on first use and removed however the attempt ends."""
-        if current_request.make_current is None or current_request.concurrency > 1:
-            raise RuntimeError("temp_dir can only be used until its attempt has ended")
-        with making_lock:
-            owner = current_request.temp_dir_owner or TempDirOwner()
-            current_request.temp_dir_owner = owner
-        return owner.make_temp_dir()
-
-    def remaining_s(self) -> float:
-        """Return the seconds that the handler has left for this attempt, at least 0."""
-        return max(0.0, self.deadline - time.monotonic())
-
-
-class OwnedCurrent(Current):
-    """A ``Current`` whose temporary directory belongs to an ``owner`` of its own.
-
-    It is used where several attempts may run in one process: with ``--concurrency``, and in a web
-    application.
-    """
-
-    owner: TempDirOwner
-
-    @property
-    def temp_dir(self) -> "Path":
-        return self.owner.make_temp_dir()
-
-    def __repr__(self) -> str:
-        return repr(Current(*self))
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        # Pickle this as a plain Current, because the owner holds sockets and locks.
-        return Current, tuple(self)
-
-
-def owned_by(owner: TempDirOwner, described: Current) -> Current:
-    owned = OwnedCurrent(*described)
-    owned.owner = owner
-    return owned
-
-
-ALARM_DELAY_S = 1.0
-"""How long after a ``@task(try_timeout=…)`` a worker that the launcher started ends itself by
-SIGALRM, unless it has ``--concurrency``. Normally the balancer has the worker killed at that
-timeout. The alarm is for the case that the balancer is down.
-"""
-
-
-def set_alarm(seconds: float, delay_s: float = 0.0) -> None:
-    """Have SIGALRM end this process after ``seconds`` plus ``delay_s``. That works even while C
-    code holds the GIL. If ``seconds`` is 0, cancel the alarm."""
-    signal.setitimer(signal.ITIMER_REAL, seconds and seconds + delay_s)
-
-
-class CurrentRequest:
-    """The process-wide state of the running request, which ``current()`` and ``replace_worker``
-    use."""
-
-    __slots__ = (
-        "concurrency",
-        "handler",
-        "is_at_strict_limit",
-        "is_unwinding",
-        "make_current",
-        "replacement_reason",
-        "set_task_timer",
-        "spans",
-        "task_ends_at",
-        "temp_dir_owner",
-    )
-
-    def __init__(self) -> None:
-        self.handler = ""  # as module:attribute, for the reply to a ping
-        self.concurrency = 1
-        """How many requests this worker runs at once. Above 1, this object cannot tell which
-        request a caller of ``current()`` means, and only the context variable ``own_request`` can.
-        """
-        self.make_current: Callable[[], Current] | None = None
-        """A function that returns the ``Current`` of the running request; None between requests.
-        User code rarely calls ``current()``, so the object is only made on demand."""
-        self.set_task_timer: Callable[[float], object] = set_alarm
-        """A function that arranges for this process to be ended after the given seconds; 0 cancels
-        that. It enforces ``@task(try_timeout=…)`` when no balancer does. By default it sets an
-        alarm. In a worker with ``--key`` it tells the supervisor instead, and with
-        ``--concurrency`` it does nothing."""
-        self.task_ends_at: float | None = None
-        """The time at which the running function reaches its ``@task(try_timeout=…)``, or None. The
-        deadline that ``current()`` reports is no later than this."""
-        self.replacement_reason: str | None = None
-        """Why this process must take no further request, or None while it may. This is a text for
-        the log, usually from ``replace_worker`` or from strict recycling."""
-        self.is_at_strict_limit = False
-        """True if ``replacement_reason`` comes from strict recycling."""
-        self.spans: AttemptSpans | None = None
-        """Records an OpenTelemetry span for each attempt; None without ``--otel``."""
-        self.is_unwinding = False
-        """True once the supervisor has ended the running attempt. The handler then only runs its
-        ``finally`` blocks, and the process exits without a reply."""
-        self.temp_dir_owner: TempDirOwner | None = None
-        """The owner of the running attempt's temporary directory, or None if the attempt has not
-        asked for ``temp_dir``. With ``--concurrency`` or a web application, each request has an
-        owner of its own, and this stays None."""
-
-    def remove_temp_dir(self) -> None:
-        """Remove the directory of the attempt that has just ended, if it has one."""
-        owner, self.temp_dir_owner = self.temp_dir_owner, None
-        if owner is not None:
-            owner.remove_temp_dir()
-
-
-# There is one such object for the process, not one for each thread or context. Without
-# ``--concurrency`` a worker handles one request at a time, and the threads that the handler starts
-# must see that same request.
-current_request = CurrentRequest()
-own_request = ContextVar[Callable[[], Current] | None]("own_request", default=None)
-"""A function that returns the ``Current`` of this context's request. It takes precedence over
-``current_request``, and is set where process-wide state would name the wrong request or none: with
-``--concurrency``, while the failure of an ended call is logged, and in the tasks of an ASGI
-application, which may outlive their requests."""
-
-
-def current() -> Current:
-    """Return the id, the attempt and the deadline of the request that the handler works on.
-
-    In ``batch()`` the result covers the whole batch: the id of the first request, the highest
-    attempt and the earliest deadline. Raises RuntimeError if no request is being handled.
-    """
-    if current_request.concurrency > 1:
-        return _in_own_lane("current()")()
-    make_current = own_request.get() or current_request.make_current
-    if make_current is None:
-        raise RuntimeError("current() can only be called while a handler works on a request")
-    found = make_current()
-    ends_at = current_request.task_ends_at
-    return found if ends_at is None else found._replace(deadline=min(found.deadline, ends_at))
-
-
-def current_id() -> str | None:
-    """Return the id of the request that the caller works on, or None."""
-    try:
-        return current().id
-    except RuntimeError:
-        return None
-
-
-def _in_own_lane(function: str) -> Callable[[], Current]:
-    """Return the function that makes the ``Current`` of the caller's request, in a worker with
-    ``--concurrency``. If the caller works on no request, raise a RuntimeError that names
-    ``function``."""
-    make_current = own_request.get()
-    if make_current is None:
-        raise RuntimeError(
-            f"{function} can only be called while a handler works on a request; with "
-            "--concurrency, start the handler's own threads through contextvars.copy_context().run"
-        )
-    return make_current
-
-
-def replace_worker(reason: object = "") -> None:
-    """Have this worker process replaced after it has answered the current request.
-
-    The call returns, and the handler goes on to its result or its exception. The process takes no
-    further request. ``reason`` is for the log: a text, or the exception that was the cause.
-    Raises RuntimeError if no request is being handled.
-    """
-    if current_request.concurrency > 1:
-        _in_own_lane("replace_worker()")
-    elif current_request.make_current is None:
-        raise RuntimeError("replace_worker() can only be called while a handler works on a request")
-    if current_request.replacement_reason is None:
-        text = describe(reason) if isinstance(reason, BaseException) else str(reason)
-        text = printable_line(text[:ERROR_CHARS_MAX])
-        current_request.replacement_reason = (
-            f"its handler asked to be replaced{text and ': '}{text}"
-        )
 
 
 class Handler:
@@ -260,8 +47,13 @@ class Handler:
         call: Callable[[Any], Any],
         close: Callable[[], object] | None,
         *,
+        call_async: Callable[[Any], Any] | None = None,
+        begin_stream: Callable[[Any], Any] | None = None,
         is_batch_handler: bool = False,
+        validate_in_batch: Callable[[Any], Any] | None = None,
         never_returns: bool = False,
+        unpacks: bool = False,
+        argument_counts: range = range(0),
         methods: "Mapping[str, Handler] | None" = None,
         uses_event_loop: bool = False,
         limits: TaskLimits = NO_LIMITS,
@@ -269,7 +61,7 @@ class Handler:
         self.call = call
         """The user's function, wrapped so that it takes a request and returns the result. A caller
         that bypasses ``handle`` must set ``current_request.make_current`` itself."""
-        self.call_async: Callable[[Any], Any] | None = None
+        self.call_async = call_async
         """For an async handler: like ``call``, but it returns the coroutine or async generator
         without running it. A worker with ``--concurrency`` awaits that itself. None for a plain
         handler."""
@@ -279,7 +71,8 @@ class Handler:
         self.never_returns = never_returns
         """True if the user's function has no statement that returns a value. A result of None then
         means that the work is done, and not that the request was declined."""
-        self.methods = methods = methods or {}
+        methods = methods or {}
+        self.methods = methods
         """The handler of each route, if the user's class has a method for each route; else
         empty."""
         self.routes = [*self.methods]
@@ -287,20 +80,20 @@ class Handler:
         self.uses_event_loop = uses_event_loop
         """True if any function of the handler is async."""
         self.limits = limits
-        self.unpacks = False
+        self.unpacks = unpacks
         """True if the items of a request are the arguments of the user's function."""
-        self.argument_counts = range(0)
+        self.argument_counts = argument_counts
         """The lengths at which ``call`` must get the several arguments of a client's call as an
         ``ArgumentList``. At any other length it gets a plain list."""
-        self.validate_in_batch: Callable[[Any], Any] | None = None
+        self.validate_in_batch = validate_in_batch
         """For a ``batch()`` with ``@task(validate=True)``: a function that converts one request or
         raises BadRequest. Otherwise None."""
         self.has_try_timeout = any(one.limits.try_timeout_s for one in [self, *methods.values()])
-        self.begin_stream: Callable[[Any], Any] | None = None
+        self.begin_stream = begin_stream
         """For a handler that yields: a function that takes a request and returns the generator, for
         a streamed result. ``call`` returns a list of all chunks instead. None for other handlers.
         """
-        self.take_chunk: Callable[[Any], Any] = next
+        self.take_chunk = _limited(next, limits._replace(retries=None))
         """A function that returns the next chunk of a generator, within the handler's
         ``try_timeout``."""
         self.stream: Any = None
@@ -380,32 +173,25 @@ def _load_call(target: Any, close: Callable[[], object] | None, keeps_limits: bo
     counts = range(0) if is_batch_handler or parameters else counts_to_spread(call)
     adapted = call if is_batch_handler else taking_requests(call, parameters, spreads=bool(counts))
     run = _awaited(call, through=adapted)
-    handler = Handler(
-        _limited(run, limits),
+    mention_options(call, gets_whole_request=parameters is None and not is_batch_handler)
+    uses_event_loop = is_async(call) or yields_async(call)
+    has_chunks = yields(call) and not is_batch_handler
+    # The balancer cancels an async call in a lane at its try_timeout, and ``take_chunk`` applies
+    # that limit to each chunk of a stream.
+    only_retries = limits._replace(try_timeout_s=None)
+    return Handler(
+        _limited(collecting(run) if has_chunks else run, limits),
         close and _awaited(close),
+        call_async=_limited(adapted, only_retries) if uses_event_loop else None,
+        begin_stream=_limited(run, only_retries) if has_chunks else None,
         is_batch_handler=is_batch_handler,
+        validate_in_batch=batch_validator(call) if is_batch_handler else None,
         never_returns=never_returns_a_value(call),
-        uses_event_loop=is_async(call) or yields_async(call),
+        unpacks=parameters is not None,
+        argument_counts=counts,
+        uses_event_loop=uses_event_loop,
         limits=limits,
     )
-    mention_options(call, gets_whole_request=parameters is None and not is_batch_handler)
-    handler.argument_counts = counts
-    handler.unpacks = parameters is not None
-    handler.validate_in_batch = batch_validator(call) if is_batch_handler else None
-    if handler.uses_event_loop:
-        handler.call_async = _limited(adapted, limits._replace(try_timeout_s=None))
-    if yields(call) and not is_batch_handler:
-        _prepare_streams(handler, run, limits)
-    return handler
-
-
-def _prepare_streams(handler: Handler, run: Callable[[Any], Any], limits: TaskLimits) -> None:
-    """Set up a handler that yields: a normal call gets a list of all it yields, and a streaming
-    call gets one value at a time."""
-    handler.call = _limited(collecting(run), limits)
-    handler.begin_stream = run if limits.retries is None else _within_retries(run, limits.retries)
-    if limits.try_timeout_s is not None:
-        handler.take_chunk = _within_try_timeout(next, limits.try_timeout_s)
 
 
 def _load_methods(

@@ -4,7 +4,6 @@ The kind of socket depends on whether the worker is encrypted (``--key``), and w
 *lanes*, that is, takes several requests at once (``--concurrency``).
 """
 
-import argparse
 import gc
 import signal
 from collections.abc import Iterator
@@ -14,11 +13,13 @@ from typing import TYPE_CHECKING, Any
 import zmq
 
 from balancer.text.app_names import without_arguments
-from balancer.worker.handler import Handler, current_request
+from balancer.worker.current_request import current_request
+from balancer.worker.handler import Handler
 from balancer.worker.lifetime.background_work import note_ready
 from balancer.worker.lifetime.launcher_pipe import LauncherPipe
 from balancer.worker.lifetime.recycling import RecycleLimits
 from balancer.worker.lifetime.stop_signal import StopSignal, set_signal_handler
+from balancer.worker.options import WorkerOptions
 from balancer.worker.request_loop import WorkerSetup
 from balancer.worker.sockets.inbox import Inbox, Poll
 from balancer.worker.sockets.rep_socket import RepSocket
@@ -36,7 +37,7 @@ class CannotListen(Exception):
 def listen_alone(
     handler: Handler | None,
     context: zmq.SyncContext,
-    options: argparse.Namespace,
+    options: WorkerOptions,
     launcher: LauncherPipe,
     poll: Poll | None,
 ) -> Iterator[WorkerSetup]:
@@ -71,7 +72,7 @@ def listen_alone(
 def listen_with_lanes(
     handler: Handler | None,
     context: zmq.SyncContext,
-    options: argparse.Namespace,
+    options: WorkerOptions,
     launcher: LauncherPipe,
 ) -> "Iterator[LaneSetup]":
     """Open the sockets of a worker with ``--concurrency``, and report that it is ready. Raise
@@ -98,7 +99,7 @@ def listen_with_lanes(
         yield LaneSetup(sockets, stop, *limits, recycle_limits, launcher.request_recycling)
 
 
-def _prepare_to_listen(options: argparse.Namespace) -> StopSignal:
+def _prepare_to_listen(options: WorkerOptions) -> StopSignal:
     """Exclude what is loaded from garbage collection, and set up the signals that stop the
     worker."""
     # In a worker that was forked from a preloaded template, the template has done this already.
@@ -120,7 +121,7 @@ def _freeze_what_is_loaded() -> None:
 
 def _listen_with_key(
     inbox: Any,
-    options: argparse.Namespace,
+    options: WorkerOptions,
     handler: Handler | None,
     launcher: LauncherPipe,
     limits: RecycleLimits | None,
@@ -139,7 +140,7 @@ def _listen_with_key(
         keyed_handler.has_key = True
 
 
-def _recycle_limits(options: argparse.Namespace, launcher: LauncherPipe) -> RecycleLimits | None:
+def _recycle_limits(options: WorkerOptions, launcher: LauncherPipe) -> RecycleLimits | None:
     if options.max_requests is None and options.max_rss is None and options.key is None:
         # Nothing to check. A worker with a key always needs the object, because its balancer may
         # send it limits later.
@@ -162,7 +163,7 @@ def _end_at_strict_limit(why: str) -> None:
 
 
 def _report_ready(
-    handler: Handler | None, options: argparse.Namespace, launcher: LauncherPipe, address: str
+    handler: Handler | None, options: WorkerOptions, launcher: LauncherPipe, address: str
 ) -> None:
     if options.stop_signal != signal.SIGTERM:
         set_signal_handler(signal.SIGTERM, launcher.report_sigterm)

@@ -15,14 +15,15 @@ from importlib.util import find_spec, module_from_spec
 from types import ModuleType
 from typing import Any
 
-from balancer.worker import handler
+from balancer.errors.handler import BadRequest, Decline, Retry
+from balancer.worker.current_request import Current, current
 
 # This uses os.path, because importing pathlib would cost each worker half a megabyte.
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 _CHECKOUT = os.path.dirname(_PACKAGE)
 _OURS = [os.path.join(_PACKAGE, "import_names"), _CHECKOUT]
 """Where this package's own ``workers`` may be: in an installed wheel, or in a checkout."""
-_SUPPLIED = ("BadRequest", "Current", "Decline", "Retry", "current")
+_SUPPLIED = {one.__name__: one for one in (BadRequest, Current, Decline, Retry, current)}
 
 
 class HiddenModule(ImportError):
@@ -42,7 +43,7 @@ class _CompletedModule(ModuleType):
 
     def __getattr__(self, name: str) -> Any:
         if name in _SUPPLIED and not PathFinder.find_spec(f"workers.{name}", self.__path__):
-            return vars(self).setdefault(name, getattr(handler, name))
+            return vars(self).setdefault(name, _SUPPLIED[name])
         return super().__getattribute__(name)  # raises Python's own error
 
 

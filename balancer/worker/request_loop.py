@@ -33,7 +33,8 @@ from balancer.wire.unix_stream_frames import frame_of
 from balancer.wire.worker_messages import holds_ping
 from balancer.worker.calls.fast_path import answer_single
 from balancer.worker.calls.handler_calls import answer, last_reply
-from balancer.worker.handler import Handler, current_request
+from balancer.worker.current_request import current_request
+from balancer.worker.handler import Handler
 from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.lifetime.recycling import RecycleLimits, requests_in
 from balancer.worker.lifetime.stop_signal import StopSignal

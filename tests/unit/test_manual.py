@@ -10,6 +10,7 @@ import zmq
 
 import balancer
 from balancer.config.options import OPTIONS
+from balancer.control.log_events import LogEvent
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import DrainStarted
@@ -23,6 +24,7 @@ from tests.support.manual.pages import (
     Page,
     page,
 )
+from tests.support.processes import PROJECT
 from tests.tools.manual import generate
 
 CONFIGURATION = page("balancer/docs/reference/configuration.md")
@@ -37,6 +39,19 @@ def test_the_table_of_options_is_the_programs_own() -> None:
 
 def test_the_api_reference_is_current() -> None:
     assert generate.API.text == generate.api_reference(), REGENERATE
+
+
+def test_the_table_of_events_is_current() -> None:
+    assert generate.METRICS.text == generate.metrics(), REGENERATE
+
+
+def test_the_code_writes_each_event_of_the_table_and_no_other() -> None:
+    folders = "launcher", "server", "dask_engine"
+    paths = [path for folder in folders for path in (PROJECT / "balancer" / folder).rglob("*.py")]
+    code = "".join(path.read_text(encoding="utf-8") for path in paths)
+    from_replies = {"HANDLER_ERROR", "APP_ERROR", "MALFORMED", "TOO_LARGE"}
+    assert {*re.findall(r"LogEvent\.(\w+)", code), *from_replies} == {*LogEvent.__members__}
+    assert re.findall(r'event ?= ?"\w+"|LogMessage.*"event": "', code) == []
 
 
 def test_the_api_reference_has_every_public_name() -> None:

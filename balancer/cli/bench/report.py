@@ -161,7 +161,9 @@ def _histogram(result: Result) -> list[str]:
 
 def _histogram_rows(buckets: Sequence[Mapping[str, Any]]) -> list[tuple[str, int]]:
     body_max = _BODY_SHARE * sum(bucket["count"] for bucket in buckets)
-    body, rest, seen = list[Mapping[str, Any]](), 0, 0
+    body = list[Mapping[str, Any]]()
+    rest = 0
+    seen = 0
     for bucket in buckets:
         if seen < body_max and bucket["up_to_ms"] is not None:
             body.append(bucket)

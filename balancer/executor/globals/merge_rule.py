@@ -45,7 +45,10 @@ class Variable:
     def __init__(
         self, owner: Any, name: Any, base: Snapshot, *, is_imported: bool, by_item: bool = False
     ) -> None:
-        self.owner, self.name, self.base, self._by_item = owner, name, base, by_item
+        self.owner = owner
+        self.name = name
+        self.base = base
+        self._by_item = by_item
         self.is_imported = is_imported
         """True if, between calls, the variable has the value from the worker's own import. During
         a call it may have the caller's value: ``take`` sets that, and ``restore`` undoes it."""

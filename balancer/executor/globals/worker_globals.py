@@ -155,9 +155,14 @@ def after_call(*, restores: bool = True) -> None:
     """Put back the imported values that were replaced for the call."""
     if _state.offers or _state.functions:
         for variable, (_, own) in _state.offers.items():
-            variable.restore(is_wanted=restores) if _state.is_decided else variable.put(own)
+            if _state.is_decided:
+                variable.restore(is_wanted=restores)
+            else:
+                variable.put(own)
             variable.is_in_doubt = False
-        _state.offers, _state.functions, _state.is_decided = {}, [], False
+        _state.offers = {}
+        _state.functions = []
+        _state.is_decided = False
     if len(sys.modules) != len(_state.seen_modules):
         for namespace in _record_new_modules():
             namespace.distrust()

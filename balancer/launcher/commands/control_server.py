@@ -13,6 +13,7 @@ from balancer.config.config_error_and_checks import ConfigError, read_value
 from balancer.config.value_types import WORKERS, WorkerCount
 from balancer.control.balancer_protocol import Answer, Query, TraceQuery
 from balancer.control.channel import Channel, Message, listen
+from balancer.control.log_events import LogEvent
 from balancer.control.runtime_directory import CONTROL
 from balancer.launcher.announcements import Announcements
 from balancer.launcher.commands import status
@@ -289,7 +290,7 @@ class ControlServer:
             return {"error": str(error)}
         if not command["since"]:
             said = f"restart: {worker or 'all workers'} to be replaced"
-            self._context.console.write("cluster", said, event="command", by="")
+            self._context.console.write("cluster", said, event=LogEvent.COMMAND, by="")
         return {"since": since, "done": is_done, **self._left_out()}
 
     def _left_out(self) -> dict[str, str]:
@@ -316,7 +317,7 @@ class ControlServer:
         if result.is_change:
             by = printable_line(str(command.get("by") or "")[:NAME_CHARACTERS_MAX])
             said = f"{op}: {result.text}" + (f" (by {by})" if by else "")
-            self._context.console.write("cluster", said, event="command", by=by)
+            self._context.console.write("cluster", said, event=LogEvent.COMMAND, by=by)
         return {"did": result.text, "changed": result.is_change}
 
     def _call_operation(self, command: Message) -> CommandResult | None:

@@ -7,8 +7,8 @@ the user asks for, the operation changes nothing, and says so.
 from dataclasses import replace
 from typing import NamedTuple
 
-from balancer.config.cluster import check_workers
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.consistency import check_workers
 from balancer.config.pools import PoolConfig, read_endpoints
 from balancer.config.value_types import WORKERS_MAX, WorkerCount
 from balancer.launcher.context import LauncherContext

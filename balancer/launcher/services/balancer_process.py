@@ -6,8 +6,10 @@ import os
 from collections import OrderedDict
 from collections.abc import Callable
 
-from balancer.config.cluster import Config, to_json
+from balancer.config.cluster import Config
+from balancer.config.json_and_toml import to_json
 from balancer.control.balancer_protocol import Command, Configure, LogLine, PassedOn, Report
+from balancer.control.log_events import LogEvent
 from balancer.launcher.context import CANNOT_BIND, POOL_FAILED, LauncherContext
 from balancer.launcher.supervised_process import SupervisedProcess
 from balancer.process.child_process import Process
@@ -27,7 +29,7 @@ class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
     """
 
     name = "balancer"
-    log_event = "balancer"
+    log_event = LogEvent.BALANCER
     module = "balancer.server"
     effect_of_restart = "the workers go on"
     # Kill a silent balancer early: its loop never has a reason to be busy for long, and all

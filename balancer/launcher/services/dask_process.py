@@ -8,10 +8,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Literal
 
-from balancer.config.cluster import Config, to_json
+from balancer.config.cluster import Config
+from balancer.config.json_and_toml import to_json
 from balancer.config.pools import slot_name
 from balancer.control.channel import Message
 from balancer.control.dask_commands import DaskCommand
+from balancer.control.log_events import LogEvent
 from balancer.launcher.context import POOL_FAILED, LauncherContext
 from balancer.launcher.services.dask_spares import DaskSpares
 from balancer.launcher.supervised_process import SupervisedProcess
@@ -127,7 +129,7 @@ class DaskProcess(SupervisedProcess[DaskCommand, Message]):
         """
         if self._spares.is_above_lower_bound(slot) and self._make_spare(slot):
             text = "cannot start; it is tried again when a request needs it"
-            self._context.console.write(slot, text, "warning", event="failed", worker=slot)
+            self._context.console.write(slot, text, "warning", event=LogEvent.FAILED, worker=slot)
 
     def _send_spare(self) -> None:
         self.send({"op": "spare", "spare": sorted(self._spares.names)})

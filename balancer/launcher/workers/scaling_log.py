@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass
 from time import monotonic
 
+from balancer.control.log_events import LogEvent
 from balancer.launcher.context import LauncherContext
 from balancer.process.event_loop import ResettableTimer
 from balancer.text.number_format import plural
@@ -64,7 +65,7 @@ class ScalingLog:
         self._context.console.write(
             "cluster",
             f"pool {pool} {verb} {plural(burst.workers, 'worker')}: {', '.join(changes)}",
-            event="scaled",
+            event=LogEvent.SCALED,
             pool=pool,
             workers=burst.workers,
         )

@@ -8,6 +8,7 @@ failing, the delay grows, and most of the deaths are no longer logged.
 from collections.abc import Callable
 from time import monotonic
 
+from balancer.control.log_events import LogEvent
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.workers.death_record import DeathRecord
 from balancer.launcher.workers.worker_log import WorkerLog
@@ -87,4 +88,4 @@ class SlotRestart:
 
     def log_start_error(self, trouble: str, next_step: str) -> None:
         if self._deaths.policy.must_log:
-            self._log.write(f"{trouble}; {next_step}", "warning", event="died")
+            self._log.write(f"{trouble}; {next_step}", "warning", event=LogEvent.DIED)

@@ -3,6 +3,7 @@
 import time
 from typing import Any
 
+from balancer.control.log_events import LogEvent
 from balancer.launcher.console import Console
 from balancer.launcher.workers.death_record import DeathRecord
 from balancer.launcher.workers.worker_process import WorkerProcess
@@ -30,7 +31,7 @@ class WorkerLog:
             text = f"back after {_ms_since(death_record.down_since)} ms"
         else:
             text = f"ready after {_ms_since(process.started_at)} ms"
-        self.write(f"{text} (pid {process.pid})", event="ready", pid=process.pid)
+        self.write(f"{text} (pid {process.pid})", event=LogEvent.READY, pid=process.pid)
 
     def publish_on_demand(self, process: WorkerProcess) -> None:
         """Publish an event, but no log line, for a worker that was started on demand and is ready.
@@ -38,7 +39,7 @@ class WorkerLog:
         """
         text = f"ready after {_ms_since(process.started_at)} ms (pid {process.pid})"
         self._console.publish(
-            self._worker, text, worker=self._worker, event="ready", pid=process.pid
+            self._worker, text, worker=self._worker, event=LogEvent.READY, pid=process.pid
         )
 
     def write_replaced(self, process: WorkerProcess, old: WorkerProcess | None, why: str) -> None:
@@ -47,14 +48,14 @@ class WorkerLog:
         old_pid = "" if old is None else f" for {old.pid}"
         took_ms = _ms_since(process.started_at)
         text = f"{what} after {took_ms} ms (pid {process.pid}{old_pid}): {why}"
-        self.write(text, event="replaced", pid=process.pid)
+        self.write(text, event=LogEvent.REPLACED, pid=process.pid)
 
     def write_death(self, process: WorkerProcess, next_step: str) -> None:
         is_wanted = process.end.restart_cause is RestartCause.RECYCLED
         self.write(
             f"{_describe_end(process)}; {next_step}",
             "info" if is_wanted else "warning",
-            event="died",
+            event=LogEvent.DIED,
             pid=process.pid,
             request=process.end.held_request,
             cause=process.cause,
@@ -71,7 +72,12 @@ class WorkerLog:
         process.
         """
         self._console.publish(
-            self._worker, stack, "warning", worker=self._worker, event="stack", request=request
+            self._worker,
+            stack,
+            "warning",
+            worker=self._worker,
+            event=LogEvent.STACK,
+            request=request,
         )
 
 

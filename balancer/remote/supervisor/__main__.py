@@ -5,12 +5,10 @@ The first argument holds the worker's options as JSON. The other arguments are t
 starts the worker.
 """
 
-import json
 import signal
 import sys
 from contextlib import closing
 from functools import partial
-from types import SimpleNamespace
 
 from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.net.listener import CannotBind, Listener
@@ -25,16 +23,17 @@ from balancer.remote.supervisor.supervisor import (
     send_report,
 )
 from balancer.worker.lifetime.exit_codes import EXIT_BAD_ARGUMENTS, EXIT_BOOT_ERROR
+from balancer.worker.options import WorkerOptions
 
 
 def main() -> int:
     """Run the worker or workers, and return the exit code. If the result is a death by a signal,
     end this process by the same signal.
     """
-    options = SimpleNamespace(**json.loads(sys.argv[1]))
-    if hasattr(options, "has_siblings"):
+    options = WorkerOptions.from_json(sys.argv[1])
+    if options.has_siblings:
         code = _supervise(options, ParentLink())
-    elif (options.workers or 1) > 1:
+    elif options.count > 1:
         code = SeveralWorkers(options, sys.argv[2:]).run()
     elif options.log_format == "json":
         with closing(JsonLog(options)) as json_log:
@@ -47,9 +46,10 @@ def main() -> int:
     return code
 
 
-def _supervise(options: SimpleNamespace, json_log: WorkerLog | None) -> int:
+def _supervise(options: WorkerOptions, json_log: WorkerLog | None) -> int:
     """Serve until a signal, or until the first start of the worker fails. Return the exit code."""
     write = log if json_log is None else json_log.write
+    assert options.key is not None
     try:
         keys, listener = KeyFile(options.key), Listener(options.bind)
     except (KeyFileError, CannotBind) as error:

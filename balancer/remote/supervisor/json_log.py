@@ -7,7 +7,6 @@ That parent converts the output, but does not restart the worker.
 
 import signal
 from collections.abc import Sequence
-from types import SimpleNamespace
 from typing import Protocol
 
 from balancer.launcher.console import Console
@@ -17,6 +16,7 @@ from balancer.process.event_loop import Loop
 from balancer.process.worker_reports import Report, read_reports
 from balancer.text.app_names import without_arguments
 from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
+from balancer.worker.options import WorkerOptions
 
 CLOSE_TIMEOUT_S = 1.0
 
@@ -32,7 +32,7 @@ class WorkerLog(Protocol):
 class JsonLog:
     """The log of one worker and its supervisor, on stderr."""
 
-    def __init__(self, options: SimpleNamespace) -> None:
+    def __init__(self, options: WorkerOptions) -> None:
         self.name: str = options.name or without_arguments(options.handler)
         self._console = Console("json")
         self._console.release()

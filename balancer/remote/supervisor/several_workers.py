@@ -12,9 +12,9 @@ import sys
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
+from copy import copy
 from functools import partial
 from time import monotonic
-from types import SimpleNamespace
 
 from balancer.launcher.console import Console
 from balancer.process import parent_death, systemd
@@ -26,6 +26,7 @@ from balancer.process.working_directory import WorkingDirectory
 from balancer.remote.supervisor.json_log import CLOSE_TIMEOUT_S
 from balancer.text.app_names import without_arguments
 from balancer.worker.lifetime.exit_codes import EXIT_BOOT_ERROR
+from balancer.worker.options import WorkerOptions
 
 
 class ParentLink:
@@ -57,7 +58,7 @@ class SeveralWorkers:
     ready, all supervisors are stopped.
     """
 
-    def __init__(self, options: SimpleNamespace, command: Sequence[str]) -> None:
+    def __init__(self, options: WorkerOptions, command: Sequence[str]) -> None:
         self._options = options
         self._command = command
         self._console = Console(options.log_format)
@@ -65,7 +66,7 @@ class SeveralWorkers:
         self._project = WorkingDirectory()
         self._symlink = DeploySymlink()
         self._loop = Loop()
-        self._never_ready = set(range(1, options.workers + 1))
+        self._never_ready = set(range(1, options.count + 1))
         self._ready_at: dict[int, float] = {}
         self._policies = {number: RestartPolicy() for number in self._never_ready}
         self._exit_code: int | None = None
@@ -96,7 +97,8 @@ class SeveralWorkers:
         host, _, port = address.rpartition(":")
         if port != "*" and int(port):  # with the port * or 0, each worker takes a free port
             address = f"{host}:{int(port) + number - 1}"
-        options = vars(self._options) | {"name": name, "bind": address, "has_siblings": True}
+        options = copy(self._options)
+        options.name, options.bind, options.has_siblings = name, address, True
         # A worker names its tracing spans after --name, or else after --bind, so each worker gets
         # its own value. The flag is appended, which overrides the same flag earlier in the command.
         flags = [f"--name={name}" if self._options.name else f"--bind={address}"]
@@ -106,7 +108,7 @@ class SeveralWorkers:
         directory, executable = self._symlink.target() or (self._project.path, None)
         try:
             process = Process(
-                [*python("balancer.remote.supervisor", executable), json.dumps(options), *worker],
+                [*python("balancer.remote.supervisor", executable), options.to_json(), *worker],
                 self._loop.selector,
                 partial(self._console.write_output, name, worker=name),
                 environment=environment,
@@ -136,9 +138,7 @@ class SeveralWorkers:
                 self._never_ready.discard(number)
                 self._ready_at[number] = monotonic()
                 if is_last and self._exit_code is None:
-                    self._console.write(
-                        self._name, f"all {self._options.workers} workers are ready"
-                    )
+                    self._console.write(self._name, f"all {self._options.count} workers are ready")
                     systemd.notify("READY=1")
 
     def _on_end(self, number: int, code: int, what: str) -> None:

@@ -27,7 +27,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from time import monotonic
-from types import SimpleNamespace
 from typing import NamedTuple, assert_never
 
 from balancer.containment.containment import NO_MEMORY_LIMIT, Containment
@@ -47,6 +46,7 @@ from balancer.wire.zmtp.curve_handshake import GREETING
 from balancer.wire.zmtp.kill_order import MEMORY_NOTICE, STOP_NOTICE, supervisor_greeting
 from balancer.worker.lifetime.exit_codes import EXIT_ASKED_FOR_REPLACEMENT, EXIT_BOOT_ERROR
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets, socket_path
+from balancer.worker.options import WorkerOptions
 
 CHECK_INTERVAL_S = 0.1
 FROZEN_CHECKS_MAX = 50
@@ -158,7 +158,7 @@ class Supervisor:
 
     def __init__(
         self,
-        options: SimpleNamespace,
+        options: WorkerOptions,
         command: Sequence[str],
         address: str,
         json_log: WorkerLog | None,
@@ -355,7 +355,9 @@ class Supervisor:
         """Test whether the handler's code on disk can be imported, in a separate process. Leave the
         result in the memory shared with the running worker, which passes it on to the balancer.
         """
-        options, errors, ends_at = self._options, list[str](), monotonic() + timeout_s
+        options = self._options
+        errors = list[str]()
+        ends_at = monotonic() + timeout_s
 
         def on_report(report: Report) -> None:
             if report.kind == "invalid":
@@ -459,11 +461,16 @@ class LaunchedSupervisor(Supervisor):
     the same status. A negative ``exit_code`` stands for a signal.
     """
 
+    @property
+    def _launcher_fd(self) -> int:
+        assert self._options.launcher_fd is not None
+        return self._options.launcher_fd
+
     def attach(self) -> None:
         """Forward signals to the worker from now on, and die with the parent process on Dask."""
         if self._options.launcher_pid is not None:
             parent_death.die_with_parent(self._options.launcher_pid)
-        parent_death.watch(self._options.launcher_fd)
+        parent_death.watch(self._launcher_fd)
         for number in (signal.SIGINT, signal.SIGTERM, self._options.stop_signal):
             self.loop.on_signal(number, partial(self._pass_on, number))
         self.loop.on_signal(signal.SIGABRT, self._abort)
@@ -483,15 +490,15 @@ class LaunchedSupervisor(Supervisor):
 
     def _on_over_memory(self, reason: str) -> None:
         super()._on_over_memory(reason)
-        send_report(self._options.launcher_fd, {"event": "over_memory", "error": reason})
+        send_report(self._launcher_fd, {"event": "over_memory", "error": reason})
 
     def _on_report(self, report: Report) -> None:
         assert self._worker is not None
         if report.kind == "ready":
             self._worker.ready_at = monotonic()
-            send_report(self._options.launcher_fd, {**report.fields, "endpoint": self._address})
+            send_report(self._launcher_fd, {**report.fields, "endpoint": self._address})
         elif report.kind != "invalid":
-            send_report(self._options.launcher_fd, report.fields)
+            send_report(self._launcher_fd, report.fields)
 
     def _end_if_given_up(self, worker: KeyedWorker) -> None:
         """Do nothing: on Dask, the agent signals this process when a hung worker must end."""
@@ -499,7 +506,7 @@ class LaunchedSupervisor(Supervisor):
     def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
         if worker is not None and worker.held_request:
             error = f"{what} while it held a request"
-            send_report(self._options.launcher_fd, {"event": "interrupted", "error": error})
+            send_report(self._launcher_fd, {"event": "interrupted", "error": error})
         self.exit_code = code
 
 

@@ -378,7 +378,9 @@ class Link:
         else:
             return self._reply_event(self.worker, frames)
         if self.refusals:
-            replies, took_s, self.refusals = with_refusals(replies, self.refusals), None, ()
+            replies = with_refusals(replies, self.refusals)
+            took_s = None
+            self.refusals = ()
         return BatchReplied(self.worker, replies, took_s)
 
     def _read_pong(self, frames: Sequence[Part]) -> WorkerReady | None:

@@ -4,6 +4,7 @@ A pool with a range of workers, such as ``1..8``, stops those that stay idle. Bu
 that has background work, such as a running thread.
 """
 
+from balancer.control.log_events import LogEvent
 from balancer.core.events import IdleAnswered
 from balancer.server.reports.log_messages import LogMessage, shortened
 from balancer.text.printable_text import printable_line
@@ -27,4 +28,4 @@ class BackgroundWork:
         self._reported[slot] = event.worker.incarnation
         work = printable_line(shortened(event.background_work))
         text = f"worker {slot} stays although it is idle: it has background work ({work})"
-        return [LogMessage("info", text, {"event": "background_work", "worker": slot})]
+        return [LogMessage("info", text, {"event": LogEvent.BACKGROUND_WORK, "worker": slot})]

@@ -10,6 +10,7 @@ the access log show every request.
 
 from dataclasses import replace
 
+from balancer.control.log_events import LogEvent
 from balancer.core.events import Cancel, WorkerBlocked
 from balancer.core.pools.pool import Pool
 from balancer.server.reports.log_messages import LogMessage
@@ -21,7 +22,9 @@ def cancelled(action: Cancel, request: str, is_deadlocked: bool, usual_fix: str)
     slot = action.worker.slot
     fix = fix_for_hang(action.task_timeout_s, is_deadlocked, usual_fix)
     text = f"request {request} hangs in {slot} and is cancelled; {fix}"
-    return LogMessage("warning", text, {"event": "cancelled", "worker": slot, "request": request})
+    return LogMessage(
+        "warning", text, {"event": LogEvent.CANCELLED, "worker": slot, "request": request}
+    )
 
 
 def not_cancelled(slot: str, request: str) -> LogMessage:
@@ -29,7 +32,7 @@ def not_cancelled(slot: str, request: str) -> LogMessage:
         f"worker {slot} cannot cancel request {request}, which runs in a thread or ignores that: "
         "a new process replaces it, and it is killed when its other requests have ended"
     )
-    fields = {"event": "not_cancelled", "worker": slot, "request": request}
+    fields = {"event": LogEvent.NOT_CANCELLED, "worker": slot, "request": request}
     return LogMessage("warning", text, fields)
 
 
@@ -40,7 +43,9 @@ def blocked(event: WorkerBlocked, request: str | None) -> LogMessage:
         f"the event loop of {slot} has been blocked{blocker} for {log_duration(event.blocked_s)}: "
         f"it gets no requests until the loop runs again; {UNBLOCK_LOOP}"
     )
-    return LogMessage("warning", text, {"event": "blocked", "worker": slot, "request": request})
+    return LogMessage(
+        "warning", text, {"event": LogEvent.BLOCKED, "worker": slot, "request": request}
+    )
 
 
 def still_blocked(slot: str) -> LogMessage:
@@ -48,12 +53,14 @@ def still_blocked(slot: str) -> LogMessage:
         f"the event loop of {slot} is still blocked: a new process replaces it, and it is killed "
         "when the time of its requests is over"
     )
-    return LogMessage("warning", text, {"event": "overtime", "worker": slot, "request": None})
+    return LogMessage(
+        "warning", text, {"event": LogEvent.OVERTIME, "worker": slot, "request": None}
+    )
 
 
 def unblocked(slot: str) -> LogMessage:
     text = f"the event loop of {slot} runs again"
-    return LogMessage("info", text, {"event": "unblocked", "worker": slot})
+    return LogMessage("info", text, {"event": LogEvent.UNBLOCKED, "worker": slot})
 
 
 def with_neighbours(message: LogMessage, count: int) -> LogMessage:
@@ -69,7 +76,7 @@ def streams_ended(slot: str, fix: str) -> LogMessage:
     text = (
         f"an old process of {slot} is to stop, so its streams are ended; if they must finish, {fix}"
     )
-    return LogMessage("warning", text, {"event": "streams_ended", "worker": slot})
+    return LogMessage("warning", text, {"event": LogEvent.STREAMS_ENDED, "worker": slot})
 
 
 def held_by_streams(pool: Pool) -> LogMessage:
@@ -78,4 +85,4 @@ def held_by_streams(pool: Pool) -> LogMessage:
     else:
         fix = "with --concurrency N each worker takes N requests at once"
     text = f"requests wait because streams hold all workers of pool '{pool.name}': {fix}"
-    return LogMessage("warning", text, {"event": "held_by_streams", "pool": pool.name})
+    return LogMessage("warning", text, {"event": LogEvent.HELD_BY_STREAMS, "pool": pool.name})

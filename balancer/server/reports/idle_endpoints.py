@@ -6,6 +6,7 @@ is the order of failover.
 
 from itertools import combinations, islice
 
+from balancer.control.log_events import LogEvent
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.pools.pool import Pool
 from balancer.server.reports.log_messages import LogMessage
@@ -35,7 +36,7 @@ class IdleEndpoints:
                     "is only its fallback; to share the work, list these endpoints in the pool "
                     f"'{busy.name}' instead, or give it overflow = \"{idle.name}\""
                 )
-                fields = {"event": "idle_endpoints", "pool": idle.name}
+                fields = {"event": LogEvent.IDLE_ENDPOINTS, "pool": idle.name}
                 messages.append(LogMessage("warning", text, fields))
         return messages
 

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
+from balancer.control.log_events import LogEvent
 from balancer.core.default_limits import Limits
 from balancer.server.reports.log_messages import LogMessage
 from balancer.text import ignored_settings
@@ -70,4 +71,4 @@ class IgnoredLimits:
 
 
 def _warning(text: str) -> LogMessage:
-    return LogMessage("warning", text, {"event": "limit_ignored"})
+    return LogMessage("warning", text, {"event": LogEvent.LIMIT_IGNORED})

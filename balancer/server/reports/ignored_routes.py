@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from balancer.control.log_events import LogEvent
 from balancer.core.pool_settings import PoolSettings
 from balancer.core.pools.routes import NAMED_MAX
 from balancer.server.reports.log_messages import LogMessage
@@ -39,4 +40,4 @@ class IgnoredRoutes:
             f"the route {route[:NAMED_MAX]!r} is ignored: no pool has routes, and no handler "
             "without a weight has this name; other ignored routes are not logged"
         )
-        return [LogMessage("warning", text, {"event": "route_ignored"})]
+        return [LogMessage("warning", text, {"event": LogEvent.ROUTE_IGNORED})]

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from balancer.control.log_events import LogEvent
 from balancer.core.events import (
     STATUS,
     Action,
@@ -120,7 +121,7 @@ def failed_attempt(
                 else "; waiting for a worker"
             )
             text += "" if action.is_overdue else waits
-    fields = {"event": "try_failed", "request": name, "worker": slot, "why": why.value}
+    fields = {"event": LogEvent.TRY_FAILED, "request": name, "worker": slot, "why": why.value}
     level = "info" if why is AttemptFailure.EMPTY else "warning"
     return LogMessage(level, text, {**fields, "ms": ms(action.took_s)}, is_logged)
 
@@ -138,11 +139,11 @@ def answered(name: str, action: Answer, took_s: float, *, is_logged: bool) -> Lo
     if action.tried:
         text += f", attempt {action.attempts} after {_format_attempts(action.tried)}"
         is_hedge = all(one.why is AttemptFailure.HEDGED for one in action.tried)
-        fields = {"event": "hedged" if is_hedge else "failed_over", **fields}
+        fields = {"event": LogEvent.HEDGED if is_hedge else LogEvent.FAILED_OVER, **fields}
     if not reason:
         return LogMessage("info", text, fields, is_logged)
     error = shortened(reply.error)
-    fields = {**fields, "event": reason, "error": error}
+    fields = {**fields, "event": LogEvent(reason), "error": error}
     text += "" if reason == APP_ERROR else f": {printable_line(error)}"
     return LogMessage("warning", text, fields, is_logged)
 
@@ -170,7 +171,7 @@ def refused(name: str, action: Refuse, took_s: float, *, is_logged: bool) -> Log
         # The worker does not log a ``Retry``, and with --hide-errors no HTTP client sees its text.
         if action.detail and action.tried[-1].why is AttemptFailure.RETRY:
             text += f": {printable_line(shortened(action.detail))}"
-    fields = {"event": "refused", "request": name, "status": status, "reason": reason}
+    fields = {"event": LogEvent.REFUSED, "request": name, "status": status, "reason": reason}
     fields |= {"attempts": action.attempts, "ms": ms(took_s), "tried": _tried(action.tried)}
     return LogMessage("warning", text, fields, is_logged)
 
@@ -196,7 +197,9 @@ def overtime(slot: str, request: str, is_deadlocked: bool, usual_fix: str) -> Lo
         f"worker {slot} is still busy with request {request}: a new process replaces it, but it "
         f"may finish while the client waits; {fix_for_hang(None, is_deadlocked, usual_fix)}"
     )
-    return LogMessage("warning", text, {"event": "overtime", "worker": slot, "request": request})
+    return LogMessage(
+        "warning", text, {"event": LogEvent.OVERTIME, "worker": slot, "request": request}
+    )
 
 
 def deadlocked(pool: str) -> LogMessage:
@@ -204,12 +207,12 @@ def deadlocked(pool: str) -> LogMessage:
         f"all workers of pool '{pool}' have called that same pool, so none is free to answer these "
         f"inner calls: {OWN_POOL}"
     )
-    return LogMessage("warning", text, {"event": "deadlocked", "pool": pool})
+    return LogMessage("warning", text, {"event": LogEvent.DEADLOCKED, "pool": pool})
 
 
 def batches_of_one(pool: str, option: str) -> LogMessage:
     text = f"pool '{pool}' has batch(), but each batch has one request: set {option}, such as 32"
-    return LogMessage("warning", text, {"event": "batches_of_one", "pool": pool})
+    return LogMessage("warning", text, {"event": LogEvent.BATCHES_OF_ONE, "pool": pool})
 
 
 def overloaded() -> LogMessage:
@@ -217,7 +220,7 @@ def overloaded() -> LogMessage:
         "the workers are overloaded: requests that would wait too long get 503; "
         "send fewer requests, or add workers"
     )
-    return LogMessage("warning", text, {"event": "overloaded"})
+    return LogMessage("warning", text, {"event": LogEvent.OVERLOADED})
 
 
 def failures_of(action: WorkerFailing) -> str:
@@ -237,34 +240,36 @@ def failing(action: WorkerFailing) -> LogMessage:
         text += "a new process replaces it"
     else:
         text += "restart it on its machine"
-    return LogMessage("warning", text, {"event": "spoilt", "worker": slot})
+    return LogMessage("warning", text, {"event": LogEvent.SPOILT, "worker": slot})
 
 
 def ejected(action: Ejected) -> LogMessage:
     slot = action.worker.slot
     text = f"worker {slot} is out of rotation for {action.duration_s:g} s: it failed"
     text += " several requests in a row"
-    return LogMessage("warning", text, {"event": "ejected", "worker": slot})
+    return LogMessage("warning", text, {"event": LogEvent.EJECTED, "worker": slot})
 
 
 def paused(slot: str) -> LogMessage:
     text = f"worker {slot} is paused after repeated errors, so requests may wait; if bad"
     text += " inputs are the cause, raise BadRequest for them, or set --ejection off (logged once)"
-    return LogMessage("warning", text, {"event": "paused", "worker": slot})
+    return LogMessage("warning", text, {"event": LogEvent.PAUSED, "worker": slot})
 
 
 def readmitted(action: Readmitted) -> LogMessage:
     slot = action.worker.slot
     text = f"worker {slot} is back in rotation after its ejection"
-    return LogMessage("info", text, {"event": "readmitted", "worker": slot})
+    return LogMessage("info", text, {"event": LogEvent.READMITTED, "worker": slot})
 
 
 def in_rotation(slot: str) -> LogMessage:
-    return LogMessage("info", f"worker {slot} is in rotation", {"event": "ready", "worker": slot})
+    return LogMessage(
+        "info", f"worker {slot} is in rotation", {"event": LogEvent.READY, "worker": slot}
+    )
 
 
 def lost(slot: str, cause: str) -> LogMessage:
-    fields = {"event": "lost", "worker": slot}
+    fields = {"event": LogEvent.LOST, "worker": slot}
     if cause is LossCause.STOPPED:
         return LogMessage("info", f"worker {slot} has stopped in order", fields)
     return LogMessage("warning", f"worker {slot} is lost: {cause}", fields)
@@ -273,7 +278,7 @@ def lost(slot: str, cause: str) -> LogMessage:
 def unusable(slot: str, address: str, cause: str) -> LogMessage:
     """Return the log message that says why the balancer cannot use a configured worker address."""
     text = f"worker {slot} at {address} cannot be used: {cause}; still trying to connect"
-    return LogMessage("warning", text, {"event": "unusable", "worker": slot, "why": cause})
+    return LogMessage("warning", text, {"event": LogEvent.UNUSABLE, "worker": slot, "why": cause})
 
 
 def full(connections: int) -> LogMessage:
@@ -281,7 +286,7 @@ def full(connections: int) -> LogMessage:
         f"connection limit reached: {connections} clients. New clients wait until one "
         "disconnects; raise `ulimit -n` to accept more"
     )
-    return LogMessage("warning", text, {"event": "full"})
+    return LogMessage("warning", text, {"event": LogEvent.FULL})
 
 
 def client_refused(text: str) -> LogMessage:
@@ -291,7 +296,7 @@ def client_refused(text: str) -> LogMessage:
 def suppressed(number: int, *, is_logged: bool) -> LogMessage:
     """Return the message that says how many messages the rate limit has dropped. The log and the
     event subscribers have separate limits, and ``is_logged`` says which of them is meant."""
-    fields = {} if is_logged else {"event": "left_out"}
+    fields = {} if is_logged else {"event": LogEvent.LEFT_OUT}
     return LogMessage("warning", f"{number} messages about requests suppressed", fields, is_logged)
 
 

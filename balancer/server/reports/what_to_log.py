@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from balancer.config.cluster import Config
+from balancer.control.log_events import LogEvent
 from balancer.core.events import (
     Action,
     Answer,
@@ -97,7 +98,7 @@ class ActionLog:
 
     def _throttled(self, now: float, message: LogMessage) -> list[LogMessage]:
         if message.is_logged and (
-            self.config.access_log or message.fields.get("event") == "paused"
+            self.config.access_log or message.fields.get("event") is LogEvent.PAUSED
         ):
             return [message]
         throttle = self._throttle if message.is_logged else self._watched_throttle

@@ -5,11 +5,9 @@ text is hidden unless it is known to be harmless.
 """
 
 from balancer.control.channel import Message
+from balancer.control.log_events import HARMLESS_EVENTS
 
 SEE_LOG = "see the log"
-_HARMLESS_EVENTS = {"ready", "try_failed", "failed_over", "hedged", "malformed", "stack"}
-"""The events whose texts stay. ``malformed`` has the text of a ``BadRequest``, and ``stack`` only
-files, line numbers and names of functions."""
 _TEXTS_OF_WORKER = ("why", "last_death")
 
 
@@ -24,7 +22,7 @@ def status_without_errors(status: Message) -> Message:
 
 def event_without_errors(event: Message) -> Message:
     """Return the event with a text that only says what has happened, and to which request."""
-    if event.get("event") in _HARMLESS_EVENTS:
+    if event.get("event") in HARMLESS_EVENTS:
         return event
     facts = [event.get("event"), event.get("reason")]
     facts += [f"{name} {event[name]}" for name in ("worker", "pid", "request") if event.get(name)]

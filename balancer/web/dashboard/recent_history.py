@@ -7,6 +7,7 @@ from typing import Any
 
 from balancer.control.channel import Message
 from balancer.control.chart_points import ChartPoints, Point
+from balancer.control.log_events import LogEvent
 from balancer.web.dashboard.hidden_errors import event_without_errors, status_without_errors
 from balancer.web.dashboard.public_fields import escaped_text, public_event, public_status
 
@@ -102,7 +103,7 @@ class RecentHistory:
             history = self._history_of(name)
             if event.get("why") != "empty":  # an empty reply is no sign of trouble
                 history.events.append(event)
-            if record.get("event") == "stack" or record.get("stack"):
+            if record.get("event") == LogEvent.STACK or record.get("stack"):
                 history.stack = escaped_text(record.get("stack") or record.get("text", ""))
         return event
 

@@ -23,7 +23,7 @@ from balancer.worker.app.exchange import SILENCE_S, Exchange
 from balancer.worker.app.lifespan import AsgiApp, Lifespan
 from balancer.worker.app.one_at_a_time import Lane
 from balancer.worker.async_handlers import process_loop
-from balancer.worker.handler import current_request
+from balancer.worker.current_request import current_request
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.request_loop import Listen, WorkerSetup
 from balancer.worker.sockets.polls import DescriptorSet

@@ -20,7 +20,7 @@ from balancer.worker.app.left_streams import Collector
 from balancer.worker.app.lifespan import AsgiApp, Message
 from balancer.worker.app.request_body import body_bytes_of, open_body
 from balancer.worker.app.request_span import span_of
-from balancer.worker.handler import own_request
+from balancer.worker.current_request import own_request
 
 ONE_MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 """A request body up to this size is given to the application in a single ASGI message, because some

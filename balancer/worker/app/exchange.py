@@ -68,7 +68,7 @@ from balancer.worker.app.flush_thread import TICK_S
 from balancer.worker.app.response import AppResponse
 from balancer.worker.app.response_file import ResponseFile, whole_body
 from balancer.worker.calls.replies import current_for, reply_to_error, reply_to_too_large
-from balancer.worker.handler import Current, owned_by
+from balancer.worker.current_request import Current, owned_by
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import describe
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS

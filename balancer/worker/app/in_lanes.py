@@ -22,7 +22,7 @@ from balancer.worker.app.flush_thread import Ticker
 from balancer.worker.app.lifespan import AsgiApp
 from balancer.worker.app.open_exchange import open_exchange
 from balancer.worker.app.wsgi import WsgiCall
-from balancer.worker.handler import current_request
+from balancer.worker.current_request import current_request
 from balancer.worker.lanes.asyncio_tasks import Tasks
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.router import ListenWithLanes, Router

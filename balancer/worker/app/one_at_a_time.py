@@ -17,7 +17,7 @@ from balancer.worker.app.open_exchange import open_exchange
 from balancer.worker.calls import streams
 from balancer.worker.calls.handler_calls import last_reply
 from balancer.worker.calls.traced_calls import record_lost
-from balancer.worker.handler import current_request
+from balancer.worker.current_request import current_request
 from balancer.worker.lifetime.background_work import background_work
 from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.request_loop import WorkerSetup

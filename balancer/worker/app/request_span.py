@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from balancer.wire.worker_messages import END_REPLY
 from balancer.worker.app.exchange import Exchange
-from balancer.worker.handler import current_request
+from balancer.worker.current_request import current_request
 from balancer.worker.logs.error_log import log_error
 
 if TYPE_CHECKING:  # without --otel, nothing of OpenTelemetry is imported

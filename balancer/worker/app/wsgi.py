@@ -20,7 +20,7 @@ from balancer.worker.app.file_wrapper import send_by_kernel, wrap_file
 from balancer.worker.app.one_at_a_time import Lane
 from balancer.worker.app.request_body import body_bytes_of, open_body
 from balancer.worker.app.request_span import span_of
-from balancer.worker.handler import current_request
+from balancer.worker.current_request import current_request
 from balancer.worker.request_loop import Listen
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
 from balancer.worker.sockets.polls import poll_for_main_thread

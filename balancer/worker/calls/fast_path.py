@@ -39,7 +39,8 @@ from balancer.worker.calls.replies import (
     reply_to_unpackable,
 )
 from balancer.worker.calls.streams import GENERATORS, first_reply
-from balancer.worker.handler import Current, Handler, current_request
+from balancer.worker.current_request import Current, current_request
+from balancer.worker.handler import Handler
 
 
 def answer_single(

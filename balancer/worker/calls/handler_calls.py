@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence, Set, Sized
 from functools import partial
 from typing import Any
 
+from balancer.errors.handler import Decline, Retry
 from balancer.text.printable_text import printable_line
 from balancer.wire import encoding, worker_messages
 from balancer.wire.encoding import Blob
@@ -27,7 +28,8 @@ from balancer.worker.calls.replies import (
     log_in_request,
     reply_to_error,
 )
-from balancer.worker.handler import Current, Decline, Handler, Retry, current_request
+from balancer.worker.current_request import Current, current_request
+from balancer.worker.handler import Handler
 from balancer.worker.lifetime import handler_forks
 from balancer.worker.lifetime.background_work import background_work
 from balancer.worker.logs.exception_text import describe, format_traceback

@@ -22,7 +22,8 @@ from balancer.worker.calls.replies import (
     reply_to_too_large,
     reply_to_unpackable,
 )
-from balancer.worker.handler import Handler, current_request
+from balancer.worker.current_request import current_request
+from balancer.worker.handler import Handler
 from balancer.worker.lifetime import handler_forks
 
 
@@ -62,7 +63,9 @@ class _Chunk:
     def __init__(self, task: Task, handler: Handler, max_body_bytes: int) -> None:
         if handler.begin_stream is not None:
             raise TaskRefused(refusal_for(NOT_FOR_GENERATORS))
-        self._task, self._handler, self._max_body_bytes = task, handler, max_body_bytes
+        self._task = task
+        self._handler = handler
+        self._max_body_bytes = max_body_bytes
         packed = bytes(view_of(task.payload)[len(CHUNK_HEAD) :])
         self._decoded, self.began_at = request_of(task._replace(payload=packed))
         self._results = ItemPacker()

@@ -8,7 +8,7 @@ import time
 from types import CoroutineType, GeneratorType
 from typing import Any
 
-from balancer.errors.handler import http_status_of
+from balancer.errors.handler import BadRequest, Decline, Retry, http_status_of
 from balancer.text.printable_text import printable_line
 from balancer.values import registry
 from balancer.values.payloads import pack_typed
@@ -18,15 +18,8 @@ from balancer.wire import typed_payload, worker_messages
 from balancer.wire.task import Task
 from balancer.wire.worker_messages import encode_value
 from balancer.worker.before_call import take_mark
-from balancer.worker.handler import (
-    BadRequest,
-    Current,
-    Decline,
-    Handler,
-    Retry,
-    current_request,
-    own_request,
-)
+from balancer.worker.current_request import Current, current_request, own_request
+from balancer.worker.handler import Handler
 from balancer.worker.lifetime import handler_forks
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import (

@@ -10,6 +10,7 @@ from functools import partial
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 
+from balancer.errors.handler import Decline, Retry
 from balancer.wire import worker_messages
 from balancer.wire.task import BEGIN, Task
 from balancer.worker.calls.decoding import TaskRefused, request_of
@@ -22,14 +23,8 @@ from balancer.worker.calls.replies import (
     reply_to_too_large,
     reply_to_unpackable,
 )
-from balancer.worker.handler import (
-    Decline,
-    Handler,
-    Retry,
-    current_request,
-    iterator_of,
-    mention_dropped_value,
-)
+from balancer.worker.current_request import current_request
+from balancer.worker.handler import Handler, iterator_of, mention_dropped_value
 from balancer.worker.logs.exception_text import describe
 
 GENERATORS = (GeneratorType, AsyncGeneratorType)

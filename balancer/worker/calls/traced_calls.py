@@ -5,7 +5,8 @@ from typing import TYPE_CHECKING, Any
 
 from balancer.wire.task import BEGIN, Task
 from balancer.wire.worker_messages import EMPTY_REPLY
-from balancer.worker.handler import Handler, current_request
+from balancer.worker.current_request import current_request
+from balancer.worker.handler import Handler
 
 if TYPE_CHECKING:  # without --otel, nothing of OpenTelemetry is imported
     from balancer.tracing.attempt_spans import AttemptSpan, AttemptSpans

@@ -19,7 +19,8 @@ from balancer.worker.calls.decoding import TaskRefused, request_of
 from balancer.worker.calls.handler_calls import answer_task, task_timeouts_s
 from balancer.worker.calls.map_chunks import answer_chunk_async
 from balancer.worker.calls.replies import encode_reply, log_failure, reply_to_error
-from balancer.worker.handler import Handler, current_request
+from balancer.worker.current_request import current_request
+from balancer.worker.handler import Handler
 from balancer.worker.lanes.asyncio_tasks import Tasks
 from balancer.worker.lanes.lane import Lane
 from balancer.worker.lanes.router import ListenWithLanes, Router

@@ -16,7 +16,7 @@ from typing import NamedTuple, Protocol
 from balancer.wire import worker_messages
 from balancer.wire.task import Task
 from balancer.worker.calls.replies import current_for
-from balancer.worker.handler import Current, own_request, owned_by
+from balancer.worker.current_request import Current, own_request, owned_by
 from balancer.worker.lifetime.handler_forks import exit_if_forked
 from balancer.worker.sockets.rep_socket import RouterSocket
 from balancer.worker.temp_dir import TempDirOwner

@@ -27,7 +27,7 @@ from balancer.wire.task import BEGIN, Task
 from balancer.worker.calls import streams
 from balancer.worker.calls.handler_calls import answer_ping
 from balancer.worker.calls.traced_calls import record_lost
-from balancer.worker.handler import current_request
+from balancer.worker.current_request import current_request
 from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
 from balancer.worker.lanes.lane import Address, Lane
 from balancer.worker.lanes.sockets import LaneSockets, Message

@@ -134,6 +134,8 @@ _OUR_MODULES = {
     "balancer.worker.lanes.functions",
     "balancer.worker.listening",
     "balancer.worker.loading.handler_import",
+    "balancer.worker.calls.map_chunks",
+    "balancer.worker.current_request",
     "balancer.worker.handler",
     "balancer.worker.request_loop",
     "balancer.worker.calls.streams",

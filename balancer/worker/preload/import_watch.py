@@ -107,7 +107,9 @@ class _WatchedFunction:
     """
 
     def __init__(self, module: Any, name: str, on_call: Callable[..., None]) -> None:
-        self._module, self.__name__, self.__wrapped__ = module, name, private(module, name)
+        self._module = module
+        self.__name__ = name
+        self.__wrapped__ = private(module, name)
         self._on_call: Callable[..., None] | None = on_call
         setattr(module, name, self)
 

@@ -26,7 +26,7 @@ from balancer.wire.worker_messages import (
     continues_stream,
     time_limit,
 )
-from balancer.worker.handler import current_request, set_alarm
+from balancer.worker.current_request import current_request, set_alarm
 from balancer.worker.lifetime.balancer_orders import BalancerOrders
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest
 from balancer.worker.lifetime.stop_signal import StopSignal

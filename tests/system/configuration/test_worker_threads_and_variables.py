@@ -6,7 +6,7 @@ import pytest
 
 from balancer import Cluster, Executor
 from balancer.config import cpus
-from balancer.config.cluster import from_options
+from balancer.config.loading import from_options
 from balancer.launcher.workers.arguments_and_environment import worker_environment
 from tests.support.waiting import PATIENCE_S
 

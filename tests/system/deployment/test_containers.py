@@ -11,8 +11,8 @@ from http.client import HTTPConnection
 
 import pytest
 
-from balancer.config.cluster import load
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import load
 from tests.support.cluster import run_cluster_command
 from tests.support.machines.network import Network, why_unavailable
 from tests.support.processes import PROJECT

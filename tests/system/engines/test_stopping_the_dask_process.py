@@ -14,7 +14,8 @@ from unittest.mock import Mock
 
 from distributed import Client
 
-from balancer.config.cluster import Config, to_json
+from balancer.config.cluster import Config
+from balancer.config.json_and_toml import to_json
 from balancer.control.channel import encode_message
 from balancer.dask_engine.engine import Engine
 from balancer.dask_engine.launcher_link import LauncherLink

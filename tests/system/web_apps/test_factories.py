@@ -5,8 +5,9 @@ import signal
 
 import pytest
 
-from balancer.config.cluster import from_options, load, to_toml
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.json_and_toml import to_toml
+from balancer.config.loading import from_options, load
 from balancer.launcher.reload.config_reload import refuse_what_cannot_change
 from balancer.text.app_names import split_app
 from tests.support.cluster import command_here

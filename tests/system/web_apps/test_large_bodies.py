@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from balancer.config.cluster import from_options, load, to_toml
+from balancer.config.json_and_toml import to_toml
+from balancer.config.loading import from_options, load
 from balancer.control.runtime_directory import path_of
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.clusters.steps import remove_directory

@@ -11,7 +11,8 @@ from contextlib import closing
 import pytest
 
 import balancer
-from balancer.config.cluster import load, to_toml
+from balancer.config.json_and_toml import to_toml
+from balancer.config.loading import load
 from balancer.web.address import CannotBind, WebListener
 from tests.support.cluster import Cluster, command_here
 from tests.support.fixtures.secured_cluster import TOKEN, write_files

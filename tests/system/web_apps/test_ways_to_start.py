@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 import balancer
-from balancer.config.cluster import from_options
+from balancer.config.loading import from_options
 from balancer.worker.arguments import parse_arguments
 from tests.support.cluster import LONG_TIMEOUTS, command_here, run_cluster_command
 from tests.support.http import HttpClient

@@ -1,4 +1,4 @@
-"""Write the parts of the manual that come from the code: the API reference and the options."""
+"""Write the parts of the manual that come from the code: the API, the options and the events."""
 
 import argparse
 import ast
@@ -6,7 +6,7 @@ import inspect
 import itertools
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cached_property
 from typing import Any, Never, get_args, get_type_hints
 
@@ -15,12 +15,15 @@ from balancer import errors
 from balancer.client.call import DEFAULT_TIMEOUT_S
 from balancer.config.options import FILE_KINDS, OPTIONS
 from balancer.config.value_types import SWITCH, ValueType
+from balancer.control.log_events import LogEvent
 from balancer.executor.call_future import CallFuture
 from balancer.wire.reply import Reply, Try
 from tests.support.manual.pages import page
 
 API = page("balancer/docs/reference/api.md")
 CONFIGURATION = page("balancer/docs/reference/configuration.md")
+METRICS = page("balancer/docs/reference/metrics.md")
+EVENTS_HEAD = "| `event` | meaning |\n|---|---|\n"
 OPTIONS_HEAD = "| option | values | default | meaning |\n|---|---|---|---|\n"
 INTRODUCTION = """\
 # API reference
@@ -68,8 +71,18 @@ def configuration() -> str:
     """Return the page on configuration with the current table of options."""
     in_file = (option for option in OPTIONS if option.name in FILE_KINDS)
     rows = (f"| `{o.name}` | {values(o.kind)} | {o.shown_default} | {o.help} |\n" for o in in_file)
-    before, head, rest = CONFIGURATION.text.partition(OPTIONS_HEAD)
-    assert head, "the table of options has another head"
+    return with_table(CONFIGURATION.text, OPTIONS_HEAD, rows)
+
+
+def metrics() -> str:
+    """Return the page on metrics with the current table of events."""
+    rows = (f"| `{event}` | {event.meaning} |\n" for event in LogEvent)
+    return with_table(METRICS.text, EVENTS_HEAD, rows)
+
+
+def with_table(text: str, head: str, rows: Iterable[str]) -> str:
+    before, found, rest = text.partition(head)
+    assert found, f"no table has the head {head!r}"
     return before + head + "".join(rows) + re.sub(r"\A(\|.*\n)*", "", rest)
 
 
@@ -114,7 +127,7 @@ def entries(thing: Any) -> Iterator[tuple[str, str]]:
 
 def is_called_by_users(thing: Any) -> bool:
     if inspect.isclass(thing) and issubclass(thing, Exception):
-        return thing is balancer.Retry
+        return thing in (balancer.Retry, balancer.BadRequest)
     return thing is not balancer.Current
 
 
@@ -170,3 +183,4 @@ if __name__ == "__main__":
     argparse.ArgumentParser(description=__doc__).parse_args()
     API.path.write_text(api_reference(), encoding="utf-8")
     CONFIGURATION.path.write_text(configuration(), encoding="utf-8")
+    METRICS.path.write_text(metrics(), encoding="utf-8")

@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from balancer.config.cluster import Config, load
+from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import load
 from balancer.config.options import OPTIONS
 
 JOB = "jobs:resize"

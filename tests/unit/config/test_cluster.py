@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from balancer.config.cluster import Config, from_json, to_json, to_toml
+from balancer.config.cluster import Config
 from balancer.config.cpus import usable_cpus
+from balancer.config.json_and_toml import from_json, to_json, to_toml
 from balancer.config.pools import PoolConfig
 from balancer.core.default_limits import Limits
 from tests.unit.config.configuring import (

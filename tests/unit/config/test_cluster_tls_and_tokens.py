@@ -2,8 +2,8 @@
 
 import pytest
 
-from balancer.config.cluster import load
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import load
 from tests.support.fixtures.secured_cluster import TOKEN, write_files
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from balancer.config.cluster import from_options, load
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import from_options, load
 from tests.support.cluster import command_here
 
 

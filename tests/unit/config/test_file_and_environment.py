@@ -5,8 +5,9 @@ from pathlib import Path
 import pytest
 
 from balancer.cli.arguments import select_cluster
-from balancer.config.cluster import Config, load
+from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import load
 from balancer.config.options import Option
 from balancer.net.keys.curve import new_secret
 from tests.support.machines.key_files import write_keys

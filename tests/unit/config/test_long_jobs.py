@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from balancer.config.cluster import from_options, to_toml
+from balancer.config.json_and_toml import to_toml
+from balancer.config.loading import from_options
 from tests.unit.config.configuring import refusal
 
 WEEK_S = 168 * 3600

@@ -4,8 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from balancer.config.cluster import Config, from_json, from_options, load, to_json, to_toml
+from balancer.config.cluster import Config
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.json_and_toml import from_json, to_json, to_toml
+from balancer.config.loading import from_options, load
 from balancer.launcher.workers.arguments_and_environment import common_arguments
 
 ENDPOINTS = {"endpoints": ["tcp://127.0.0.1:7001"]}

@@ -2,8 +2,9 @@
 
 import pytest
 
-from balancer.config.cluster import from_json, from_options, load, to_json, to_toml
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.json_and_toml import from_json, to_json, to_toml
+from balancer.config.loading import from_options, load
 
 POOL = {"handler": "a:b", "workers": 2}
 

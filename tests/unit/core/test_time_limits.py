@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from balancer.config.cluster import load
+from balancer.config.loading import load
 from balancer.core.default_limits import Limits
 from balancer.core.time_limits import AttemptLimits, instants
 from tests.support.manual.pages import page

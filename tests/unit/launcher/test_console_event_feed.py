@@ -1,5 +1,7 @@
 """What has happened lately is kept, requests apart from the rest, and told to whoever follows."""
 
+import pytest
+
 from balancer.launcher.console import EVENTS_MAX, Feed, Record
 
 
@@ -28,11 +30,12 @@ def test_an_event_without_a_name_is_kept_and_published() -> None:
     assert feed.latest(1) == told == [{"text": "of a balancer that knows no better"}]
 
 
-def test_many_request_events_do_not_displace_a_death() -> None:
+@pytest.mark.parametrize("kind", ["try_failed", "hedged", "too_large"])
+def test_many_request_events_do_not_displace_a_death(kind: str) -> None:
     feed = Feed()
     feed.publish(event("death", "died"))
     for number in range(2 * EVENTS_MAX):
-        feed.publish(event(str(number), "try_failed"))
+        feed.publish(event(str(number), kind))
     latest = texts(feed.latest(10 * EVENTS_MAX))
     assert len(latest) == EVENTS_MAX + 1
     assert (latest[0], latest[-1]) == ("death", str(2 * EVENTS_MAX - 1))

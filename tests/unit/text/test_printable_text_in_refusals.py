@@ -11,8 +11,8 @@ import pytest
 
 from balancer import Client
 from balancer.cli.main import main
-from balancer.config.cluster import load
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import load
 from balancer.net.keys.certificate import Certificate
 from balancer.text.printable_text import MESSAGE_CHARACTERS_MAX, excerpt
 from balancer.text.text_files import read_lines

@@ -5,8 +5,8 @@ import subprocess
 
 import pytest
 
-from balancer.config.cluster import load
 from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.loading import load
 from balancer.text.text_files import read_lines
 from tests.support.client.command_line import COMMAND
 from tests.support.fakes.fake_balancer import balancing

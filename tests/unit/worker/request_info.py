@@ -1,6 +1,6 @@
 """Make up the facts about a request that a handler gets from ``current()``."""
 
-from balancer.worker.handler import Current
+from balancer.worker.current_request import Current
 
 
 def about() -> Current:

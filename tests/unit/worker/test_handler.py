@@ -5,7 +5,8 @@ import time
 import pytest
 
 import workers
-from balancer.worker.handler import Current, Handler, load
+from balancer.worker.current_request import Current
+from balancer.worker.handler import Handler, load
 from tests.support.waiting import NEVER_S, PATIENCE_S
 from tests.unit.worker.request_info import about
 

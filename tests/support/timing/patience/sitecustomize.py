@@ -99,7 +99,7 @@ LIMITS = {
     },
     "worker.app.asgi_call": {"GRACE_S": NEVER_S},
     "worker.app.exchange": {"STOP_WAIT_S": LONG_S},
-    "worker.handler": {"ALARM_DELAY_S": LONG_S},
+    "worker.current_request": {"ALARM_DELAY_S": LONG_S},
     "worker.lanes.sockets": {"REMOVED_KEY_GRACE_S": LONG_S},
     "worker.sockets.keyed_inbox": {"REMOVED_KEY_GRACE_S": LONG_S},
     "worker.sockets.keyed_sockets": {"REMOVED_KEY_GRACE_S": LONG_S},

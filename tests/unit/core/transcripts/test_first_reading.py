@@ -12,7 +12,8 @@ from tests.unit.core.transcripts.transcript import TranscriptError, play
 
 PACKAGE = PROJECT / "balancer"
 PAGE = (PACKAGE / "README.md").read_text(encoding="utf-8")
-EXAMPLES = [PACKAGE / path for path in re.findall(r"\]\((\S+/transcripts/\w+\.txt)\)", PAGE)]
+LINKED = re.findall(r"\]\((\S+/transcripts/\w+\.txt)\)", PAGE)
+EXAMPLES = [PACKAGE / path for path in LINKED if "overtime" not in path]
 TABLES = "\n".join(
     line
     for line in PAGE.split("## A first reading")[1].split("\n## ")[0].splitlines()

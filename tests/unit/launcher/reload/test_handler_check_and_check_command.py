@@ -306,7 +306,7 @@ def test_a_failure_to_spawn_is_reported_as_a_finding(here: Path) -> None:
     """There are descriptors enough for the loop, and for no process."""
     code = (
         "import os, resource, sys\nfrom balancer.launcher.reload.handler_check import check\n"
-        "from balancer.config.cluster import load\nconfig = load({}, ['jobs:handle'], {})\n"
+        "from balancer.config.loading import load\nconfig = load({}, ['jobs:handle'], {})\n"
         "free = os.dup(0); resource.setrlimit(resource.RLIMIT_NOFILE, (free + 5, free + 5))\n"
         "os.close(free)\n"
         "print(check(config, print)[0].error)"

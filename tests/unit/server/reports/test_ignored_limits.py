@@ -1,6 +1,6 @@
 """Which limits get a warning, also after a reload."""
 
-from balancer.config.cluster import from_options
+from balancer.config.loading import from_options
 from balancer.server.reports.ignored_limits import IgnoredLimits
 
 

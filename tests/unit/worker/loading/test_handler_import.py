@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from balancer.worker.handler import Decline, load
+from balancer.errors.handler import Decline
+from balancer.worker.handler import load
 from balancer.worker.loading.handler_import import UnknownHandler, import_handler, routes_of
 from tests.support.handlers.jobs import Pictures, Together
 from tests.support.handlers.worker_jobs import Diary

@@ -1,0 +1,187 @@
+"""Check that the options of a cluster fit together, and that their files can be used."""
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Any
+
+from balancer.config.addresses import check_is_local, is_loopback, unix_path_of
+from balancer.config.cluster import Config
+from balancer.config.config_error_and_checks import ConfigError
+from balancer.config.options import (
+    APP_ADDRESS,
+)
+from balancer.config.pools import (
+    CONCURRENCY_OF_ENDPOINTS,
+    PoolConfig,
+    check_weights,
+)
+from balancer.config.value_types import WORKERS_MAX
+from balancer.core.default_limits import Limits
+from balancer.net.keys.key_file import read_secrets
+from balancer.net.keys.token_file import read_tokens
+from balancer.text.app_names import without_arguments
+from balancer.text.units import format_duration_s
+
+
+def check_config(config: Config, settings: Mapping[str, Any]) -> None:
+    """Raise ConfigError if the configuration cannot work. ``settings`` are the given options."""
+    for pool in config.pools:
+        _check_times(config.for_pool(pool).limits, pool, settings)
+    check_workers(config)
+    _check_app(config)
+    _check_web_access(config)
+    if config.http is not None and config.http == config.dashboard:
+        raise ConfigError(f"http and dashboard cannot share {config.http}: give two ports")
+
+
+def _check_times(limits: Limits, pool: PoolConfig, settings: Mapping[str, Any]) -> None:
+    """Raise ConfigError if the limits that hold for this pool contradict each other."""
+    try_timeout = format_duration_s(limits.try_timeout_s)
+    deadline, longest = map(format_duration_s, (limits.deadline_s, limits.deadline_max_s))
+    if limits.try_timeout_s >= limits.deadline_s:
+        # Name every set limit that is too low. The user would otherwise be refused a second time.
+        too_low = ["--deadline"] if "deadline" in settings else []
+        if "deadline_max" in settings and limits.try_timeout_s >= limits.deadline_max_s:
+            too_low.append(f"--deadline-max ({longest}),")
+        to_raise = f"raise {' and '.join(too_low)} or " if too_low else ""
+        raise ConfigError(
+            f"try_timeout ({try_timeout}) must be shorter than deadline ({deadline}): "
+            f"{to_raise}lower {pool.where_to_set('try_timeout')}"
+        )
+    if limits.deadline_s > limits.deadline_max_s:
+        raise ConfigError(
+            f"deadline ({deadline}) must not be longer than deadline_max ({longest}): "
+            "raise --deadline-max or lower --deadline"
+        )
+    if isinstance(limits.hedge_after, float) and limits.hedge_after >= limits.try_timeout_s:
+        hedge_after = format_duration_s(limits.hedge_after)
+        other = f", or raise {pool.where_to_set('try_timeout')}" if pool.sets("try_timeout") else ""
+        raise ConfigError(
+            f"hedge_after ({hedge_after}) must be shorter than try_timeout ({try_timeout}): "
+            f"lower --hedge-after{other}"
+        )
+    sticky_wait_s = limits.sticky_wait_s or 0.0
+    if sticky_wait_s > limits.deadline_s and sticky_wait_s != Limits().sticky_wait_s:
+        sticky_wait = format_duration_s(sticky_wait_s)
+        raise ConfigError(
+            f"sticky_wait ({sticky_wait}) must not be longer than deadline ({deadline}): "
+            "lower --sticky-wait, or give 'forever'"
+        )
+    if limits.hedge_after is not None and limits.strikes == 1:
+        raise ConfigError(
+            "hedge_after may cost a request two workers at once: give --strikes 2 or more"
+        )
+    if limits.batch_wait_s and limits.batch_max == 1:
+        fix = "give --batch-max, too"
+        if pool.sets("batch_max") or pool.sets("batch_wait"):
+            fix = f"give the pool {pool.name!r} a higher batch_max, or a batch_wait of 0"
+        raise ConfigError(f"batch_wait is of no use while batch_max is 1: {fix}")
+    if limits.batch_wait_s >= limits.deadline_s:
+        batch_wait = format_duration_s(limits.batch_wait_s)
+        raise ConfigError(
+            f"batch_wait ({batch_wait}) must be shorter than deadline ({deadline}): "
+            f"lower {pool.where_to_set('batch_wait')}"
+        )
+
+
+def check_workers(config: Config) -> None:
+    """Raise ConfigError if the pools are misconfigured, if the key file cannot be used, or if
+    ``bind`` or an endpoint is beyond loopback and there is no key file."""
+    _check_pools(config)
+    _check_key(config)
+    if config.on is not None and any(pool.endpoints or not pool.handler for pool in config.pools):
+        raise ConfigError("on needs a handler in every pool, and no endpoints: remove these")
+    if config.on is not None and not config.restart:
+        raise ConfigError("workers on an engine are always restarted: remove --no-restart")
+    if config.on is not None and any(config.for_pool(one).stop_first for one in config.pools):
+        raise ConfigError("stop_first is only for workers on this machine: remove it, or --on")
+
+
+def _check_key(config: Config) -> None:
+    try:
+        if config.key is not None:
+            read_secrets(config.key)
+            return
+        endpoints = [endpoint for pool in config.pools for endpoint in pool.endpoints]
+        for address in (config.bind, *endpoints):
+            check_is_local(address)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+
+
+def _check_app(config: Config) -> None:
+    """Raise ConfigError if the other options do not fit the presence or absence of ``app``."""
+    if config.app is None:
+        for name in ("retry_post", "trusted_proxies"):
+            if getattr(config, name):
+                raise ConfigError(f"{name} is for a web application: add --app, or remove it")
+        return
+    if config.http is None:
+        raise ConfigError(f"app needs an address: write --http {APP_ADDRESS}")
+    name = without_arguments(config.app)
+    for pool in config.pools:
+        if pool.handler not in (None, name):
+            raise ConfigError(
+                f"a cluster with app serves nothing else: remove {pool.handler}, or write "
+                f"{name} in its place"
+            )
+        if pool.routes:
+            raise ConfigError(f"{pool.name}: the application has its own paths; remove routes")
+
+
+def _check_web_access(config: Config) -> None:
+    """Raise ConfigError if a web server beyond loopback lacks the protection that it needs
+    (``missing_protection``), or if the given TLS files or token file cannot be used."""
+    tls_cert = config.tls_cert
+    tls_key = config.tls_key
+    token = config.token
+    for flag, address in (("--http", config.http), ("--dashboard", config.dashboard)):
+        host, _, port = (address or "").rpartition(":")
+        missing = " ".join(f"{name} FILE" for name in config.missing_protection(flag))
+        if address and missing and not is_loopback(host) and not unix_path_of(address):
+            needs = "TLS" if flag == "--http" and config.app else "TLS and a token"
+            plain = _plain_http_hint(config, flag)
+            raise ConfigError(
+                f"refused: other machines could reach {address}, which needs {needs}; "
+                f"add {missing}, or write 127.0.0.1:{port}{plain}"
+            )
+    if (tls_cert is None) != (tls_key is None):
+        raise ConfigError("TLS needs two files: give both --tls-cert and --tls-key")
+    try:
+        if token is not None:
+            read_tokens(token)
+        if tls_cert is not None and tls_key is not None:
+            # Imported only here, because OpenSSL takes long to load.
+            from balancer.net.keys.certificate import Certificate
+
+            Certificate(tls_cert, tls_key)
+    except ValueError as error:
+        raise ConfigError(str(error)) from None
+
+
+def _plain_http_hint(config: Config, flag: str) -> str:
+    if flag == "--http":
+        return "; in a container, add --allow-plain-http"
+    without = " without --dashboard-admin" if config.dashboard_admin else ""
+    return f"; for only the metrics and probes, give --allow-plain-http{without}"
+
+
+def _check_pools(config: Config) -> None:
+    total = sum(pool.workers + len(pool.endpoints) for pool in config.pools)
+    if total > WORKERS_MAX:
+        raise ConfigError(f"{total} workers are too many: lower --workers to {WORKERS_MAX} in all")
+    if config.concurrency > 1 and not any(pool.handler for pool in config.pools):
+        raise ConfigError(CONCURRENCY_OF_ENDPOINTS)
+    endpoints = Counter(endpoint for pool in config.pools for endpoint in pool.endpoints)
+    for endpoint, count in endpoints.items():
+        if count > 1:
+            raise ConfigError(f"the endpoint {endpoint} is named twice: name each worker once")
+        if endpoint == config.bind:
+            raise ConfigError(f"the endpoint {endpoint} is the cluster's own: change --bind")
+    names = [pool.name for pool in config.pools]
+    for pool in config.pools:
+        others = [name for name in names if name != pool.name]
+        if pool.overflow is not None and pool.overflow not in others:
+            fix = f"write {' or '.join(others)}" if others else "remove it"
+            raise ConfigError(f"{pool.name}: overflow: {pool.overflow!r} is no other pool; {fix}")
+    check_weights(config.pools)

@@ -1,0 +1,98 @@
+"""Write a configuration as TOML for ``--print-config``, and as JSON for the cluster's processes."""
+
+from collections.abc import Mapping
+from dataclasses import asdict
+from typing import Any
+
+from balancer.config.cluster import SLOW_WORKER_OPTIONS, Config
+from balancer.config.options import (
+    OPTIONS,
+    POOL_OPTIONS,
+    Option,
+    Settings,
+)
+from balancer.config.pools import (
+    PoolConfig,
+    Variables,
+)
+from balancer.core.default_limits import Limits
+from balancer.core.pool_settings import Policy
+
+
+def to_json(config: Config) -> dict[str, Any]:
+    """Return the configuration as JSON data; ``from_json`` returns an equal configuration."""
+    return asdict(config)
+
+
+def from_json(data: Mapping[str, Any]) -> Config:
+    pools = []
+    for pool in data["pools"]:
+        own = {key: _with_tuples(value) for key, value in pool.items() if key != "policy"}
+        # A launcher of version 0.7 or earlier sends some of a pool's options as keys of their own.
+        moved = {key: own.pop(key) for key in POOL_OPTIONS if key in own}
+        if moved.get("on_empty"):
+            moved["on_empty_next_pool"] = moved["on_empty"] == "next_pool"
+        own["overrides"] += tuple(pair for pair in moved.items() if pair[1] is not None)
+        pools.append(PoolConfig(**own, policy=Policy(pool["policy"])))
+    values: dict[str, Any] = {**data, "pools": tuple(pools), "limits": Limits(**data["limits"])}
+    return Config(**values)
+
+
+def _with_tuples(value: Any) -> Any:
+    return tuple(map(_with_tuples, value)) if isinstance(value, list | tuple) else value
+
+
+def to_toml(config: Config) -> str:
+    """Return the text of a file that ``--config`` reads as the same configuration."""
+    import json
+
+    # The JSON form of a string is valid TOML, too, except for the character DEL.
+    def quote(value: object) -> str:
+        return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+
+    def option_line(option: Option, settings: Settings) -> str:
+        text = option.kind.write(option.value_in(settings))
+        return f"{option.name} = {text if option.kind.is_bare else quote(text)}"
+
+    def env_line(variables: Variables) -> str:
+        pairs = ", ".join(f"{quote(name)} = {quote(value)}" for name, value in variables)
+        return f"env = {{{pairs}}}"
+
+    lines = []
+    unset = _must_stay_unset(config)
+    for option in OPTIONS:
+        if option.field:
+            line = option_line(option, config)
+            lines.append(f"# {line}" if option.name in unset else line)
+    plain = PoolConfig(name="", handler=None)
+    optional = ["endpoints", "routes", "weight", "policy", "overflow"]
+    for pool in config.pools:
+        keys = ["name", "handler", "workers"] if pool.handler else ["name", "endpoints", "probe"]
+        keys += [key for key in optional if getattr(pool, key) != getattr(plain, key)]
+        values = {key: getattr(pool, key) for key in keys}
+        if pool.workers_min is not None:
+            values["workers"] = str(pool.count)
+        lines += ["", "[[pool]]", *(f"{key} = {quote(value)}" for key, value in values.items())]
+        own = [option for name, option in POOL_OPTIONS.items() if pool.sets(name)]
+        lines += [option_line(option, config.for_pool(pool)) for option in own]
+        if pool.env:
+            lines.append(env_line(pool.env))
+        for variables in pool.worker:
+            lines += ["", "[[pool.worker]]", env_line(variables)]
+    return "\n".join(lines) + "\n"
+
+
+def _must_stay_unset(config: Config) -> set[str]:
+    """Return the options that ``to_toml`` must write as comments.
+
+    For some options it matters whether they are set at all: setting ``try_timeout``, for example,
+    changes the time limits of an application. If the printed file set such an option, even to its
+    present value, it would describe another configuration.
+    """
+    overridden = {name for pool in config.pools for name, _ in pool.overrides}
+    unset = {"hang_kill_after"} if "hang_kill_after_s" in overridden else set()
+    if config.limits.keeps_slow_workers or "overtime" in overridden:
+        unset.update(SLOW_WORKER_OPTIONS)
+    if config.max_upload_bytes is not None:
+        unset.add("max_body")
+    return unset

@@ -1,0 +1,149 @@
+"""Build the configuration of a cluster: merge the TOML file, the environment and the command line,
+and fill in the defaults.
+
+A *draft* is a dict with the parsed keys of one pool, before the defaults are filled in.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, fields
+from functools import partial
+from typing import Any
+
+from balancer.config.cluster import SLOW_WORKER_OPTIONS, Config
+from balancer.config.config_error_and_checks import ConfigError, check_keys, read_all, read_value
+from balancer.config.consistency import check_config
+from balancer.config.file_and_environment import read_file, read_texts
+from balancer.config.long_jobs import derived_limits
+from balancer.config.options import (
+    APP_ADDRESS,
+    APP_UPLOAD_BYTES_MAX,
+    FILE_KINDS,
+    OPTIONS,
+    POOL_OPTIONS,
+)
+from balancer.config.pools import (
+    POOL_KEYS,
+    Overrides,
+    build_pools,
+    read_pool,
+)
+from balancer.config.value_types import DURATION_MIN_S, HANDLER, WorkerCount
+from balancer.control.runtime_directory import path_of
+from balancer.core.default_limits import Limits
+from balancer.text.app_names import without_arguments
+
+
+def load(flags: Mapping[str, str], handlers: Sequence[str], environ: Mapping[str, str]) -> Config:
+    """Return the checked configuration. ``flags`` holds the texts from the command line by option
+    name.
+
+    The command line overrides the environment, and the environment overrides the file. Pools are
+    not merged: they all come from the first of these three sources that names any. Raise
+    ConfigError if the configuration is invalid.
+    """
+    file = read_file(flags, environ)
+    stronger = read_texts(flags, environ)
+    words = read_all(HANDLER, handlers, "HANDLER") or read_all(
+        HANDLER, environ.get("CLUSTER_HANDLERS", "").split(), "CLUSTER_HANDLERS"
+    )
+    drafts = [{"handler": word} for word in words] or file.pools
+    return _build(drafts, {**file.settings, **stronger}, stronger.get("workers"))
+
+
+def from_options(
+    pools: Sequence[Mapping[str, Any]], options: Mapping[str, Any], call_timeout_s: float = 0.0
+) -> Config:
+    """Return the checked configuration for the arguments of ``Cluster``, which have the keys and
+    values of a TOML file. Raise ConfigError if they are invalid. ``call_timeout_s`` is its
+    ``timeout``, if that is finite."""
+    for name in options:
+        if name in POOL_KEYS and name not in FILE_KINDS:
+            raise ConfigError(f"{name} belongs to one pool: pass {{'handler': …, {name!r}: …}}")
+    if "on" in options:
+        raise ConfigError("on needs a cluster of its own: start one with --on, and use a Client")
+    if "retries" in options:
+        raise ConfigError("retries belongs to one function: write @task(retries=…) above it")
+    check_keys("Cluster", options, tuple(FILE_KINDS))
+    settings = {name: read_value(FILE_KINDS[name], value, name) for name, value in options.items()}
+    return _build([read_pool(pool, "Cluster") for pool in pools], settings, None, call_timeout_s)
+
+
+def _build(
+    drafts: Sequence[Mapping[str, Any]],
+    settings: Mapping[str, Any],
+    workers: WorkerCount | None,
+    call_timeout_s: float = 0.0,
+) -> Config:
+    if settings.get("app") is not None:
+        drafts = drafts or [{"handler": without_arguments(settings["app"])}]
+        settings = _with_app_defaults(settings)
+    has_large_uploads = settings.get("app") is not None and "max_body" not in settings
+    pools = build_pools(drafts, workers, settings, partial(_overrides, settings))
+    try_timeout_s = Config(pools=pools, limits=_limits(settings)).longest_try_timeout_s
+    completed = {**derived_limits(settings, try_timeout_s, call_timeout_s), **settings}
+    config = Config(
+        max_upload_bytes=APP_UPLOAD_BYTES_MAX if has_large_uploads else None,
+        pools=pools,
+        limits=_limits(completed),
+        **_given_fields(completed, Config),
+    )
+    count = settings.get("workers")
+    if count and count.least < count.most and not any(pool.handler for pool in config.pools):
+        raise ConfigError("a range of workers needs a handler: endpoints are started elsewhere")
+    check_config(config, settings)
+    return config
+
+
+# --- derived values -------------------------------------------------------------------------------
+
+
+def _given_fields(
+    settings: Mapping[str, Any], owner: type[Config] | type[Limits]
+) -> dict[str, Any]:
+    """Return the given options that belong to ``Config`` or to ``Limits``, by field name."""
+    known = {field.name for field in fields(owner)}
+    return {o.field: settings[o.name] for o in OPTIONS if o.name in settings and o.field in known}
+
+
+def _with_app_defaults(settings: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the settings with the defaults for a web application added.
+
+    The clients of an application use HTTP, so ZeroMQ gets a private ipc socket and takes no port.
+    At a stop, the application's background tasks get as much time (``stop_grace``) as open requests
+    get by default (``drain_timeout``).
+    """
+    sockets = path_of(settings.get("name", Config().name), settings.get("runtime_dir"))
+    addresses = {"http": APP_ADDRESS, "bind": f"ipc://{sockets}/clients"}
+    return {**addresses, "stop_grace": Config().drain_timeout_s, **settings}
+
+
+def _limits(settings: Mapping[str, Any]) -> Limits:
+    """Return the balancer's limits for these settings. Some defaults depend on other options."""
+    chosen = _given_fields(settings, Limits)
+    default = Limits()
+    are_unset = settings.keys().isdisjoint(SLOW_WORKER_OPTIONS)
+    chosen["keeps_slow_workers"] = are_unset and settings.get("app") is not None
+    # A user who sets try_timeout or hang_kill_after has said when a slow worker is to be given up.
+    # Overtime would let the worker run for longer, so it is on by default only if neither option is
+    # set.
+    chosen.setdefault("overtime", not {"try_timeout_s", "hang_kill_after_s"} & chosen.keys())
+    deadline_s = chosen.get("deadline_s", default.deadline_s)
+    # try_timeout must be shorter than the deadline. If the user has set only a short deadline,
+    # shorten the default of try_timeout, so that the configuration is not refused.
+    if deadline_s <= default.try_timeout_s:
+        chosen.setdefault("try_timeout_s", max(deadline_s / 3, DURATION_MIN_S))
+    try_timeout_s = chosen.get("try_timeout_s", default.try_timeout_s)
+    chosen.setdefault("hang_kill_after_s", max(try_timeout_s / 5, DURATION_MIN_S))
+    return Limits(**chosen, on_empty_next_pool=settings.get("on_empty") == "next_pool")
+
+
+def _overrides(settings: Mapping[str, Any], own: Mapping[str, Any]) -> Overrides:
+    """Return the fields in which a pool departs from the cluster's settings.
+
+    These are the options ``own`` that the pool sets itself, and the limits whose defaults follow
+    from them. For example, a pool's own ``try_timeout`` also changes its ``hang_kill_after``.
+    """
+    usual = asdict(_limits(settings))
+    derived = asdict(_limits({**settings, **own}))
+    implied = {name: value for name, value in derived.items() if value != usual[name]}
+    return tuple(({POOL_OPTIONS[name].field: own[name] for name in own} | implied).items())

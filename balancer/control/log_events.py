@@ -1,0 +1,100 @@
+"""The table of all events: the values of the field ``event`` in the log and in ``events``.
+
+The manual's table of events is generated from it.
+"""
+
+from enum import StrEnum
+from typing import Self
+
+OF_REQUEST = "of a request"
+"""The trait of an event that may come for every request. Such events are kept apart from the
+others, so that they do not displace a worker's death."""
+HARMLESS = "harmless"
+"""The trait of an event whose text cannot quote an exception. With ``--hide-errors``, the dashboard
+hides the texts of all other events. ``malformed`` has the text of a ``BadRequest``, which is meant
+for the caller, and ``stack`` has only files, line numbers and names of functions."""
+
+
+class LogEvent(StrEnum):
+    """Each member has its name in the log, its meaning and its traits."""
+
+    meaning: str
+    traits: tuple[str, ...]
+
+    def __new__(cls, name: str, meaning: str = "", *traits: str) -> Self:
+        event = str.__new__(cls, name)
+        event._value_, event.meaning, event.traits = name, meaning, traits
+        return event
+
+    # Workers
+    READY = "ready", "a worker can take requests", HARMLESS
+    DIED = "died", "a worker's process has ended"
+    FAILED = "failed", "a worker cannot start"
+    HUNG = "hung", "a worker is killed because it hangs or is frozen"
+    MEMORY = "memory", "a worker is killed because it has passed `memory_limit`"
+    STACK = "stack", "the stack of a worker that was killed", HARMLESS
+    OVERTIME = "overtime", "a slow worker gets a replacement, but may finish"
+    REPLACED = "replaced", "a worker's new process has taken over"
+    DRAINED = "drained", "a drained worker has exited"
+    RETIRED = "retired", "a worker that was removed from its pool has exited"
+    SCALED = "scaled", "a pool with a range has started or stopped workers"
+    BACKGROUND_WORK = "background_work", "background work keeps an idle worker; logged once"
+    SPOILT = "spoilt", "a worker has failed or hung in several requests in a row"
+    PAUSED = "paused", "a worker gets no requests for a moment, after repeated errors"
+    EJECTED = "ejected", "a worker is out of rotation"
+    READMITTED = "readmitted", "an ejected worker is back in rotation"
+
+    # Remote workers
+    LOST = "lost", "the connection to a worker has ended"
+    UNUSABLE = "unusable", "no usable worker is found at an endpoint"
+    RESTART = (
+        "restart",
+        (
+            "a remote worker restarts, for a command or at a limit; as an error, it could not be "
+            "recycled; as a warning, a limit of its pool does not hold for it"
+        ),
+    )
+    IDLE_ENDPOINTS = "idle_endpoints", "a fallback pool is idle while requests wait; logged once"
+
+    # Workers with lanes
+    CANCELLED = "cancelled", "a request that hangs in its lane is cancelled"
+    NOT_CANCELLED = "not_cancelled", "a request cannot be cancelled, so its worker is replaced"
+    BLOCKED = "blocked", "a worker's event loop has not run for 2 s"
+    UNBLOCKED = "unblocked", "a blocked event loop runs again"
+    STREAMS_ENDED = "streams_ended", "a stopping worker's streams end with 503 `stream_over`"
+
+    # Requests
+    TRY_FAILED = "try_failed", "an attempt has failed, or was declined", OF_REQUEST, HARMLESS
+    FAILED_OVER = "failed_over", "a later attempt has answered", OF_REQUEST, HARMLESS
+    HEDGED = "hedged", "a request that had a hedge is answered", OF_REQUEST, HARMLESS
+    HANDLER_ERROR = "handler_error", "a handler has raised an exception", OF_REQUEST
+    APP_ERROR = "app_error", "a web application has answered with a 5xx", OF_REQUEST
+    MALFORMED = "malformed", "a worker has answered with a 400", OF_REQUEST, HARMLESS
+    TOO_LARGE = "too_large", "a request is too large in the form that its worker reads", OF_REQUEST
+    REFUSED = "refused", "the balancer itself has answered with an error", OF_REQUEST
+    LEFT_OUT = "left_out", "events about requests were too many, and were left out", OF_REQUEST
+
+    # Advice
+    OVERLOADED = "overloaded", "requests are refused because they would wait too long"
+    DEADLOCKED = "deadlocked", "all workers of a pool wait for calls to that same pool"
+    HELD_BY_STREAMS = "held_by_streams", "requests wait because streams hold all workers"
+    BATCHES_OF_ONE = "batches_of_one", "a handler has `batch()`, but `batch_max` is 1"
+    LIMIT_IGNORED = (
+        "limit_ignored",
+        (
+            "a call's finite `timeout` (other than 30 s) exceeds `deadline_max`, or a task's "
+            "`try_timeout` exceeds its pool's; logged once"
+        ),
+    )
+    ROUTE_IGNORED = "route_ignored", "a request's route has no effect; logged once"
+    FULL = "full", "no further client can connect"
+
+    # The cluster's own processes
+    CLUSTER = "cluster", "any other message of the launcher, such as a start, a reload or a stop"
+    COMMAND = "command", "a command such as `scale` was given"
+    BALANCER = "balancer", "the balancer's process has died, is frozen, or is back"
+    TEMPLATE = "template", "a message about a template of `preload`"
+
+
+EVENTS_OF_REQUESTS = frozenset(one for one in LogEvent if OF_REQUEST in one.traits)
+HARMLESS_EVENTS = frozenset(one for one in LogEvent if HARMLESS in one.traits)

@@ -1,0 +1,69 @@
+"""The options of a worker and of its supervisor. ``arguments.py`` parses them.
+
+This is a plain class, because importing ``dataclasses`` would slow the start of every worker.
+"""
+
+import json
+from typing import Self
+
+
+class WorkerOptions:
+    """Each attribute is the value of the flag of that name, unless it says otherwise."""
+
+    handler: str
+    app: bool
+    bind: str
+    """Empty with ``check`` or ``fork_workers``."""
+    check: bool
+    key: str | None
+    workers: int | None
+    name: str | None
+    max_body: int
+    concurrency: int
+    memory_limit: int | None
+    log_format: str
+    otel: bool
+    stop_grace: float
+    max_requests: int | None
+    max_rss: int | None
+
+    # The flags that only the launcher and the supervisor give.
+    fork_workers: bool
+    """True for a template, which loads the handler once and forks workers from itself."""
+    template: bool
+    """True in a worker that a template has forked, and in a check of a template."""
+    private_dir: str
+    """The directory in which a worker with a key listens for its supervisor; otherwise empty."""
+    balancer_can_kill: bool
+    import_in_loop: str | None
+    """The module of the event loop in which an application is to be imported."""
+    describe: bool
+    stream: str | None
+    """The path of the Unix socket for small requests."""
+    strict_recycling: bool
+    stop_signal: int
+    import_path: list[str] | None
+    launcher_fd: int | None
+    launcher_pid: int | None
+
+    # What is no flag, but is set later.
+    has_siblings: bool = False
+    """True for the supervisor of one of several workers (``-w``)."""
+    load_ms: str = ""
+    """How long the handler took to load."""
+    start: tuple[str, dict[str, str], list[str]] | None = None
+    """With ``app``: the directory, environment and arguments with which this process began."""
+
+    @property
+    def count(self) -> int:
+        """How many workers the command runs."""
+        return self.workers or 1
+
+    def to_json(self) -> str:
+        return json.dumps(vars(self))
+
+    @classmethod
+    def from_json(cls, text: str) -> Self:
+        options = cls()
+        vars(options).update(json.loads(text))
+        return options
