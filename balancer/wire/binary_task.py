@@ -99,7 +99,9 @@ def route_in(message: bytes, payload_at: int) -> str:
 def pack_message(task: Task) -> bytes:
     """Encode one small request as a complete message for a local worker's Unix socket."""
     payload: Any = task.payload
-    flags = _flags_of(task)
+    # Most requests have at most the flag RAW, and this saves them a call.
+    has_flags = task.stream or task.wants_time or task.keeps_empty
+    flags = _flags_of(task) if has_flags else RAW if task.raw else 0
     if task.route is None:
         name = task.id.encode()
     else:

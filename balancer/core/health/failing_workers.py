@@ -57,7 +57,9 @@ class FailingWorkers:
         """Count a worker's replies to one request or batch: as one success if any of them is a
         success, else as one error if any has a status of 500 or more, and otherwise not at all."""
         pool = worker.pool
-        if not (pool.streaks or pool.replaced_slots) and _is_success(replies[0]):
+        first = replies[0]
+        is_answer = first.outcome is ANSWER and first.status < 400  # the usual success
+        if is_answer and not (pool.streaks or pool.replaced_slots):
             return  # no worker of the pool has errors, so a success changes nothing
         if self._core.limits.ejection_s is None or worker.state in LEAVING:
             return

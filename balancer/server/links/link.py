@@ -76,6 +76,8 @@ from balancer.wire.worker_reply import (
     takes_map_chunks,
 )
 
+_new_tuple = tuple.__new__
+"""Makes a named tuple in a third of the time that its constructor takes."""
 _NUMBERS = attrgetter("attempt", "remaining_s", "expires_at")
 _DECLINED = attrgetter("declined")
 _ROUTE = attrgetter("route")
@@ -215,7 +217,7 @@ class Link:
             self._is_supervised and attempt.is_until_deadline,
             attempt.move_on_s,
         )
-        return tuple.__new__(Task, fields)  # a third of the time of Task(...)
+        return _new_tuple(Task, fields)
 
     def fit(self, task: Task) -> Task | WorkerReply:
         """Return the request in a form that the worker reads, or the reply that the balancer gives
