@@ -19,7 +19,7 @@ from balancer.values.argument_list import ArgumentList
 from balancer.values.payloads import pack_value, unpack_typed
 from balancer.values.unsendable import Unsendable
 from balancer.wire import client_request, encoding
-from balancer.wire.map_chunks import CHUNK_HEAD
+from balancer.wire.payloads.map_chunks import CHUNK_HEAD
 from balancer.wire.reply import Reply, decode_reply
 
 GRACE_S = 0.05

@@ -12,11 +12,15 @@ from balancer.text.printable_text import quoted
 from balancer.values.chunked_items import ItemPacker, items_in
 from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import WireError
-from balancer.wire.map_chunks import CHUNK_HEAD, NOT_FOR_BATCH, NOT_FOR_GENERATORS
+from balancer.wire.payloads.map_chunks import CHUNK_HEAD, NOT_FOR_BATCH, NOT_FOR_GENERATORS
 from balancer.wire.reply import Reply
 
 _SEQUENCE_ITERATORS = {type(iter([])), type(iter(())), type(iter(range(0)))}
-_ADVICE = "A chunk counts as one call, so a lower chunksize needs less."
+_TOO_MUCH = "A chunk counts as one call, so a lower chunksize needs less."
+_DECLINED = (
+    "One empty result or Decline declines its whole chunk: if other workers are to answer single "
+    "payloads, leave out chunksize."
+)
 
 
 class ChunkedMapPlan(MapPlan):
@@ -105,8 +109,11 @@ def _results_in(reply: Reply, length: int) -> list[Any]:
 
 def _as_for_chunk(reply: Reply) -> Reply:
     """Return an error reply with the advice and the ``may_have_run`` of a chunk."""
-    is_beyond_limit = reply.status in (413, 504) or "max_body" in reply.error
-    error = f"{reply.error.rstrip('.')}. {_ADVICE}" if is_beyond_limit else reply.error
+    error = reply.error
+    if reply.status in (413, 504) or "max_body" in error:
+        error = f"{error.rstrip('.')}. {_TOO_MUCH}"
+    elif reply.status == 503 and any(one.why == "empty" for one in reply.tried):
+        error = f"{error.rstrip('.')}. {_DECLINED}"
     return replace(reply, error=error, may_have_run=reply.may_have_run or _was_begun(reply))
 
 

@@ -32,7 +32,9 @@ def _as_payload(name: str, arguments: tuple[Any, ...]) -> ArgumentList:
         # because a parameter called key, id or timeout would be taken for the call's option.
         raise TypeError(
             f"{name}() takes keywords only as options of the call: pass the function's arguments "
-            "by position or a dict of them, or None as an empty payload"
+            "by position or a dict of them, or None as an empty payload. If the function needs at "
+            "most one argument, it gets the dict or None as that argument: write "
+            "@task(unpack=True) above it, and pass {} for no arguments"
         )
     return ArgumentList(arguments)
 

@@ -6,8 +6,8 @@ peer that does not know it reads a list.
 
 from typing import Any
 
-from balancer.wire import typed_payload
 from balancer.wire.encoding import Blob
+from balancer.wire.payloads import typed_payload
 
 ARGUMENTS_MARK = b"\x93\xa6object\xa5*args"
 """The description ``["object", "*args", description]`` as msgpack, without its last item."""

@@ -20,7 +20,7 @@ import numpy
 
 from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import decode_payload
-from balancer.wire.raw_arrays import RawArray
+from balancer.wire.payloads.raw_arrays import RawArray
 from balancer.wire.worker_messages import Packer
 
 DIMENSIONS_MAX = 31

@@ -7,8 +7,8 @@ from balancer.values import registry
 from balancer.values.argument_list import ARGUMENTS_MARK, PLAIN_HEAD
 from balancer.values.registry import NOT_PLAIN
 from balancer.wire.encoding import LARGE_BYTES, Blob, WireError, decode_payload
-from balancer.wire.raw_arrays import RawArray, is_raw, unpack_raw
-from balancer.wire.typed_payload import split, view_of
+from balancer.wire.payloads.raw_arrays import RawArray, is_raw, unpack_raw
+from balancer.wire.payloads.typed_payload import split, view_of
 from balancer.wire.worker_messages import encode_bytes
 
 

@@ -14,7 +14,7 @@ from balancer.values.record_reader import are_records, convert_records
 from balancer.values.runs import expand
 from balancer.values.writer import DEPTH_MAX
 from balancer.wire.encoding import UnpackError, WireError, decode_payload, to_key, unpacker_of
-from balancer.wire.raw_arrays import RawArray
+from balancer.wire.payloads.raw_arrays import RawArray
 from balancer.wire.size_limits import ARRAY_BYTES_LEAST, ARRAY_GROWTH_MAX
 from balancer.wire.value_paths import at_place
 

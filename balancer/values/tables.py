@@ -9,9 +9,17 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
+import numpy
 import pandas
 
-from balancer.values.table_columns import TO_TEXT, Form, as_index, read_column, write_column
+from balancer.values.table_columns import (
+    PACKED_ROWS_MIN,
+    TO_TEXT,
+    Form,
+    as_index,
+    read_column,
+    write_column,
+)
 from balancer.values.unsendable import Unsendable
 from balancer.wire.size_limits import ARRAY_BYTES_LEAST
 
@@ -58,22 +66,37 @@ def _write_named(column: Any, is_packed: bool) -> Form:
 
 
 def _column_named(name: Any) -> str:
-    return f"the column {reprlib.repr(name)}"
+    return "the unnamed column" if name is None else f"the column {reprlib.repr(name)}"
 
 
 def _write_axis(axis: Any, is_packed: bool) -> Form:
     if isinstance(axis, pandas.RangeIndex):
         return {"name": axis.name, "range": [axis.start, axis.stop, axis.step]}
     if isinstance(axis, pandas.MultiIndex):
-        levels = map(axis.get_level_values, range(axis.nlevels))
-        return {"levels": [_write_named(level, is_packed) for level in levels]}
-    form = {"name": axis.name, **write_column(axis, is_packed)}
+        return {"levels": [_write_level(axis, number, is_packed) for number in range(axis.nlevels)]}
+    return {"name": axis.name, **write_column(axis, is_packed), **_frequency_of(axis)}
+
+
+def _frequency_of(axis: Any) -> Form:
     if getattr(axis, "freq", None) is None:
-        return form
+        return {}
     with suppress(ValueError):
         if pandas.tseries.frequencies.to_offset(axis.freqstr) == axis.freq:
-            return form | {"freq": axis.freqstr}
+            return {"freq": axis.freqstr}
     raise Unsendable(f"the frequency {axis.freq!r} has no name; set its freq to None")
+
+
+def _write_level(axis: Any, number: int, is_packed: bool) -> Form:
+    """Return a level of a MultiIndex as its distinct ``labels`` and a code for each row.
+
+    The value of each row is only for other peers. It would lose the order of the labels, by which
+    ``unstack`` arranges its result, and the dtype of a level with a gap.
+    """
+    labels, codes = axis.levels[number], axis.codes[number]
+    is_long = is_packed and len(axis) >= PACKED_ROWS_MIN
+    by_row = {} if is_long else _write_named(axis.get_level_values(number), False)
+    distinct = _write_named(labels, is_packed) | _frequency_of(labels)
+    return {"name": labels.name, **by_row, "labels": distinct, "codes": numpy.asarray(codes)}
 
 
 def with_column_named(error: Unsendable, form: Form) -> Unsendable:
@@ -121,9 +144,9 @@ def _read_axis(form: Form, length: int | None) -> Any:
     if "range" in form:
         axis = pandas.RangeIndex(*map(int, form["range"]), name=form["name"])
     elif "levels" in form:
-        axis = pandas.MultiIndex.from_arrays([*map(_read_level, form["levels"])])
+        axis = _read_levels(form["levels"])
     else:
-        axis = _read_level(form)
+        axis = _read_labels(form)
     if length is None and len(axis) > _ROWS_WITHOUT_DATA_MAX:
         raise ValueError("its index needs far more memory than its payload")
     if length not in (None, len(axis)):
@@ -131,7 +154,22 @@ def _read_axis(form: Form, length: int | None) -> Any:
     return axis
 
 
-def _read_level(form: Form) -> Any:
+def _read_levels(forms: list[Form]) -> Any:
+    if not all("labels" in form for form in forms):  # a peer has written only each row's value
+        return pandas.MultiIndex.from_arrays([*map(_read_labels, forms)])
+    levels = [_read_labels(form["labels"]) for form in forms]
+    codes = [form["codes"] for form in forms]
+    if not all(isinstance(one, numpy.ndarray) and one.dtype.kind == "i" for one in codes):
+        raise TypeError("the codes of a level are no array of integers")
+    if any(one.ndim != 1 for one in codes):
+        raise TypeError("the codes of a level are not flat")
+    # The check turns the code of a label that is NaN into -1, so its result is not used.
+    pandas.MultiIndex(levels, codes, verify_integrity=True)
+    names = [form["name"] for form in forms]
+    return pandas.MultiIndex(levels, codes, names=names, verify_integrity=False)
+
+
+def _read_labels(form: Form) -> Any:
     level = as_index(read_column(form), form["name"])
     if "freq" in form:
         with suppress(ValueError):  # another version of pandas may not know the name

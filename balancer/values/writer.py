@@ -38,8 +38,8 @@ from balancer.values.registry import NOT_PLAIN
 from balancer.values.runs import Description, add_to_runs
 from balancer.values.unsendable import Unsendable, refusal_of
 from balancer.wire.encoding import LARGE_BYTES
-from balancer.wire.raw_arrays import MEMORY_BYTES_MAX, RawArray, RawPayload, may_be_raw
-from balancer.wire.typed_payload import head_for
+from balancer.wire.payloads.raw_arrays import MEMORY_BYTES_MAX, RawArray, RawPayload, may_be_raw
+from balancer.wire.payloads.typed_payload import head_for
 from balancer.wire.worker_messages import Packer
 
 DEPTH_MAX = 200

@@ -6,8 +6,8 @@ from typing import Any
 
 from balancer.wire.client_request import ClientRequestId
 from balancer.wire.encoding import WireError, decode_map_except, decode_payload, decode_result
-from balancer.wire.raw_arrays import RAW_KEY, RawArray, unpack_raw_start
-from balancer.wire.typed_payload import TYPES_KEY
+from balancer.wire.payloads.raw_arrays import RAW_KEY, RawArray, unpack_raw_start
+from balancer.wire.payloads.typed_payload import TYPES_KEY
 
 
 @dataclass(frozen=True, slots=True)

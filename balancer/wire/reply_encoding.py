@@ -18,7 +18,7 @@ from balancer.core.events import (
 )
 from balancer.core.requests.error_texts import ERRORS, UNREAD_ERROR
 from balancer.wire.client_request import ClientRequestId
-from balancer.wire.typed_payload import MARK
+from balancer.wire.payloads.typed_payload import MARK
 from balancer.wire.worker_reply import HandlerRaised
 
 UNREAD_STATUS = 507

@@ -20,6 +20,7 @@ from balancer.wire.binary_task import (
     unpack_tasks,
 )
 from balancer.wire.encoding import LARGE_BYTES, Blob, WireError, to_duration_s
+from balancer.wire.payloads.typed_payload import decode_task_header, join, split
 from balancer.wire.size_limits import (
     BATCH_ENTRY_BYTES_MAX,
     BATCH_MAX,
@@ -28,7 +29,6 @@ from balancer.wire.size_limits import (
 )
 from balancer.wire.task import BEGIN, Task
 from balancer.wire.trace_context import Trace
-from balancer.wire.typed_payload import decode_task_header, join, split
 
 LONE_FRAMES_MAX = 2
 """A message with more frames than a header and a payload is a batch."""

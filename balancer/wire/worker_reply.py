@@ -24,14 +24,14 @@ from balancer.core.events import (
 from balancer.core.fast_dataclass import record
 from balancer.text.printable_text import printable_line
 from balancer.wire.encoding import Blob, WireError, decode_map, read_field
-from balancer.wire.raw_arrays import is_raw, unpack_raw
+from balancer.wire.payloads.raw_arrays import is_raw, unpack_raw
+from balancer.wire.payloads.typed_payload import split, view_of
 from balancer.wire.size_limits import (
     DESCRIPTIONS_BYTES_MAX,
     EXCEPTION_BYTES_MAX,
     PONG_BYTES_MAX,
     batch_header_bytes_max,
 )
-from balancer.wire.typed_payload import split, view_of
 from balancer.wire.worker_messages import BACKGROUND_WORK_CHARACTERS_MAX, RETRY_STATUS
 
 _EMPTY = WorkerReply(Outcome.EMPTY)

@@ -22,6 +22,8 @@ class TempDirOwner:
     class attributes, so an attempt without a directory stores nothing."""
 
     _temp_dir: "Path | None" = None
+    has_made_any = False
+    """True once any attempt of this process has made a directory."""
     _temp_dir_pid = 0
     _has_removed_temp_dir = False
 
@@ -49,12 +51,17 @@ class TempDirOwner:
                 parent, beginning = os.path.split(prefix)
                 self._temp_dir = Path(tempfile.mkdtemp(prefix=beginning, dir=parent))
                 self._temp_dir_pid = os.getpid()
+                TempDirOwner.has_made_any = True
             return self._temp_dir
 
     def remove_temp_dir(self) -> None:
         """Remove the directory, if there is one. In a child that the handler has forked, leave it
         in place for the parent."""
         self._has_removed_temp_dir = True
+        self.start_afresh()
+
+    def start_afresh(self) -> None:
+        """Remove the directory as ``remove_temp_dir`` does, but let the attempt make another."""
         if self._temp_dir is not None and self._temp_dir_pid == os.getpid():
             remove_tree(str(self._temp_dir))
             self._temp_dir = None

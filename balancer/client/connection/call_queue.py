@@ -18,8 +18,8 @@ from balancer.client.call import (
 from balancer.client.connection.dealer import Dealer
 from balancer.client.error_replies import LOST, lost_reply, no_chunks_reply, too_large_reply
 from balancer.text import ignored_settings
-from balancer.wire.map_chunks import is_map_chunk
-from balancer.wire.raw_arrays import is_raw, unpack_raw
+from balancer.wire.payloads.map_chunks import is_map_chunk
+from balancer.wire.payloads.raw_arrays import is_raw, unpack_raw
 from balancer.wire.reply import Reply, Welcome
 
 HELLO_INTERVAL_S = 1.0

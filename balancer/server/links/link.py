@@ -57,7 +57,7 @@ from balancer.server.links.plain_requests import (
 from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, RAW, pack_tasks
-from balancer.wire.map_chunks import is_map_chunk
+from balancer.wire.payloads.map_chunks import is_map_chunk
 from balancer.wire.size_limits import worker_frame_bytes_max
 from balancer.wire.supervisor_messages import Answer, Order
 from balancer.wire.task import BEGIN, Task

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from balancer.core.events import ANSWER, NotEntered, NotReceivable, Outcome, WorkerReply
 from balancer.text.units import format_size_bytes
 from balancer.wire.encoding import WireError
-from balancer.wire.raw_arrays import is_raw, unpack_raw
+from balancer.wire.payloads.raw_arrays import is_raw, unpack_raw
 from balancer.wire.task import Task
 
 NO_MAP_CHUNKS = NotReceivable(

@@ -186,7 +186,8 @@ def _as_file(body: bytes, content_type: bytes, not_json: Refusal) -> bytes:
 def decode_json(body: bytes, what: str = "the body") -> Any:
     """Return the JSON value of a body, or of a part of it. Raise Refusal if it has none."""
     if not body:
-        raise Refusal(400, f"{what} is empty: send a JSON value, for example null")
+        fix = "send a JSON value, for example null, which the function gets as None"
+        raise Refusal(400, f"{what} is empty: {fix}; for its defaults, write @task(unpack=True)")
     try:
         return _DECODER.decode(body.decode(_encoding_of(body[:4]), "surrogatepass"))
     except RecursionError:

@@ -8,7 +8,7 @@ from typing import Any
 from balancer.values.argument_list import ArgumentList, is_marked
 from balancer.values.payloads import unpack_value
 from balancer.wire import encoding, worker_messages
-from balancer.wire.map_chunks import NOT_FOR_BATCH, is_map_chunk
+from balancer.wire.payloads.map_chunks import NOT_FOR_BATCH, is_map_chunk
 from balancer.wire.task import Task
 
 

@@ -28,7 +28,7 @@ from balancer.wire.binary_task import (
     unpack_head,
 )
 from balancer.wire.encoding import LARGE_BYTES, unpack
-from balancer.wire.typed_payload import MARK
+from balancer.wire.payloads.typed_payload import MARK
 from balancer.wire.unix_stream_frames import pack_one
 from balancer.worker.calls.replies import (
     TEXTS,

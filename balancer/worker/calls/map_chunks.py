@@ -10,9 +10,9 @@ from typing import Any
 
 from balancer.values.chunked_items import ItemPacker, items_in
 from balancer.wire.encoding import WireError
-from balancer.wire.map_chunks import CHUNK_HEAD, NOT_FOR_GENERATORS
+from balancer.wire.payloads.map_chunks import CHUNK_HEAD, NOT_FOR_GENERATORS
+from balancer.wire.payloads.typed_payload import view_of
 from balancer.wire.task import Task
-from balancer.wire.typed_payload import view_of
 from balancer.worker.calls.decoding import TaskRefused, refusal_for, request_of
 from balancer.worker.calls.replies import (
     TEXTS,
@@ -22,9 +22,10 @@ from balancer.worker.calls.replies import (
     reply_to_too_large,
     reply_to_unpackable,
 )
-from balancer.worker.current_request import current_request
+from balancer.worker.current_request import OwnedCurrent, current, current_request
 from balancer.worker.handler import Handler
 from balancer.worker.lifetime import handler_forks
+from balancer.worker.temp_dir import TempDirOwner
 
 
 def answer_chunk(task: Task, handler: Handler, max_body_bytes: int) -> list[bytes]:
@@ -87,6 +88,8 @@ class _Chunk:
             self._results.add(result)
         except BaseException as error:  # packing runs user code, which may raise anything
             raise TaskRefused(reply_to_unpackable(self._task, result, error)) from None
+        if TempDirOwner.has_made_any:  # the condition saves a call for each item
+            _remove_temp_dir_of_item()
 
     def reply(self) -> list[bytes]:
         """Return the reply to a chunk whose items have all run."""
@@ -99,3 +102,11 @@ class _Chunk:
 
     def _reply_without_value(self) -> list[bytes]:
         return encode_reply(self._task, None, self._handler, self._max_body_bytes)
+
+
+def _remove_temp_dir_of_item() -> None:
+    """Have the next item get an empty directory, as it does without chunks."""
+    attempt = current()
+    owner = attempt.owner if isinstance(attempt, OwnedCurrent) else current_request.temp_dir_owner
+    if owner is not None:
+        owner.start_afresh()

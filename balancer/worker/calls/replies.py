@@ -14,7 +14,8 @@ from balancer.values import registry
 from balancer.values.payloads import pack_typed
 from balancer.values.registry import NOT_PLAIN
 from balancer.values.unsendable import Unsendable
-from balancer.wire import typed_payload, worker_messages
+from balancer.wire import worker_messages
+from balancer.wire.payloads import typed_payload
 from balancer.wire.task import Task
 from balancer.wire.worker_messages import encode_value
 from balancer.worker.before_call import take_mark

@@ -12,7 +12,7 @@ from types import AsyncGeneratorType
 from typing import Any
 
 from balancer.wire import worker_messages
-from balancer.wire.map_chunks import is_map_chunk
+from balancer.wire.payloads.map_chunks import is_map_chunk
 from balancer.wire.task import BEGIN, Task
 from balancer.worker.calls import streams
 from balancer.worker.calls.decoding import TaskRefused, request_of

@@ -6,9 +6,10 @@ import re
 from balancer.core.events import Outcome, WorkerId, WorkerReply
 from balancer.errors import error_for
 from balancer.values.payloads import unpack_typed, unpack_value
-from balancer.wire import typed_payload, worker_messages, worker_reply
+from balancer.wire import worker_messages, worker_reply
 from balancer.wire.client_request import Unreadable, decode_request
 from balancer.wire.encoding import WireError
+from balancer.wire.payloads import typed_payload
 from balancer.wire.reply import decode_reply, read_welcome
 from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
 from balancer.wire.request_names import suffix_for

@@ -5,7 +5,7 @@ import os
 import signal
 from pathlib import Path
 
-from balancer import BadRequest, Decline, task
+from balancer import BadRequest, Decline, current, task
 
 shared = []
 
@@ -37,6 +37,13 @@ class Jobs:
 
     def note(self, path):
         Path(path).touch()
+
+    def files(self, name):
+        (current().temp_dir / name).touch()
+        return os.listdir(current().temp_dir)
+
+    async def files_later(self, name):
+        return self.files(name)
 
     def act(self, request):
         errors = {"decline": Decline, "bad": BadRequest("no"), "raise": KeyError("no")}

@@ -69,6 +69,12 @@ def test_drawn_payloads_give_the_same_results_through_a_kill(anywhere, tmp_path)
         assert repr(chunked) == repr([*client.map(payloads, route=route)]), seed
 
 
+def test_each_item_has_a_temp_dir_of_its_own(anywhere):
+    client, _ = anywhere
+    for route in "files", "files_later":
+        assert [*client.map("abc", route=route, chunksize=3)] == [["a"], ["b"], ["c"]]
+
+
 def test_items_are_unpacked_and_validated_one_by_one(cluster):
     payloads = [["3"], {"number": 1, "factor": "5"}, [2, 2]]
     assert [*cluster.map.scale(payloads, chunksize=2)] == [6, 5, 4]
@@ -112,6 +118,7 @@ def test_one_item_fails_its_whole_chunk_which_may_have_run(cluster, item, status
     with pytest.raises(ClusterError) as failed:
         results += cluster.map.act([1, 2, 3, item], chunksize=2)
     assert (results, failed.value.status, failed.value.may_have_run) == ([1, 2], status, True)
+    assert ("leave out chunksize" in str(failed.value)) == (status == 503)
 
 
 def test_empty_results_stay_if_they_are_answers():

@@ -18,7 +18,7 @@ from balancer.values import tables, writer
 from balancer.values.payloads import pack_value, plain_form, unpack_value
 from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import WireError
-from balancer.wire.raw_arrays import is_raw, unpack_raw
+from balancer.wire.payloads.raw_arrays import is_raw, unpack_raw
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S
 from tests.system.values.drawn_tables import draw_frame
@@ -173,3 +173,22 @@ def test_keys_that_would_merge_are_refused():
     times = pandas.to_datetime([1_700_000_000_000_000_100, 1_700_000_000_000_000_200])
     with pytest.raises(WireError, match="send a list of pairs"):
         journey(dict.fromkeys(times, 1))
+
+
+@pytest.mark.parametrize("rows", [2, 9000])
+def test_a_multiindex_keeps_the_order_and_the_gaps_of_its_levels(rows):
+    keys = {"name": ["b", None] * (rows // 2), "id": [2**53 + 1, 2**53] * (rows // 2)}
+    grouped = pandas.DataFrame(keys).assign(row=range(rows), value=1)
+    parts = {"train": pandas.Series(range(rows)), "test": pandas.Series(range(1, rows + 1))}
+    with_gap = pandas.MultiIndex([[2**53 + 1, 2**53], ["a", "b"]], [[0, 1, -1], [0, 0, 1]])
+    for sent in (
+        pandas.concat(parts),
+        grouped.groupby(["row", "name"], dropna=False).value.sum(),
+        pandas.Series([1, 2, 3], with_gap),
+    ):
+        arrived = unpack_value(pack_value(sent, raw=True))
+        assert arrived.equals(sent)
+        assert [*map(repr, map(list, arrived.index.levels))] == [
+            *map(repr, map(list, sent.index.levels))
+        ]
+        assert arrived.unstack(0).equals(sent.unstack(0))

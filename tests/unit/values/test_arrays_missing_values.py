@@ -9,8 +9,8 @@ import pytest
 
 from balancer.values.payloads import pack_value, plain_form, unpack_typed, unpack_value
 from balancer.values.unsendable import Unsendable
-from balancer.wire import typed_payload
 from balancer.wire.encoding import WireError
+from balancer.wire.payloads import typed_payload
 
 needs_numpy_2 = pytest.mark.skipif(
     not hasattr(numpy.dtypes, "StringDType"), reason="StringDType needs NumPy 2"

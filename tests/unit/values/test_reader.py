@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.wire.encoding import WireError
-from balancer.wire.typed_payload import head_for
+from balancer.wire.payloads.typed_payload import head_for
 from tests.support.values.frame_strategies import damaged
 from tests.support.values.samples import DAY, TYPED
 

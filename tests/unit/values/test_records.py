@@ -18,7 +18,7 @@ from balancer.values import record_reader, record_writer, writer
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import WireError
-from balancer.wire.typed_payload import head_for
+from balancer.wire.payloads.typed_payload import head_for
 
 
 @dataclass

@@ -7,7 +7,7 @@ import msgpack
 import pytest
 
 from balancer.values.payloads import unpack_value
-from balancer.wire.typed_payload import head_for
+from balancer.wire.payloads.typed_payload import head_for
 from tests.unit.values.sending import sent
 
 

@@ -16,7 +16,7 @@ from balancer.values.argument_list import is_marked
 from balancer.values.payloads import pack_value, unpack_typed, unpack_value
 from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import LARGE_BYTES, WireError
-from balancer.wire.raw_arrays import RawArray, RawPayload, is_raw, unpack_raw
+from balancer.wire.payloads.raw_arrays import RawArray, RawPayload, is_raw, unpack_raw
 from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer
 from balancer.wire.worker_reply import decode_worker_reply

@@ -4,7 +4,7 @@ import msgpack
 import pytest
 
 from balancer.wire.encoding import WireError
-from balancer.wire.typed_payload import MARK, join, split
+from balancer.wire.payloads.typed_payload import MARK, join, split
 
 TYPES, PLAIN = msgpack.packb(["date"]), msgpack.packb("2024-01-02")
 

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from balancer.wire.encoding import LARGE_BYTES, Blob, WireError, decode_payload
-from balancer.wire.typed_payload import MARK, head_for, view_of
+from balancer.wire.payloads.typed_payload import MARK, head_for, view_of
 
 RAW_KEY = b"\xa5array"
 """The first key. It is as long as that of a typed payload, so both have the types at TYPES_AT."""

@@ -4,7 +4,7 @@
 """
 
 from balancer.wire.encoding import Blob
-from balancer.wire.typed_payload import MARK, view_of
+from balancer.wire.payloads.typed_payload import MARK, view_of
 
 CHUNK_HEAD = bytes((MARK,)) + b"\xa5chunk"
 """The start of a map chunk. It is no msgpack, so no peer can take the chunk for one payload."""
