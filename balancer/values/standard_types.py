@@ -42,8 +42,8 @@ def to_plain(value: Any) -> tuple[Any, list[Any] | None] | None:
     for name, cls in _AS_TEXT.items():
         if isinstance(value, cls):
             return str(value), [name]
-    pandas = sys.modules.get("pandas")
-    return (None, None) if pandas and value is pandas.NA else None
+    # Another thread may be importing pandas, whose module then still lacks NA.
+    return (None, None) if value is getattr(sys.modules.get("pandas"), "NA", None) else None
 
 
 def to_plain_column(kind: type, values: Sequence[Any]) -> tuple[list[Any], Any] | None:

@@ -44,6 +44,7 @@ from balancer.wire.worker_messages import Packer
 
 DEPTH_MAX = 200
 """Deepest nesting of values that need a type description."""
+_NIL = 0xC0
 
 
 def write_payload(value: Any, raw: bool = False, mark: bytes = b"") -> bytes:
@@ -125,10 +126,11 @@ class _Writer:
         if isinstance(value, list | deque | MappingView):
             runs = self._write_items(list(value), depth)  # type: ignore[arg-type]  # views iterate
             return ["list", *runs] if any(runs[1::2]) else None
-        # If NumPy is not imported, the value cannot be a NumPy value.
+        # If NumPy is not imported, or another thread is still importing it, this is no NumPy value.
         numpy = sys.modules.get("numpy")
-        if numpy is not None and isinstance(value, numpy.ndarray | numpy.generic):
-            return self._write_numpy(value, isinstance(value, numpy.generic), depth)
+        is_scalar = isinstance(value, getattr(numpy, "generic", ()))
+        if is_scalar or isinstance(value, getattr(numpy, "ndarray", ())):
+            return self._write_numpy(value, is_scalar, depth)
         plain, description = standard_types.to_plain(value) or (value, None)
         with contextlib.suppress(*NOT_PLAIN):
             self.packed += self._packer.pack(plain)
@@ -144,8 +146,9 @@ class _Writer:
             raise refusal_of(value)
         if hasattr(cls, "model_dump"):
             return self._write_model(value, depth)
-        pandas = sys.modules.get("pandas")
-        if pandas and isinstance(value, pandas.DataFrame | pandas.Series) and not self._is_in_dump:
+        pandas = sys.modules.get("pandas")  # another thread may still be importing it
+        tables = getattr(pandas, "DataFrame", ()), getattr(pandas, "Series", ())
+        if isinstance(value, tables) and not self._is_in_dump:
             return self._write_table(value, depth)
         # An object that also has ``to_dict`` is refused, because its list would lack the labels.
         if hasattr(cls, "tolist") and not hasattr(cls, "to_dict"):
@@ -201,8 +204,15 @@ class _Writer:
         self.packed += self._packer.pack_map_header(len(pairs))
         keys: list[Any] = []
         items: list[Any] = []
+        nil_keys = 0
         for key, item in pairs:
+            key_at = len(self.packed)
             add_to_runs(keys, self._write_key(key, depth))
+            nil_keys += self.packed[key_at] == _NIL
+            if nil_keys > 1:
+                raise Unsendable(
+                    f"the key {key!r} and another both become None; send list(items())"
+                )
             try:
                 add_to_runs(items, self.write(item, depth))
             except Unsendable as error:

@@ -35,7 +35,7 @@ def parse_arguments(
     parser.add_argument("--app", action="store_true", help=help)
     task = parser.add_mutually_exclusive_group(required=True)
     help = "where the cluster connects: tcp://HOST:PORT or ipc://PATH; beyond loopback with --key"
-    task.add_argument("--bind", default="", metavar="ADDR", help=help)
+    task.add_argument("--bind", metavar="ADDR", help=help)
     task.add_argument("--check", action="store_true", help="import the handler and end")
     task.add_argument("--fork-workers", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--template", action="store_true", help=argparse.SUPPRESS)
@@ -80,8 +80,9 @@ def parse_arguments(
     parser.add_argument("--launcher-fd", type=int, metavar="N", help=argparse.SUPPRESS)
     parser.add_argument("--launcher-pid", type=int, metavar="P", help=argparse.SUPPRESS)
     options = parser.parse_args(arguments, WorkerOptions())
-    if options.bind and (problem := _address_problem(options.bind, options.key)):
+    if options.bind is not None and (problem := _address_problem(options.bind, options.key)):
         parser.error(f"argument --bind: {quoted(options.bind)} {problem}")
+    options.bind = options.bind or ""
     if options.bind and options.count > 1 and (problem := _several_problem(options)):
         parser.error(f"argument -w/--workers: {problem}")
     if options.memory_limit is not None and options.key is None:

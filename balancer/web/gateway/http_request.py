@@ -186,8 +186,9 @@ def _as_file(body: bytes, content_type: bytes, not_json: Refusal) -> bytes:
 def decode_json(body: bytes, what: str = "the body") -> Any:
     """Return the JSON value of a body, or of a part of it. Raise Refusal if it has none."""
     if not body:
-        fix = "send a JSON value, for example null, which the function gets as None"
-        raise Refusal(400, f"{what} is empty: {fix}; for its defaults, write @task(unpack=True)")
+        fix = "send a JSON value, for example null, which arrives as None"
+        defaults = "for a function's defaults, send no body, and write @task(unpack=True)"
+        raise Refusal(400, f"{what} is empty: {fix}; {defaults}")
     try:
         return _DECODER.decode(body.decode(_encoding_of(body[:4]), "surrogatepass"))
     except RecursionError:

@@ -45,6 +45,9 @@ class Jobs:
     async def files_later(self, name):
         return self.files(name)
 
+    def request_id(self, request):
+        return current().id
+
     def act(self, request):
         errors = {"decline": Decline, "bad": BadRequest("no"), "raise": KeyError("no")}
         if request in errors:

@@ -13,7 +13,10 @@ import pytest
 import zmq
 
 from balancer import AsyncClient, Client, Cluster
+from balancer.client.call import Call
+from balancer.client.chunked_map_plan import ChunkedMapPlan
 from balancer.errors import ClusterError
+from balancer.wire.reply import Reply
 from tests.support.fakes.fake_balancer import balancing
 from tests.support.machines.remote_worker import linked
 from tests.support.waiting import PATIENCE_S
@@ -78,6 +81,20 @@ def test_each_item_has_a_temp_dir_of_its_own(anywhere):
 def test_items_are_unpacked_and_validated_one_by_one(cluster):
     payloads = [["3"], {"number": 1, "factor": "5"}, [2, 2]]
     assert [*cluster.map.scale(payloads, chunksize=2)] == [6, 5, 4]
+
+
+def test_the_items_of_a_chunk_share_one_request_id(cluster):
+    first, second, third = cluster.map.request_id([1, 2, 3], chunksize=2)
+    assert first == second != third
+
+
+def test_an_answer_with_too_few_results_is_a_502():
+    plan = ChunkedMapPlan(2, 1, False, True, once=False, timeout_s=1.0)
+    plan.add_next(iter([1, 2]))
+    number, request = plan.next_to_send(0.0)
+    plan.ended(number, Call(b"", request, 0.0, None, Reply(200, [[1], {}])), 0.0)
+    with pytest.raises(ClusterError, match=r"502.*1 results for 2 payloads"):
+        [*plan.results()]
 
 
 def test_large_arrays_arrive_as_arrays(cluster):

@@ -27,6 +27,33 @@ with Cluster(echo, workers=1) as cluster:
             assert len(cluster.call(picture)) == len(picture)
     print((faults() - before) * resource.getpagesize() / calls / len(picture))
 """
+SIGNALS = f"""
+import itertools, signal, time
+from balancer import Cluster
+from tests.system.clients.test_large_answers import echo
+
+def interrupt(*_):
+    if is_armed:
+        raise ZeroDivisionError
+
+signal.signal(signal.SIGALRM, interrupt)
+is_armed, interruptions, size_bytes = False, 0, 1_500_000
+with Cluster(echo, workers=1, timeout={PATIENCE_S}) as cluster:
+    for percent in itertools.cycle(range(1, 100)):
+        began_at = time.monotonic()
+        assert cluster.call(size_bytes) == bytes(size_bytes)
+        if interruptions == 100:
+            break
+        try:
+            is_armed = True
+            signal.setitimer(signal.ITIMER_REAL, (time.monotonic() - began_at) * percent / 100)
+            cluster.call(size_bytes)
+            is_armed = False
+        except ZeroDivisionError:
+            is_armed, interruptions = False, interruptions + 1
+        signal.setitimer(signal.ITIMER_REAL, 0)
+print(interruptions)
+"""
 
 
 def echo(request):
@@ -58,3 +85,8 @@ def test_the_caller_holds_an_answer_only_as_its_buffer_and_its_value():
 def test_a_call_faults_in_no_fresh_memory():
     output = subprocess.check_output([sys.executable, "-c", FAULTS], cwd=PROJECT)
     assert float(output) < 1
+
+
+def test_signal_handlers_that_raise_lose_no_part_of_a_large_answer():
+    interruptions = subprocess.check_output([sys.executable, "-c", SIGNALS], cwd=PROJECT)
+    assert int(interruptions) == 100

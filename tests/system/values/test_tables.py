@@ -192,3 +192,11 @@ def test_a_multiindex_keeps_the_order_and_the_gaps_of_its_levels(rows):
             *map(repr, map(list, sent.index.levels))
         ]
         assert arrived.unstack(0).equals(sent.unstack(0))
+
+
+@pytest.mark.parametrize("keys", [(None, pandas.NA), (pandas.NaT, pandas.NA)])
+def test_two_keys_that_become_none_are_refused(keys):
+    sent = dict(zip(keys, "ab", strict=True))
+    with pytest.raises(Exception, match=r"both become None; send list\(items\(\)\)"):
+        pack_value(sent)
+    assert [value for _, value in unpack_value(pack_value(list(sent.items())))] == ["a", "b"]

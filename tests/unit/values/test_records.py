@@ -1,11 +1,14 @@
 """Many like records take a quicker way, which gives the same bytes, values and errors."""
 
+import sys
+from array import array
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, IntEnum, StrEnum
 from pathlib import Path
 from random import Random
+from types import ModuleType
 from typing import Any, NamedTuple
 from uuid import UUID
 from zoneinfo import ZoneInfo
@@ -14,7 +17,7 @@ import msgpack
 import pytest
 
 from balancer import register_type
-from balancer.values import record_reader, record_writer, writer
+from balancer.values import reader, record_reader, record_writer, writer
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.values.unsendable import Unsendable
 from balancer.wire.encoding import WireError
@@ -115,8 +118,34 @@ def test_the_bytes_and_values_are_those_of_the_general_way(monkeypatch):
 def test_like_records_are_not_visited_one_by_one(shape, monkeypatch):
     calls, write = [], writer._Writer.write
     monkeypatch.setattr(writer._Writer, "write", lambda *given: calls.append(1) or write(*given))
-    pack_value([shape(number, DAY) for number in range(100)])
+    packed = pack_value([shape(number, DAY) for number in range(100)])
     assert len(calls) == 1
+    monkeypatch.delattr(reader._Reader, "_read_each_item")
+    assert len(unpack_value(packed)) == 100
+
+
+@dataclass
+class Secret:
+    text: str
+
+
+register_type(Secret, lambda one: {"text": one.text[::-1]}, lambda form: Secret(form["text"] + "!"))
+
+
+def test_the_encoder_and_decoder_of_a_dataclass_are_used_for_many_records():
+    assert unpack_value(pack_value([Secret("ab")] * 100)) == [Secret("ba!")] * 100
+
+
+def test_records_that_contain_themselves_are_refused():
+    record = {"at": DAY}
+    record["self"] = record
+    with pytest.raises(Unsendable, match="itself"):
+        pack_value([record] * 100)
+
+
+def test_values_are_packed_while_another_thread_imports_pandas(monkeypatch):
+    monkeypatch.setitem(sys.modules, "pandas", ModuleType("pandas"))
+    assert unpack_value(pack_value(array("i", [1, 2]))) == [1, 2]
 
 
 @pytest.mark.parametrize("odd", [{"at": "soon"}, {"at": "2026-01-01", "more": 1}, ["2026-01-01"]])

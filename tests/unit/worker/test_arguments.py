@@ -34,3 +34,9 @@ def test_a_wrong_option_is_refused_with_its_cause(line, error, capsys):
     with pytest.raises(SystemExit, match="2"):
         parse_arguments(line.split())
     assert error in capsys.readouterr().err
+
+
+def test_an_empty_address_is_refused_as_an_address(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit):
+        parse_arguments(["jobs:work", "--bind", ""])
+    assert "argument --bind: '' is neither" in capsys.readouterr().err
