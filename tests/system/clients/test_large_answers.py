@@ -41,7 +41,7 @@ is_armed, interruptions, size_bytes = False, 0, 1_500_000
 with Cluster(echo, workers=1, timeout={PATIENCE_S}) as cluster:
     for percent in itertools.cycle(range(1, 100)):
         began_at = time.monotonic()
-        assert cluster.call(size_bytes) == bytes(size_bytes)
+        assert cluster.call(size_bytes, once=True) == bytes(size_bytes)  # it is not sent again
         if interruptions == 100:
             break
         try:
