@@ -44,8 +44,11 @@ class FileSender:
         # The thread gets its own descriptors. If this coroutine is cancelled, the originals may be
         # closed while the thread is still running.
         copies = [FileIO(os.dup(one)) for one in (connection, self._file)]
+        sending = asyncio.wrap_future(_threads.submit(self._send, *copies))
+        # After a cancellation nobody awaits an error of the thread, which asyncio would then log.
+        sending.add_done_callback(lambda done: done.cancelled() or done.exception())
         try:
-            await asyncio.shield(asyncio.wrap_future(_threads.submit(self._send, *copies)))
+            await asyncio.shield(sending)
         finally:
             self._is_stopped = True
 

@@ -57,11 +57,14 @@ class Timeouts:
         """
         worker = self._core.pools.find(event.worker)
         assert worker is not None
+        due_at = now if worker.attempt_timer is None else worker.attempt_timer.when
         worker.attempt_timer = None
         assignment = worker.assignment
         if assignment is None:
             return  # the worker has replied in time, and is idle
-        if now < assignment.instants.move_on_at:  # the timer was set for an earlier attempt
+        if due_at < assignment.instants.move_on_at:
+            # The timer was set for an earlier attempt. Even if this attempt is due by now, other
+            # timers may come first, such as the deadline of its request.
             worker.attempt_timer = self._core.timers.set(assignment.instants.move_on_at, event)
             return
         if self._kill_at_task_limit(worker, assignment, now):

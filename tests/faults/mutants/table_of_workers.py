@@ -105,7 +105,7 @@ WORKERS: dict[str, Slips] = {
     },
     "outcomes/timeouts.py": {
         "the timer of an earlier attempt times out the current one": (
-            "if now < assignment.instants.move_on_at:",
+            "if due_at < assignment.instants.move_on_at:",
             "if False:",
         ),
         "a hanging worker that cannot be killed gets a Kill": (

@@ -6,7 +6,9 @@ import pytest
 
 from balancer.config.loading import load
 from balancer.core.default_limits import Limits
+from balancer.core.events import Reason, Refuse
 from balancer.core.time_limits import AttemptLimits, instants
+from tests.support.core.story import Story, answer, request
 from tests.support.manual.pages import page
 
 SECTION = page("balancer/docs/guides/time-limits.md").text.split("## All kinds of attempts")[1]
@@ -53,3 +55,12 @@ def test_a_row_has_the_instants_of_its_attempt(row: tuple[str, ...]) -> None:
         f"{due.replace_at:g} s" if due.replace_at < due.end_at else "-",
         f"{due.end_at:g} s",
     ]
+
+
+def test_an_attempt_that_lasts_until_its_deadline_gets_a_504_from_a_late_balancer():
+    story = Story("a")
+    story.at(1000.0, request(1, timeout_s=1.0))
+    story.at(1000.001, request(2, timeout_s=1.0))
+    story.at(1000.8, answer("a"))
+    actions = story.core.expire(1001.01)  # the timer of the first attempt was due at 1001.0
+    assert [one.reason for one in actions if isinstance(one, Refuse)] == [Reason.DEADLINE]
