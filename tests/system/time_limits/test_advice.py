@@ -1,14 +1,20 @@
 """A request that gets a 413, 503 or 504 with advice is answered once the advice is followed."""
 
 import re
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import numpy
 import pytest
 
 from balancer import Cluster, task
+from tests.support.clients import asker
+from tests.support.cluster import Cluster as LaunchedCluster
+from tests.support.clusters.steps import WORK
 from tests.support.machines.remote_worker import linked
-from tests.support.waiting import PATIENCE_S
+from tests.support.processes import running
+from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.short_limit
 
@@ -62,6 +68,49 @@ def test_the_advice_helps(requests, before, advice, after):
     assert all(re.search(advice, one) for one in errors), errors
     assert advice != QUEUE or not any("try_timeout" in one for one in errors)
     assert errors_of(requests, **after) == []
+
+
+def test_an_overloaded_pool_answers_fewer_requests():
+    with Cluster(work, workers=1) as cluster, ThreadPoolExecutor(6) as threads:
+
+        def error_of(request):
+            return cluster.send(request, timeout=2.5).error or ""
+
+        advice = "send fewer requests, or add workers"
+        wait_until(lambda: advice in "".join(threads.map(error_of, [1.0] * 12)))
+        cluster.call(0, timeout=PATIENCE_S)  # the worker has ended its last job
+        assert [*map(error_of, [1.0] * 2)] == ["", ""]
+
+
+def test_a_stop_with_a_longer_drain_timeout_answers_a_long_job():
+    def reply_in_stop(drain_timeout):
+        options = ("-w", "1", "--try-timeout", "1m", "--drain-timeout", drain_timeout)
+        with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
+            job = client.send({"sleep_s": 3})
+            cluster.wait_for_holder()
+            cluster.launcher.terminate()
+            return client.reply(job)
+
+    assert "raise drain_timeout" in reply_in_stop("100ms").fields["error"]
+    assert reply_in_stop("1m").status == 200
+
+
+def test_an_array_that_is_too_large_as_a_list_arrives_by_each_advice(tmp_path):
+    address = f"ipc://{tmp_path}/w"
+    array = numpy.arange(240_000).astype("u1")
+
+    def reply_with(max_body=300_000, probe=False):
+        pool = {"name": "own", "endpoints": [address], "probe": probe}
+        with Cluster(pool, max_body=max_body) as cluster:
+            return cluster.send(array, timeout=PATIENCE_S)
+
+    with running([sys.executable, "-m", "workers", f"{__name__}:size", "--bind", address]):
+        refused = reply_with()
+        assert refused.status == 413
+        assert re.search("raise max_body, or .* probe = true", refused.error)
+        needed_bytes = int(re.search(r"payload of (\d+) bytes", refused.error)[1])
+        assert reply_with(max_body=needed_bytes).body == len(array)
+        assert reply_with(probe=True).body == len(array)
 
 
 @pytest.mark.parametrize("concurrency", ["1", "2"])
