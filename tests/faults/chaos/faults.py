@@ -41,9 +41,11 @@ async def kill_worker(world: World, dice: random.Random) -> bool:
 
 
 def _kill_one_of(pids: list[int], dice: random.Random) -> bool:
-    if not pids:
-        return False
-    with held(dice.choice(pids)) as target:
+    return bool(pids) and _kill(dice.choice(pids))
+
+
+def _kill(pid: int) -> bool:
+    with held(pid) as target:
         return target.send(signal.SIGKILL)
 
 
@@ -117,13 +119,17 @@ async def stop_template(world: World, dice: random.Random) -> bool:
 
 
 async def kill_loading(world: World, dice: random.Random) -> bool:
-    """Kill a template, and then its replacement before that has had the time to load."""
+    """Kill the template, and then its replacement before that has had the time to load.
+
+    During a reload there are two templates. Both are killed, because the old one is not replaced.
+    """
     old = world.cluster.templates()
 
     def new() -> list[int]:
         return [pid for pid in world.cluster.templates() if pid not in old]
 
-    if not _kill_one_of(old, dice) or not await until(lambda: bool(new()), PATIENCE_S):
+    killed = [pid for pid in old if _kill(pid)]
+    if not killed or not await until(lambda: bool(new()), PATIENCE_S):
         return False
     await asyncio.sleep(dice.uniform(0.0, 0.1))
     return _kill_one_of(new(), dice)

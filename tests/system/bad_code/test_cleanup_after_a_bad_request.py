@@ -16,6 +16,7 @@ from tests.support.machines.remote_worker import linked
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.worker_process import wait_until_asleep, wait_until_spinning
 from tests.system.bad_code.request_folder import programs, running_programs, temp_dirs
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
@@ -108,7 +109,10 @@ def test_the_next_cluster_of_that_name_clears_up_after_a_killed_launcher(folder)
 def test_a_cancelled_handler_is_replaced_whatever_it_does(site, folder, how, unwinds):
     call = submit(site, "hang", folder, how)
     old = worker_of(folder)
-    wait_until(lambda: (site.cluster.look()["workers"][0]["request_age_ms"] or 0) > 200)
+    if how == "in C":
+        wait_until_spinning(old)
+    else:
+        wait_until_asleep(old)
     call.cancel()
     next_worker(site, old)
     assert not is_alive(old)

@@ -7,6 +7,7 @@ import pytest
 
 from balancer.cli.main import main
 from balancer.control.queries import ask
+from tests.support.clients import asker
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.proxy import Proxy
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -91,7 +92,8 @@ def test_quick_calls_outlast_a_missed_restart_a_deploy_and_a_stop(site, tmp_path
     cluster.wait_for_holder()
     cluster.launcher.terminate()
     wait_until(lambda: cluster.look()["cluster"]["draining"])
-    assert {cluster.client.send(None, timeout=0.5).reason for _ in range(3)} == {"draining"}
+    with asker(cluster.address) as stranger:  # a Client would wait for the next cluster
+        assert {stranger.ask(None).reason for _ in range(3)} == {"draining"}
     (tmp_path / "stop").touch()
     assert last.result() == "new"
     assert cluster.log().count("503 draining") == 1
