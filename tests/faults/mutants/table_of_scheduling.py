@@ -98,8 +98,10 @@ SCHEDULING: dict[str, Slips] = {
     },
     "scheduling/suspects.py": {
         "the end of a suspect's attempt does not let the next suspect go": (
-            "request.phase is Phase.RUNNING or request.id in self._requests.queue",
-            "True",
+            "self._admitted = {one: at for one, at in self._admitted.items() if "
+            "self._is_under_way(one)}\n        taken = Counter(at for one, at in "
+            "self._admitted.items() if self._takes_share(one, at))",
+            "taken = Counter(self._admitted.values())",
         ),
     },
 }

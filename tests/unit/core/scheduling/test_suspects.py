@@ -54,6 +54,17 @@ def test_after_that_wait_a_suspect_goes_ahead_of_untried_requests() -> None:
     assert story.at(1002.1, answer("b"))[-1] == "1 -> b (attempt 2)"
 
 
+def test_a_suspect_that_was_answered_keeps_no_later_one_out_of_a_busy_pool() -> None:
+    story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=9.0, overtime=True)
+    story.at(1000.0, request(1))
+    assert story.at(1001.0) == ["1 -> b (attempt 2)"]
+    story.at(1001.1, answer("b"), answer("a"))
+    assert story.at(1002.0, request(2)) == ["2 -> a (attempt 1)"]
+    story.at(1003.5, request(3), request(4), request(5))
+    assert story.at(1004.6, answer("b"))[-1] == "4 -> b (attempt 1)"
+    assert story.at(1005.3, answer("b"))[-1] == "2 -> b (attempt 2)"
+
+
 def test_suspects_get_a_quarter_of_the_workers_at_a_time() -> None:
     story = Story(*"abcdefgh", try_timeout_s=1.0, hang_kill_after_s=5.0)
     story.at(1000.0, request(1), request(2), request(3))
