@@ -23,6 +23,7 @@ has a table for all kinds of attempts.
 
 from dataclasses import dataclass
 from math import inf
+from typing import NamedTuple
 
 from balancer.core.default_limits import Limits
 
@@ -87,23 +88,32 @@ class AttemptLimits:
         return now >= self.started_at + self.task_timeout_s
 
 
-@dataclass(slots=True)
-class Instants:
-    """When to move on, replace and end, as the top of this file describes."""
+def time_to_move_on(attempt: AttemptLimits, longest_s: float = 0.0) -> float:
+    """Return the instant *move on* of an attempt. ``longest_s`` is the duration of the longest job
+    that the pool has lately answered, or 0."""
+    # This runs for every attempt, and a comparison saves 0.1 µs over min().
+    deadline = attempt.deadline
+    limit_at = _limit_at(attempt, longest_s, deadline - attempt.started_at)
+    at = limit_at if limit_at < deadline else deadline
+    task_ends_at = attempt.started_at + attempt.task_timeout_s
+    return at if at < task_ends_at else task_ends_at
 
-    move_on_at: float
+
+class OverdueInstants(NamedTuple):
+    """When to replace and end, as the top of this file describes."""
+
     replace_at: float
     end_at: float
 
 
-def instants(
+def overdue_instants(
     attempt: AttemptLimits,
     longest_s: float = 0.0,
     *,
     is_awaited: bool = True,
     paused_s: float = 0.0,
-) -> Instants:
-    """Return the three instants of an attempt.
+) -> OverdueInstants:
+    """Return the instants *replace* and *end* of an attempt that has timed out.
 
     ``longest_s`` is the duration of the longest job that the pool has lately answered, or 0.
 
@@ -114,39 +124,33 @@ def instants(
     ``paused_s`` is how late the balancer has noticed the timeout, for example because it was
     paused. *Replace* and *end* are put off by that time, so that the worker does not lose it.
     """
-    # This runs for every attempt. A comparison saves 0.1 µs over min() or max(), so the usual path
-    # compares.
-    limits = attempt.configured
-    started_at = attempt.started_at
-    deadline = attempt.deadline
-    time_left_s = deadline - started_at if is_awaited else attempt.timeout_s
-    limit_s = limits.try_timeout_s
-    has_overtime = limits.overtime
+    time_left_s = attempt.deadline - attempt.started_at if is_awaited else attempt.timeout_s
+    limit_at = _limit_at(attempt, longest_s, time_left_s)
+    if attempt.keeps_slow_worker:
+        limit_at = attempt.started_at + _app_time_s(attempt)
+    replace_at = limit_at + attempt.configured.hang_kill_after_s + paused_s
+    may_finish = attempt.has_overtime and is_awaited
+    end_at = max(replace_at, attempt.deadline) if may_finish else replace_at
+    end_at = min(end_at, attempt.ends_by, attempt.started_at + attempt.task_timeout_s)
+    return OverdueInstants(min(replace_at, end_at), end_at)
+
+
+def _limit_at(attempt: AttemptLimits, longest_s: float, time_left_s: float) -> float:
+    """Return the *limit* of an attempt as an instant, which may be after the request's deadline."""
+    limit_s = attempt.configured.try_timeout_s
     if attempt.own_try_timeout_s is not None:
-        limit_s = min(attempt.own_try_timeout_s, max(limit_s, deadline - started_at))
-        has_overtime = False
-    elif longest_s and has_overtime and longest_s < time_left_s:
+        limit_s = min(
+            attempt.own_try_timeout_s, max(limit_s, attempt.deadline - attempt.started_at)
+        )
+    elif longest_s and attempt.has_overtime and longest_s < time_left_s:
         # The pool has answered a long job, so this attempt may need as long. But it gets at most
         # half of the time that would be left after such a job. The other half is for the next
         # worker, in case this worker hangs.
         halfway_s = (longest_s + time_left_s) / 2
         limit_s = max(limit_s, min(LONG_FACTOR * longest_s, halfway_s))
-
-    limit_at = started_at + limit_s
     if (attempt.is_exclusive or attempt.is_next_chunk) and attempt.stays_with_worker:
-        limit_at = max(limit_at, deadline)
-    move_on_at = limit_at if limit_at < deadline else deadline
-    if limits.keeps_slow_workers and attempt.keeps_slow_worker:  # the first test saves a call
-        limit_at = started_at + _app_time_s(attempt)
-    replace_at = limit_at + limits.hang_kill_after_s + paused_s
-    end_at = deadline if has_overtime and is_awaited and deadline > replace_at else replace_at
-
-    task_ends_at = started_at + attempt.task_timeout_s
-    if attempt.ends_by < end_at:
-        replace_at, end_at = min(replace_at, attempt.ends_by), attempt.ends_by
-    if task_ends_at < end_at:
-        return Instants(min(move_on_at, task_ends_at), min(replace_at, task_ends_at), task_ends_at)
-    return Instants(move_on_at, replace_at, end_at)
+        return max(attempt.started_at + limit_s, attempt.deadline)
+    return attempt.started_at + limit_s
 
 
 def given_up_at(

@@ -46,7 +46,7 @@ def count_timeout(worker: Worker, assignment: Assignment) -> None:
     """
     limits = assignment.limits
     full_timeout_at = limits.started_at + limits.configured.try_timeout_s
-    had_full_timeout = assignment.instants.move_on_at >= full_timeout_at
+    had_full_timeout = assignment.move_on_at >= full_timeout_at
     if had_full_timeout and not limits.has_overtime and not worker.is_lane:
         worker.bad_attempts += 1
 

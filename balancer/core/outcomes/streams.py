@@ -36,7 +36,7 @@ from balancer.core.pools.worker_states import Signal, State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
-from balancer.core.time_limits import instants, limits_of_closing
+from balancer.core.time_limits import limits_of_closing, time_to_move_on
 from balancer.core.timers import Timer
 
 ENDED_KEPT_MAX = 64
@@ -272,7 +272,8 @@ class Streams:
         before = worker.assignment
         assert before is not None
         limits = limits_of_closing(worker.pool.limits, now)
-        assignment = Assignment(before.requests, limits, instants(limits), counts_as_sample=False)
+        move_on_at = time_to_move_on(limits)
+        assignment = Assignment(before.requests, limits, move_on_at, counts_as_sample=False)
         assignment.is_replaced = before.is_replaced
         self._attempts.assign(worker, assignment)
         remaining_s = limits.timeout_s if limits.keeps_slow_worker else None

@@ -32,7 +32,7 @@ from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import Signal
 from balancer.core.requests.request_parts import Overrun
 from balancer.core.requests.requests import Requests
-from balancer.core.time_limits import given_up_at, instants
+from balancer.core.time_limits import given_up_at, overdue_instants
 
 LOOK_AGAIN_S = 1.0
 """How often a worker that takes too long is checked again, to see whether it can be replaced or
@@ -62,10 +62,10 @@ class Timeouts:
         assignment = worker.assignment
         if assignment is None:
             return  # the worker has replied in time, and is idle
-        if due_at < assignment.instants.move_on_at:
+        if due_at < assignment.move_on_at:
             # The timer was set for an earlier attempt. Even if this attempt is due by now, other
             # timers may come first, such as the deadline of its request.
-            worker.attempt_timer = self._core.timers.set(assignment.instants.move_on_at, event)
+            worker.attempt_timer = self._core.timers.set(assignment.move_on_at, event)
             return
         if self._kill_at_task_limit(worker, assignment, now):
             return
@@ -76,11 +76,13 @@ class Timeouts:
         if assignment.is_superseded and worker.has_supervisor:
             # The supervisor knows of no other run, and would let this one unwind a second after the
             # limit that the worker was told. The kill order must reach it before that.
-            limits, due = assignment.limits, assignment.instants
-            limits.ends_by = given_up_at(limits, due.move_on_at, is_ours=False, has_supervisor=True)
-            due.replace_at = min(due.replace_at, limits.ends_by)
-        if now < assignment.instants.replace_at:
-            worker.attempt_timer = self._core.timers.set(assignment.instants.replace_at, event)
+            limits = assignment.limits
+            limits.ends_by = given_up_at(
+                limits, assignment.move_on_at, is_ours=False, has_supervisor=True
+            )
+            assignment.replace_at = min(assignment.replace_at, limits.ends_by)
+        if now < assignment.replace_at:
+            worker.attempt_timer = self._core.timers.set(assignment.replace_at, event)
         else:
             self._replace_or_end(worker, assignment, now)
 
@@ -92,8 +94,9 @@ class Timeouts:
         that.
         """
         limits = assignment.limits
-        assignment.late_s = max(0.0, now - assignment.instants.move_on_at)
-        assignment.instants = instants(limits, assignment.longest_s, paused_s=assignment.late_s)
+        assignment.late_s = max(0.0, now - assignment.move_on_at)
+        due = overdue_instants(limits, assignment.longest_s, paused_s=assignment.late_s)
+        assignment.replace_at = due.replace_at
         self._core.pools.move(worker, Signal.TIMED_OUT)
         count_timeout(worker, assignment)
         may_answer = limits.has_overtime and not limits.exceeds_task_limit(now)
@@ -123,13 +126,14 @@ class Timeouts:
 
         The instants are computed again from what is known now: whether a client still waits for the
         run, and how long the pool's longest job took. This can only put off the *replace* that was
-        computed when the attempt began.
+        computed when the attempt timed out.
         """
         limits = assignment.limits
         requests = self._requests.open_of(assignment)
         is_awaited = any(worker.id in request.runs.overdue for request in requests)
         longest_s = worker.pool.longest_job.took_s(now)
-        due = instants(limits, longest_s, is_awaited=is_awaited, paused_s=assignment.late_s or 0.0)
+        paused_s = assignment.late_s or 0.0
+        due = overdue_instants(limits, longest_s, is_awaited=is_awaited, paused_s=paused_s)
         if now >= due.end_at and not is_awaited:
             # If the pool has answered other jobs that took as long, this run is probably not
             # hanging. It is killed all the same, but the log calls it unneeded, and not hung.

@@ -1,9 +1,10 @@
 """What a worker is busy with: one request or a batch, and how long that may take."""
 
 from dataclasses import dataclass
+from math import inf
 
 from balancer.core.events import RequestId, WorkerId
-from balancer.core.time_limits import AttemptLimits, Instants
+from balancer.core.time_limits import AttemptLimits
 
 
 @dataclass(slots=True)
@@ -13,18 +14,20 @@ class Assignment:
     requests: tuple[RequestId, ...]
     """The ids of what the worker runs: one request, or the requests of a batch in their order."""
     limits: AttemptLimits
-    """The start time of the attempt, and the settings from which its ``instants`` are computed."""
-    instants: Instants
-    """When the attempt times out, when its worker is replaced, and when its run is ended."""
+    """The start time of the attempt, and the settings from which its instants are computed."""
+    move_on_at: float
+    """When the attempt times out."""
     counts_as_sample: bool = True
     """True if the duration of this attempt goes into the pool's estimate of the time per
     request."""
     longest_s: float = 0.0
     """The duration of the pool's longest recent job when the attempt began, or 0. It is kept in
-    order to compute the ``instants`` again when the attempt times out."""
+    order to compute ``replace_at`` when the attempt times out."""
     late_s: float | None = None
     """None until the attempt has timed out. Then the time from the timeout until the balancer
     noticed it, by which the worker's replacement and kill are put off."""
+    replace_at: float = inf
+    """When the worker is replaced at the earliest. It is set when the attempt times out."""
     is_replaced: bool = False
     """True if the attempt takes so long that a new process was requested to replace the worker. The
     worker may still finish the attempt."""

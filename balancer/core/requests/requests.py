@@ -324,7 +324,7 @@ class Requests:
     def _review_end(self, worker: Worker) -> None:
         if worker.assignment is not None and worker.attempt_timer is not None:
             self._core.timers.cancel(worker.attempt_timer)
-            due_at = worker.assignment.instants.move_on_at  # in the past, so it is due at once
+            due_at = worker.assignment.move_on_at  # in the past, so it is due at once
             worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker.id))
 
     def record_failed_attempt(

@@ -31,7 +31,7 @@ from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.request_parts import NO_WAITS
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.item_clock import start_clock
-from balancer.core.time_limits import AttemptLimits, given_up_at, instants
+from balancer.core.time_limits import AttemptLimits, given_up_at, time_to_move_on
 
 _DEADLINE = attrgetter("deadline")
 _WITHOUT_WORK = {AttemptFailure.UNDELIVERED, AttemptFailure.EMPTY, AttemptFailure.RETRY}
@@ -47,7 +47,8 @@ class Attempts:
 
     def start(self, request: Request, worker: Worker, now: float) -> None:
         """Send the request to this worker, or refuse it if too little time is left."""
-        limits = worker.pool.limits
+        pool = worker.pool
+        limits = pool.limits
         if request.arrival.is_item:
             if request.placement.is_drained:
                 self._requests.refuse(request, Reason.DRAINING, now)
@@ -62,7 +63,7 @@ class Attempts:
         # worker can take batches, only a time that it has measured itself counts for that estimate,
         # and it is asked for such a time now and then.
         may_batch = limits.batch_max > 1 and worker.batching is Batching.EACH
-        wants_time = may_batch and worker.pool.service.should_sample(limits.batch_budget_s)
+        wants_time = may_batch and pool.service.should_sample(limits.batch_budget_s)
         counts_as_sample = wants_time or not may_batch
         assignment = self._new_assignment((request,), worker, now, counts_as_sample)
         [forward] = self._begin((request,), worker, assignment, wants_time)
@@ -70,8 +71,8 @@ class Attempts:
             self._requests.budget.record_first_attempts(now, 1)
         self._core.actions.append(forward)
         self._occupy(worker, assignment)
-        if worker.pool.hedge_rules is not None:
-            worker.pool.hedge_rules.begin_attempt(worker.pool.name, now, self._core.timers)
+        if pool.hedge_rules is not None:
+            pool.hedge_rules.begin_attempt(pool.name, now, self._core.timers)
 
     def hedge(self, request: Request, slow: Worker, worker: Worker, now: float) -> None:
         """Send a request to a second worker, too, while the ``slow`` worker still runs it."""
@@ -159,8 +160,8 @@ class Attempts:
             may_be_silent,
         )
         longest_s = worker.pool.longest_job.took_s(now)
-        due = instants(attempt_limits, longest_s)
-        return Assignment(ids, attempt_limits, due, counts_as_sample, longest_s)
+        move_on_at = time_to_move_on(attempt_limits, longest_s)
+        return Assignment(ids, attempt_limits, move_on_at, counts_as_sample, longest_s)
 
     def _begin(
         self,
@@ -172,7 +173,7 @@ class Attempts:
         """Record a new attempt for each request, and return the actions that send them."""
         limits = assignment.limits
         now = limits.started_at
-        move_on_at = assignment.instants.move_on_at
+        move_on_at = assignment.move_on_at
         last_told_at = given_up_at(limits, move_on_at, worker.is_ours, worker.has_supervisor)
         has_one_limit = worker.is_ours or limits.has_overtime or limits.keeps_slow_worker
         move_on_s = None if has_one_limit or last_told_at <= move_on_at else move_on_at - now
@@ -230,7 +231,7 @@ class Attempts:
         attempt times out. An earlier timer from a previous attempt is kept, and is set again when
         it fires."""
         worker.assignment = assignment
-        due_at = assignment.instants.move_on_at
+        due_at = assignment.move_on_at
         if worker.attempt_timer is None or worker.attempt_timer.when > due_at:
             self._core.timers.cancel(worker.attempt_timer)
             worker.attempt_timer = self._core.timers.set(due_at, AttemptTimedOut(worker.id))

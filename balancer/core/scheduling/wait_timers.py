@@ -118,7 +118,7 @@ class WaitTimers:
         lanes = worker.process.lanes
         is_shared = item.runs.was_shared if lanes is None else lanes.holds_up(worker)
         may_begin_anew = not (item.history.keeps_deadline or item.arrival.once)
-        return is_shared and may_begin_anew and worker.assignment.instants.move_on_at <= now
+        return is_shared and may_begin_anew and worker.assignment.move_on_at <= now
 
     def on_queue_timed_out(self, event: QueueTimedOut, now: float) -> None:
         self._requests.refuse(self._requests[event.request], Reason.QUEUE_TIMEOUT, now)

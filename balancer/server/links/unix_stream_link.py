@@ -57,13 +57,13 @@ class StreamLink(Link):
         return self._stream is not None and size_bytes < STREAMED_BYTES_MAX
 
     def send_request(self, attempt: Forward, task: Task) -> bool:
-        stream = self._stream
+        stream, payload = self._stream, task.payload
         if (
             stream is None
             or task.declined
             or task.trace is not None
-            or not isinstance(task.payload, bytes)
-            or len(task.payload) >= STREAMED_BYTES_MAX
+            or not isinstance(payload, bytes)
+            or len(payload) >= STREAMED_BYTES_MAX
             or self._expected_replies
             or self.loss_cause is not None
         ):

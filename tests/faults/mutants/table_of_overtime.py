@@ -145,12 +145,12 @@ OVERTIME: dict[str, Slips] = {
     },
     "time_limits.py": {
         "the pool's longest job does not lengthen an attempt": (
-            "elif longest_s and has_overtime",
-            "elif False and has_overtime",
+            "elif longest_s and attempt.has_overtime",
+            "elif False and attempt.has_overtime",
         ),
         "a request's own short try_timeout does not free its worker sooner": (
             "replace_at = limit_at +",
-            "replace_at = max(limit_at, started_at + limits.try_timeout_s) +",
+            "replace_at = max(limit_at, attempt.started_at + attempt.configured.try_timeout_s) +",
         ),
         "a request with its own timeout has overtime": (
             "return self.configured.overtime and self.own_try_timeout_s is None",

@@ -31,7 +31,7 @@ SLOW_REQUESTS: dict[str, Slips] = {
             "            False\n",
         ),
         "slow: a worker that is kept is replaced": (
-            "limit_at = started_at + _app_time_s(attempt)",
+            "limit_at = attempt.started_at + _app_time_s(attempt)",
             "pass",
         ),
     },

@@ -105,7 +105,7 @@ WORKERS: dict[str, Slips] = {
     },
     "outcomes/timeouts.py": {
         "the timer of an earlier attempt times out the current one": (
-            "if due_at < assignment.instants.move_on_at:",
+            "if due_at < assignment.move_on_at:",
             "if False:",
         ),
         "a hanging worker that cannot be killed gets a Kill": (
@@ -226,7 +226,7 @@ WORKERS: dict[str, Slips] = {
         "a pause of the balancer does not put off a worker's kill": (" + paused_s\n", "\n"),
         "a client's short deadline brings a worker's kill forward": (
             "replace_at = limit_at +",
-            "replace_at = move_on_at +",
+            "replace_at = min(limit_at, attempt.deadline) +",
         ),
     },
 }

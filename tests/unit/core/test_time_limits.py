@@ -1,4 +1,4 @@
-"""The manual's table of all kinds of attempts is what ``time_limits.instants`` computes."""
+"""The manual's table of all kinds of attempts is what ``time_limits.py`` computes."""
 
 import re
 
@@ -7,7 +7,7 @@ import pytest
 from balancer.config.loading import load
 from balancer.core.default_limits import Limits
 from balancer.core.events import Reason, Refuse
-from balancer.core.time_limits import AttemptLimits, instants
+from balancer.core.time_limits import AttemptLimits, overdue_instants, time_to_move_on
 from tests.support.core.story import Story, answer, request
 from tests.support.manual.pages import page
 
@@ -45,13 +45,15 @@ def test_a_row_has_the_instants_of_its_attempt(row: tuple[str, ...]) -> None:
         is_exclusive="POST" in attempt,
     )
     longest_s = number_after("job of ", attempt) or 0.0
-    due = instants(terms, longest_s, is_awaited=is_awaited)
+    move_on_at = time_to_move_on(terms, longest_s)
+    due = overdue_instants(terms, longest_s, is_awaited=is_awaited)
     if "next" in attempt:
         terms.is_exclusive, terms.is_next_chunk = False, True
-        assert instants(terms, longest_s) == due
-    may_move_on = is_awaited and "once=True" not in attempt and due.move_on_at < timeout_s
+        assert time_to_move_on(terms, longest_s) == move_on_at
+        assert overdue_instants(terms, longest_s) == due
+    may_move_on = is_awaited and "once=True" not in attempt and move_on_at < timeout_s
     assert shown == [
-        f"{due.move_on_at:g} s" if may_move_on else "-",
+        f"{move_on_at:g} s" if may_move_on else "-",
         f"{due.replace_at:g} s" if due.replace_at < due.end_at else "-",
         f"{due.end_at:g} s",
     ]
