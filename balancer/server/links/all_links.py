@@ -191,8 +191,8 @@ class Links:
             self._report_undelivered(action.worker, link)
             return
         task = link.task_for(action, name, request, trace)
-        if not link.takes_all:
-            fitted = link.fit(task)
+        if not link.fitting.takes_all:
+            fitted = link.fitting.fit(task)
             if isinstance(fitted, WorkerReply):
                 # A hedge that cannot be sent must not end a request that another worker runs.
                 reply = WorkerReply(Outcome.EXPIRED) if is_hedge else fitted
@@ -225,9 +225,9 @@ class Links:
 
     def _send_fitted(self, link: Link, attempts: Sequence[Forward], tasks: Sequence[Task]) -> bool:
         """Send a batch that is fitted to its worker, without the requests that it cannot get."""
-        if link.takes_all:
+        if link.fitting.takes_all:
             return link.send_batch(tasks)
-        fitted = [*map(link.fit, tasks)]
+        fitted = [*map(link.fitting.fit, tasks)]
         rest = [one for one in fitted if isinstance(one, Task)]
         refusals = [None if isinstance(one, Task) else one for one in fitted]
         if not rest:

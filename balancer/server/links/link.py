@@ -19,7 +19,6 @@ runs under a *supervisor*, a process on its machine that restarts it and takes *
 balancer.
 """
 
-import math
 from collections.abc import Callable, Iterator, Sequence
 from operator import attrgetter
 from typing import Any
@@ -48,17 +47,10 @@ from balancer.net.zmq_socket import Part, ZmqSocket, has_message
 from balancer.server.clients.open_requests import ClientRequest, route_for_worker
 from balancer.server.links import worker_heartbeat, worker_socket
 from balancer.server.links.loss_causes import LossCause
-from balancer.server.links.plain_requests import (
-    NO_MAP_CHUNKS,
-    plain_or_refusal,
-    too_large,
-    with_refusals,
-)
+from balancer.server.links.request_fitting import Fitting, with_refusals
 from balancer.server.links.worker_socket import Target
 from balancer.wire import worker_messages
 from balancer.wire.binary_task import KEEPS_EMPTY, RAW, pack_tasks
-from balancer.wire.payloads.map_chunks import is_map_chunk
-from balancer.wire.size_limits import worker_frame_bytes_max
 from balancer.wire.supervisor_messages import Answer, Order
 from balancer.wire.task import BEGIN, Task
 from balancer.wire.trace_context import Trace
@@ -70,10 +62,7 @@ from balancer.wire.worker_reply import (
     decode_worker_reply,
     descriptions_in,
     is_marked_as_last,
-    max_body_in,
     offers_descriptions,
-    reads_raw,
-    takes_map_chunks,
 )
 
 _new_tuple = tuple.__new__
@@ -93,8 +82,6 @@ libzmq reports them as this protocol error."""
 _STOP_NOTICE = (_MEMORY_NOTICE[0], zmq.PROTOCOL_ERROR_ZMTP_MALFORMED_COMMAND_MESSAGE)
 """The monitor event which means that a remote worker has stopped normally. Its supervisor causes
 this protocol error on purpose, by sending ``kill_order.STOP_NOTICE``."""
-_CURVE_OVERHEAD_BYTES = 33
-"""By how much encryption lengthens a frame. The limit of a socket applies to the longer form."""
 _OLD_SUPERVISOR = "its supervisor is of an earlier version, or of another program"
 
 
@@ -111,14 +98,8 @@ class Link:
         """True if the worker's pool treats a result of None or "" as an answer (``--on-empty
         answer``). Otherwise such a result declines the request, unless the handler never returns a
         value."""
-        self.reads_raw = False
-        """True if the worker has said that it reads arrays as their memory."""
-        self._takes_map_chunks = False
-        """True if the worker has said that it takes the chunks of a ``map``."""
-        self.takes_all = False
-        """True if every payload can go to the worker as it is, so that ``fit`` is not needed."""
-        self._own_max_body_bytes: int | None = None
-        """The worker's ``max_body``, if it has named one."""
+        self.fitting = Fitting(max_body_bytes, is_encrypted=target.secret is not None)
+        """What the worker can receive, as it has said in its reply to the first ping."""
         self.wants_descriptions = False
         """True if the worker has yet to be asked to describe its handler for the HTTP gateway."""
         self.descriptions = ""
@@ -212,30 +193,12 @@ class Link:
             self.keeps_empty,
             False,  # asks_idle
             trace,
-            header.raw and self.reads_raw,
+            header.raw and self.fitting.reads_raw,
             False,  # asks_description
             self._is_supervised and attempt.is_until_deadline,
             attempt.move_on_s,
         )
         return _new_tuple(Task, fields)
-
-    def fit(self, task: Task) -> Task | WorkerReply:
-        """Return the request in a form that the worker reads, or the reply that the balancer gives
-        in its place if there is none."""
-        if not self._takes_map_chunks and is_map_chunk(task.payload):
-            return NO_MAP_CHUNKS
-        fitted = task if self.reads_raw else plain_or_refusal(task, self._max_body_bytes)
-        if isinstance(fitted, WorkerReply) or len(fitted.payload) <= self._payload_bytes_max():
-            return fitted
-        assert self._own_max_body_bytes is not None
-        return too_large(len(fitted.payload), self._own_max_body_bytes)
-
-    def _payload_bytes_max(self) -> float:
-        """Return the size of the largest frame that the worker's socket accepts, if it is known."""
-        if self._own_max_body_bytes is None:
-            return math.inf
-        encryption_bytes = 0 if self.target.secret is None else _CURVE_OVERHEAD_BYTES
-        return worker_frame_bytes_max(self._own_max_body_bytes) - encryption_bytes
 
     def send_request(self, attempt: Forward, task: Task) -> bool:
         """Send one request to the worker. Return False if it was certainly not delivered."""
@@ -255,7 +218,7 @@ class Link:
         would be a noticeable part. This way has no Python loop over the requests.
         """
         _, _, headers, payloads = zip(*requests, strict=True)
-        is_local = self._is_ours and self.takes_all
+        is_local = self._is_ours and self.fitting.takes_all
         if not is_local or any(map(_ROUTE, headers)) or any(map(_DECLINED, attempts)):
             return None
         raw = headers[0].raw
@@ -392,11 +355,7 @@ class Link:
             self.wants_descriptions = False
             self._ping(worker_messages.DESCRIBING_PING)
             return None
-        self.reads_raw = reads_raw(frames)
-        self._own_max_body_bytes = max_body_in(frames)
-        self._takes_map_chunks = takes_map_chunks(frames)
-        takes_all_sizes = self._payload_bytes_max() >= self._max_body_bytes
-        self.takes_all = self.reads_raw and self._takes_map_chunks and takes_all_sizes
+        self.fitting.read_pong(frames)
         self.descriptions = descriptions_in(frames)
         return decode_pong(self.worker, frames)
 

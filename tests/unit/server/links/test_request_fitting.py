@@ -52,6 +52,6 @@ def test_a_hedge_that_cannot_be_converted_does_not_end_its_request():
 def test_each_request_of_a_batch_says_whether_its_answer_may_be_memory(raw, is_ours):
     with closing(Loop()) as loop, peer() as worker:
         loop.connect(worker.address, is_ours=is_ours)
-        loop.transport.links.open[WORKER].reads_raw = True
+        loop.transport.links.open[WORKER].fitting.reads_raw = True
         loop.perform(batch_of([loop.request("x", raw=one) for one in raw]))
         assert [task.raw for task in decode_batch(worker.receive())] == raw

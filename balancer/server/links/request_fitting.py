@@ -1,0 +1,100 @@
+"""Fit a request to what its worker can receive, or reply in the worker's place.
+
+A worker says in its reply to the first ping whether it reads arrays as memory (``raw_arrays.py``),
+whether it takes the chunks of a ``map``, and how large a payload may be.
+"""
+
+import math
+from collections.abc import Sequence
+
+from balancer.core.events import ANSWER, NotEntered, NotReceivable, Outcome, WorkerReply
+from balancer.text.units import format_size_bytes
+from balancer.wire.encoding import Blob, WireError
+from balancer.wire.payloads.map_chunks import is_map_chunk
+from balancer.wire.payloads.raw_arrays import is_raw, unpack_raw
+from balancer.wire.size_limits import worker_frame_bytes_max
+from balancer.wire.task import Task
+from balancer.wire.worker_reply import max_body_in, reads_raw, takes_map_chunks
+
+_NO_MAP_CHUNKS = NotReceivable(
+    Outcome.EXPIRED,
+    error="it has not said that it takes chunks; leave out chunksize, or use a current Python "
+    "worker, with probe = true",
+)
+_CURVE_OVERHEAD_BYTES = 33
+"""By how much encryption lengthens a frame. The limit of a socket applies to the longer form."""
+
+
+class Fitting:
+    """What one worker can receive. A worker that is not pinged gets only plain payloads."""
+
+    def __init__(self, max_body_bytes: int, *, is_encrypted: bool) -> None:
+        self.reads_raw = False
+        """True if the worker has said that it reads arrays as their memory."""
+        self.takes_all = False
+        """True if every payload can go to the worker as it is, so that ``fit`` is not needed."""
+        self._takes_map_chunks = False
+        self._max_body_bytes = max_body_bytes
+        """The cluster's ``max_body``."""
+        self._own_max_body_bytes: int | None = None
+        """The worker's ``max_body``, if it has named one."""
+        self._encryption_bytes = _CURVE_OVERHEAD_BYTES if is_encrypted else 0
+
+    def read_pong(self, frames: Sequence[Blob]) -> None:
+        self.reads_raw = reads_raw(frames)
+        self._own_max_body_bytes = max_body_in(frames)
+        self._takes_map_chunks = takes_map_chunks(frames)
+        takes_all_sizes = self._payload_bytes_max() >= self._max_body_bytes
+        self.takes_all = self.reads_raw and self._takes_map_chunks and takes_all_sizes
+
+    def fit(self, task: Task) -> Task | WorkerReply:
+        """Return the request in a form that the worker reads, or the reply that the balancer gives
+        in its place if there is none."""
+        if not self._takes_map_chunks and is_map_chunk(task.payload):
+            return _NO_MAP_CHUNKS
+        fitted = task if self.reads_raw else _plain_or_refusal(task, self._max_body_bytes)
+        if isinstance(fitted, WorkerReply) or len(fitted.payload) <= self._payload_bytes_max():
+            return fitted
+        assert self._own_max_body_bytes is not None
+        return _too_large(len(fitted.payload), self._own_max_body_bytes)
+
+    def _payload_bytes_max(self) -> float:
+        """Return the size of the largest frame that the worker's socket accepts, if it is known."""
+        if self._own_max_body_bytes is None:
+            return math.inf
+        return worker_frame_bytes_max(self._own_max_body_bytes) - self._encryption_bytes
+
+
+def _plain_or_refusal(task: Task, max_body_bytes: int) -> Task | WorkerReply:
+    """Return the request with its arrays in plain form. If it is invalid, or would be too large,
+    return the reply that the balancer gives in place of the worker."""
+    if not is_raw(task.payload):
+        return task
+    try:
+        parts = unpack_raw(task.payload)
+    except WireError as error:
+        return NotEntered(ANSWER, 400, error=str(error))
+    if (size_bytes := parts.typed_size_bytes()) > max_body_bytes:
+        text = (
+            f"Error 413: Too Large. The worker takes arrays only as lists. In that form, the "
+            f"payload of {size_bytes} bytes is above the limit max_body of {max_body_bytes} bytes. "
+            "Send less, raise max_body, or use a current Python worker, with probe = true."
+        )
+        return NotEntered(ANSWER, 413, error=text)
+    return task._replace(payload=parts.to_typed())
+
+
+def _too_large(size_bytes: int, max_body_bytes: int) -> NotReceivable:
+    """Return the reply for a payload that would make the worker's socket close its connection."""
+    problem = f"{size_bytes} bytes are far above the worker's max_body"
+    fix = f"start it with --max-body {size_bytes} or more"
+    text = f"{problem} of {format_size_bytes(max_body_bytes)}; {fix}"
+    return NotReceivable(Outcome.EXPIRED, error=text)
+
+
+def with_refusals(
+    replies: Sequence[WorkerReply], refusals: Sequence[WorkerReply | None]
+) -> tuple[WorkerReply, ...]:
+    """Return the replies to a whole batch. ``refusals`` has None for each request that was sent."""
+    sent = iter(replies)
+    return tuple([refusal or next(sent) for refusal in refusals])
