@@ -4,6 +4,7 @@ import re
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
 import numpy
 import pytest
@@ -82,17 +83,23 @@ def test_an_overloaded_pool_answers_fewer_requests():
         assert [*map(error_of, [1.0] * 2)] == ["", ""]
 
 
-def test_a_stop_with_a_longer_drain_timeout_answers_a_long_job():
-    def reply_in_stop(drain_timeout):
-        options = ("-w", "1", "--try-timeout", "1m", "--drain-timeout", drain_timeout)
+def test_a_stop_with_a_longer_drain_timeout_answers_a_long_job(gate):
+    @contextmanager
+    def stop_during_job(drain_timeout):
+        options = ("-w", "1", "--try-timeout", "4m", "--drain-timeout", drain_timeout)
         with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
-            job = client.send({"sleep_s": 3})
+            job = client.send({"until": gate.path})
             cluster.wait_for_holder()
             cluster.launcher.terminate()
-            return client.reply(job)
+            cluster.wait_for_log("draining")
+            yield lambda: client.reply(job)
 
-    assert "raise drain_timeout" in reply_in_stop("100ms").fields["error"]
-    assert reply_in_stop("1m").status == 200
+    with stop_during_job("100ms") as reply:
+        assert "raise drain_timeout" in reply().fields["error"]
+    with stop_during_job("4m") as reply:
+        time.sleep(0.5)  # the job outlasts the first limit
+        gate.open()
+        assert reply().status == 200
 
 
 def test_an_array_that_is_too_large_as_a_list_arrives_by_each_advice(tmp_path):
