@@ -36,9 +36,11 @@ class ChunkedMapPlan(MapPlan):
             raise ValueError(f"chunksize must be 1 or more, not {chunksize}")
         if options["once"] or return_exceptions:
             option = "once" if options["once"] else "return_exceptions"
+            fix = "leave out chunksize"
+            if not options["once"]:  # a request with once is never part of a batch
+                fix += ", and let the cluster's option batch_max group the requests"
             raise ValueError(
-                f"chunksize does not go with {option}, which is about each payload: leave out "
-                "chunksize, and let the cluster's option batch_max group the requests"
+                f"chunksize does not go with {option}, which is about each payload: {fix}"
             )
         super().__init__(window, return_exceptions, ordered, **options)
         self._chunksize = int(chunksize)

@@ -186,8 +186,9 @@ def test_a_chunk_above_max_body_works_with_a_lower_chunksize(item):
 
 @pytest.mark.parametrize("option", ["once", "return_exceptions"])
 def test_options_for_each_payload_are_refused_at_once(cluster, option):
-    with pytest.raises(ValueError, match=f"{option}.*leave out chunksize.*batch_max"):
+    with pytest.raises(ValueError, match=f"{option}.*leave out chunksize") as caught:
         cluster.map([1], chunksize=2, **{option: True})
+    assert ("batch_max" in str(caught.value)) == (option != "once")
 
 
 def refusal_of(client, **options):
