@@ -193,10 +193,9 @@ class Manager(threading.Thread):
             if self._is_done():
                 new.retire()
         except Exception as error:
-            # Ctrl-C ends a fork server that is still starting, which shows here as a closed
-            # connection. The next start creates another fork server, and so may succeed.
-            is_hangup = isinstance(error, EOFError | ConnectionError)
-            may_be_chance = is_hangup and self._start.method == "forkserver"
+            # Ctrl-C ends a worker or a fork server that is still starting, which shows here as a
+            # closed connection. The next start creates another process, and so may succeed.
+            may_be_chance = isinstance(error, EOFError | ConnectionError)
             self._on_failed_start(worker, f"{type(error).__name__}: {error}", may_be_chance)
         # Ctrl-C has interrupted the start. Forget the worker, and do not count a failed start.
         except BaseException:

@@ -17,6 +17,7 @@ from itertools import takewhile
 from multiprocessing import connection, current_process, get_context, reduction, spawn
 from operator import getitem, methodcaller
 from time import monotonic, sleep
+from traceback import walk_tb
 from typing import Any, NamedTuple
 
 from balancer.containment import marks
@@ -120,7 +121,11 @@ class ExecutorWorker:
             if current_process().daemon:
                 current_process().daemon = False
                 undo.callback(setattr, current_process(), "daemon", True)
-            process.start()
+            try:
+                process.start()
+            except BrokenPipeError as error:
+                _reap_forgotten_process(error)
+                raise
         process.name = name
         return process
 
@@ -230,6 +235,20 @@ class ExecutorWorker:
         still runs."""
         for end in (self.channel.socket, self._tickets, self._unread, self._stack):
             end.close()
+
+
+def _reap_forgotten_process(error: BrokenPipeError) -> None:
+    """Wait for a spawned process that has died before it has read what ``Process.start`` sends it.
+
+    Newer Pythons raise this error then, and keep the process's handle only in a frame of its
+    traceback. Nobody would wait for the process, so it would stay a zombie.
+    """
+    from multiprocessing.popen_spawn_posix import Popen
+
+    for frame, _ in walk_tb(error.__traceback__):
+        if isinstance(handle := frame.f_locals.get("self"), Popen) and hasattr(handle, "pid"):
+            handle.kill()
+            handle.wait()
 
 
 class _NameWithSetup(str):

@@ -54,18 +54,27 @@ class Table:
         return dict, ()
 
 
-def press_after_new_process():
-    """Press Ctrl-C as soon as a worker or the fork server exists, before its pid is known."""
+def press_after_new_process(awaits_death):
+    """Press Ctrl-C as soon as a worker or the fork server exists, before its pid is known. With
+    ``awaits_death``, the start goes on only after that has ended the process."""
     spawn = util.spawnv_passfds
 
     def spawn_and_press(path, args, descriptors):
         pid = spawn(path, args, descriptors)
-        if "resource_tracker" not in str(args):
+        if "resource_tracker" not in str(args) and not PRESSED.exists():
             press_once()
+            while awaits_death and is_alive(pid):
+                os.kill(pid, signal.SIGINT)  # Python may lose a signal while it starts
+                time.sleep(0.01)
         return pid
 
     util.spawnv_passfds = spawn_and_press
     os.register_at_fork(after_in_parent=press_once)
+
+
+def is_alive(child):
+    """Return True if the child has not ended. It is not reaped."""
+    return os.waitid(os.P_PID, child, os.WEXITED | os.WNOHANG | os.WNOWAIT) is None
 
 
 def has_usual_signals():
@@ -79,8 +88,8 @@ def main(point, method, then):
     executor = Executor(WORKERS, multiprocessing.get_context(method), initialize, (point, table))
     if point == "pickling":
         table.thread = threading.Thread(target=lambda: futures.append(executor.submit(abs, -1)))
-    elif point == "new process":
-        press_after_new_process()
+    elif point in ("new process", "dead process"):
+        press_after_new_process(awaits_death=point == "dead process")
     with suppress(*[KeyboardInterrupt] * (then != "ends")):
         for _ in range(WORKERS):
             futures.append(executor.submit(abs, -1))

@@ -38,6 +38,12 @@ def test_earlier_and_later_calls_run(tmp_path: Path, point: str, method: str) ->
     assert (ended.returncode, ended.stdout) == (0, "done\n"), ended.stderr
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs waitid")
+def test_a_worker_may_die_before_it_has_been_sent_its_work(tmp_path: Path) -> None:
+    ended = run(tmp_path, "dead process", "spawn", "submits")
+    assert (ended.returncode, ended.stdout) == (0, "done\n"), ended.stderr
+
+
 @pytest.mark.parametrize(("point", "method"), STARTS[:5])
 def test_the_program_can_shut_down_at_once(tmp_path: Path, point: str, method: str) -> None:
     ended = run(tmp_path, point, method, "shuts down")
