@@ -151,7 +151,7 @@ class Dial(AboutWorker):
     op: Literal["dial"]
     endpoint: str
     stream_path: str
-    """The path of the worker's plain Unix socket, a faster way than ZeroMQ for small requests. It
+    """The path of the worker's own REP socket, which is faster than that of libzmq. It
     is empty if the worker has no such socket."""
     beside: bool
     """True if the slot's old process, if any, keeps serving until this new process is ready."""

@@ -5,6 +5,7 @@ end of the socket is closed, so it never outlives its owner.
 """
 
 import json
+import os
 import socket
 import sys
 
@@ -18,6 +19,7 @@ def main() -> int:
     """Run the cluster; return the exit code."""
     owner = socket.socket(fileno=int(sys.argv[1]))
     owner.set_inheritable(False)
+    os.dup(owner.fileno())  # only our exit closes this copy, and the owner waits for that
     with owner, owner.makefile("rb") as stream:
         line = stream.readline()
         if not line:

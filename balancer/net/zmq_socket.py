@@ -4,7 +4,7 @@ pyzmq's ``send`` and ``recv`` are Python wrappers around C functions. They doubl
 frame; ``send_multipart`` and ``recv_multipart`` triple it. ``ZmqSocket`` calls the C functions
 directly. It receives ``Frame`` objects instead of bytes: such a frame tells whether another
 follows, and ``receive`` need not copy the content of a large one. Together this saves 4 of the 15
-µs that a request and its reply cost on the socket of a worker that has no Unix stream.
+µs that a request and its reply cost on the libzmq socket to a worker.
 """
 
 import struct

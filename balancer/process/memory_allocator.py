@@ -16,6 +16,9 @@ MAPPED_BYTES_MIN = 32 * 1024 * 1024
 # Two parameters of mallopt(3), with their numbers from malloc.h.
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
+_new_bytes = ctypes.PYFUNCTYPE(ctypes.py_object, ctypes.c_char_p, ctypes.c_ssize_t)(
+    ("PyBytes_FromStringAndSize", ctypes.pythonapi)
+)
 
 
 def keep_freed_memory() -> None:
@@ -34,3 +37,10 @@ def return_freed_memory() -> None:
     """Return all free pages to the kernel, also those in the middle of the heap."""
     if malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
         malloc_trim(ctypes.c_size_t(0))
+
+
+def unfilled_bytes(size_bytes: int) -> bytes:
+    """Return bytes of undefined content, for a ``BytesIO`` that overwrites them all. The zeros of
+    ``bytes(size)`` would add a twentieth to the processor time of a large request."""
+    block: bytes = _new_bytes(None, size_bytes)
+    return block

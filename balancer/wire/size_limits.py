@@ -4,6 +4,9 @@ HEADER_BYTES_MAX = 4096
 FRAME_BYTES_MAX_LEAST = 2 * HEADER_BYTES_MAX
 """The lowest value of the limit for a client's frames. The handshake and the headers must fit, even
 if ``max_body`` is very small."""
+READ_BYTES = 120 * 1024
+"""The size of an ordinary read from a socket. Python allocates that much for each read, and from
+128 KiB on, an untuned malloc needs system calls for it."""
 LANES_MAX = 4096
 """The most requests that a worker takes at once."""
 BATCH_MAX = 1024

@@ -39,7 +39,7 @@ class WorkerOptions:
     """The module of the event loop in which an application is to be imported."""
     describe: bool
     stream: str | None
-    """The path of the Unix socket for small requests."""
+    """The path of our own REP socket, for the balancer of the same cluster."""
     strict_recycling: bool
     stop_signal: int
     import_path: list[str] | None

@@ -7,9 +7,9 @@ request to another worker.
 
 Each turn of ``serve`` has four steps:
 
-1. **Receive.** The *inbox* waits on the worker's sockets. From the REP socket it returns a list of
-   frames. A worker that the launcher started also has a Unix stream, a cheaper connection for small
-   requests. From that stream the inbox may return raw bytes, which ``assemble`` splits into frames.
+1. **Receive.** The *inbox* waits on the worker's sockets. From libzmq's REP socket it returns a
+   list of frames. A worker that the launcher started also has our own, faster REP socket. From
+   that one the inbox may return raw bytes, which ``assemble`` splits into frames.
 2. **Answer.** ``answer`` calls the handler and encodes the result. An exception of the handler
    becomes an error reply. ``answer`` also replies to the other kinds of message: a batch of
    requests, a call for the next chunk of a streamed result, and a ping. Raw bytes first go to
@@ -29,8 +29,8 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from balancer.wire.encoding import Blob
-from balancer.wire.unix_stream_frames import frame_of
 from balancer.wire.worker_messages import holds_ping
+from balancer.wire.zmtp.req_rep import frame_of
 from balancer.worker.calls.fast_path import answer_single
 from balancer.worker.calls.handler_calls import answer, last_reply
 from balancer.worker.current_request import current_request

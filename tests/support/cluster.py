@@ -34,8 +34,8 @@ def is_req_rep_only() -> bool:
     return "CLUSTER_REQ_REP_ONLY" in os.environ
 
 
-def run_cluster_command(*arguments: str, cwd: Path = PROJECT) -> list[str]:
-    return [sys.executable, str(PROJECT / "run_cluster.py"), *arguments]
+def run_cluster_command(*arguments: str, project: Path = PROJECT) -> list[str]:
+    return [sys.executable, str(project / "run_cluster.py"), *arguments]
 
 
 def command_here(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -56,12 +56,14 @@ class Cluster:
         env: dict[str, str] | None = None,
         bind: str | None = None,
         prefix: Sequence[str] = (),
+        project: Path = PROJECT,
     ) -> None:
         """``prefix`` is a command that runs the launcher's own, ``bind`` an address if not any."""
         self.name = f"test-{os.getpid()}-{next(_numbers)}"
         self.address = bind or free_address()
         self._arguments = arguments
         self._prefix = prefix
+        self._project = project
         self._cwd = cwd
         self._env = {**os.environ, **(env or {})}
         self._log_lines: list[str] = []
@@ -89,7 +91,7 @@ class Cluster:
         self._shown_log = self._shown_log or ShownLog(f"cluster {self.name}", self.log)
         arguments = [*self._arguments, "--name", self.name, "--bind", self.address]
         self.launcher = subprocess.Popen(
-            [*self._prefix, *run_cluster_command(*arguments)],
+            [*self._prefix, *run_cluster_command(*arguments, project=self._project)],
             cwd=self._cwd,
             env=self._env,
             stdin=subprocess.DEVNULL,

@@ -11,7 +11,7 @@ class LargeAnswer:
     """A reply whose last frame has arrived only in part."""
 
     def __init__(self, id: bytes, size_bytes: int, start: bytearray) -> None:
-        _reuse_memory(size_bytes.bit_length())
+        reuse_memory(size_bytes.bit_length())
         self._buffer = bytearray(size_bytes)
         self._buffer[: len(start)] = start
         self.missing_bytes = size_bytes - len(start)
@@ -23,10 +23,10 @@ class LargeAnswer:
 
 
 @cache
-def _reuse_memory(size_bits: int) -> None:
+def reuse_memory(size_bits: int) -> None:
     """Allocate and free one untouched block, so that glibc keeps the memory of such calls.
 
-    A call needs three blocks: the packed request, this buffer, and the decoded result. glibc gives
+    A call needs three blocks: the packed request, the answer, and the decoded result. glibc gives
     free memory back to the kernel once there is twice as much as the largest block that was ever
     freed (mallopt(3), M_TRIM_THRESHOLD). Each call would then fault all three in again, which takes
     longer than the rest of the call.

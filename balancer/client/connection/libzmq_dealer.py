@@ -26,9 +26,11 @@ from balancer.client.connection.dealer import (
     Dealer,
     handshake_limit_s,
 )
+from balancer.client.connection.large_answer import reuse_memory
 from balancer.net.source_port import with_source
 from balancer.net.tcp_liveness import FRAME_TIMEOUT_MS, LivenessCheck, has_counters
 from balancer.net.zmq_socket import Monitor, has_message
+from balancer.wire.encoding import LARGE_BYTES
 
 _NEVER_RECONNECT_MS = 3_600_000
 _MESSAGES_PER_TURN = 1000
@@ -222,6 +224,8 @@ class LibzmqDealer(Dealer):
             self._has_lost_message = bool(frames)  # a balancer never sends fewer frames
             return
         self._read_rest()
+        if len(frames[-1]) >= LARGE_BYTES:
+            reuse_memory(len(frames[-1]).bit_length())
 
     def _read_rest(self) -> None:
         while self._socket.getsockopt(_MORE):

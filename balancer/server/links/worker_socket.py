@@ -64,8 +64,8 @@ class Target(NamedTuple):
     beside_older: bool = False
     """True if the worker replaces an older process, which keeps serving until this one is ready."""
     stream_path: str = ""
-    """The path of the worker's plain Unix socket, a faster way than ZeroMQ for small requests.
-    Empty if that way is not to be used."""
+    """The path of the worker's own REP socket (``net/req_rep_stream.py``). Empty if libzmq is to
+    carry the requests."""
     capabilities: Capabilities = CURRENT
     """What the worker's ZeroMQ library and its supervisor support."""
     secret: bytes | None = None

@@ -28,6 +28,8 @@ _GREETING_BYTES, _GREETING_2_BYTES = 64, 12
 _MECHANISM = b"NULL".ljust(20, b"\0")
 _MECHANISM_AT = _VERSION_AT + 2
 GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
+GREETING_WITHOUT_PINGS = _SIGNATURE + b"\x03\x00" + _MECHANISM + bytes(32)
+"""The greeting of version 3.0, which has no command after READY."""
 _GREETING_2 = _SIGNATURE + b"\x03\x06" + b"\x00\x00"
 """Our greeting to a peer of version 2.0: the signature, our version, the number of the socket type
 ROUTER, and an empty routing id."""
@@ -229,7 +231,7 @@ class Peer:
         elif messages:
             raise WireError("expected a READY command")
         elif decoder.commands:
-            socket_type, identity = _read_ready(decoder.commands.pop())
+            socket_type, identity = read_ready(decoder.commands.pop())
             # A missing socket type is accepted, because specification 37 makes it optional.
             if socket_type is not None:
                 self._check_socket_type(socket_type)
@@ -273,7 +275,18 @@ class Peer:
         decoder.commands.clear()
 
 
-def _read_ready(command: bytes) -> tuple[bytes | None, bytes]:
+def check_greeting(start: bytes) -> None:
+    """Raise WireError unless the bytes can begin a greeting of version 3 or later with NULL."""
+    if (
+        not _SIGNATURE.startswith(start[:1])
+        or not _SIGNATURE.endswith(start[_VERSION_AT - 1 : _VERSION_AT])
+        or (len(start) > _VERSION_AT and start[_VERSION_AT] < 3)
+        or not _MECHANISM.startswith(start[_MECHANISM_AT : _MECHANISM_AT + len(_MECHANISM)])
+    ):
+        raise WireError("not a greeting of ZMTP 3 with the mechanism NULL")
+
+
+def read_ready(command: bytes) -> tuple[bytes | None, bytes]:
     """Return the peer's socket type, if it names one, and its identity."""
     name, data = split_field(command, 1)
     if name != b"READY":

@@ -1,5 +1,5 @@
-"""Receive messages on two sockets: a REP socket for any ZeroMQ client, and a Unix stream for the
-balancer of the same cluster."""
+"""Receive messages on two REP sockets: that of libzmq for any ZeroMQ client, and our own,
+*the stream*, for the balancer of the same cluster."""
 
 import _socket
 import os
@@ -10,7 +10,7 @@ from errno import EMFILE, ENFILE
 from select import POLLHUP, POLLIN
 from typing import Any, Protocol
 
-from balancer.net.unix_stream import Stream
+from balancer.net.req_rep_stream import RepStream
 from balancer.process.assumptions import private
 from balancer.wire.encoding import Blob
 from balancer.worker.lifetime.stop_signal import StopSignal
@@ -54,12 +54,12 @@ class Inbox:
         descriptor signals only changes, so another message may wait unsignalled after one was read.
         """
         self._listener = _listen(stream_path) if stream_path is not None else None
-        self._stream: Stream | None = None
-        self._sender: RepSocket | Stream = rep
+        self._stream: RepStream | None = None
+        self._sender: RepSocket | RepStream = rep
         """The socket that the last message came from, and on which its reply is sent."""
         self._rep_fd, self._stream_fd = rep.fileno(), _NO_DESCRIPTOR
         self._only_stream_ready: list[tuple[int, int]] | None = None
-        """The result of a poll in which only the Unix stream is readable. That is the usual result,
+        """The result of a poll in which only the stream is readable. That is the usual result,
         and ``receive`` recognises it by one comparison with this list."""
         self._poll: Poll = select.poll() if poll is None else poll
         for source in (stop, rep, rep.refusals, self._listener):
@@ -72,11 +72,11 @@ class Inbox:
         With ``timeout_ms``, ignore the stop signal, and return None if no message has come in that
         time.
 
-        The message is either a list of frames or raw bytes from the Unix stream. The bytes are the
+        The message is either a list of frames or raw bytes from the stream. The bytes are the
         start of a message, and almost always all of it. ``assemble`` splits them into frames.
         """
         if self._stream is not None and self._stream.has_ended:
-            # The Unix stream has failed, perhaps in the middle of a reply. Closing it tells the
+            # The stream has failed, perhaps in the middle of a reply. Closing it tells the
             # balancer at once that the rest will not come.
             self._close_stream()
         wait_ms = POLL_TIMEOUT_MS if timeout_ms is None else timeout_ms
@@ -86,7 +86,7 @@ class Inbox:
                 break
             stream = self._stream
             is_only_stream = events == self._only_stream_ready and not self._must_check_rep
-            if is_only_stream and stream is not None and not stream.has_begun:
+            if is_only_stream and stream is not None and stream.receiver.is_between_messages:
                 chunk = stream.receive_chunk()
                 if chunk is not None:
                     self._sender = stream
@@ -107,10 +107,10 @@ class Inbox:
 
     def send(self, reply: bytes | list[bytes]) -> None:
         """Send the reply to the sender of the last message, or drop it if that sender is gone. A
-        reply over the Unix socket may be given as already encoded bytes."""
+        reply over the stream may be given as already encoded bytes."""
         sender = self._sender
         if isinstance(reply, bytes):
-            assert isinstance(sender, Stream)
+            assert isinstance(sender, RepStream)
             sender.send_message(reply)
         else:
             sender.send(reply)
@@ -138,7 +138,7 @@ class Inbox:
         self._sender = self._rep
         return frames
 
-    # --- the Unix stream --------------------------------------------------------------------------
+    # --- the stream -------------------------------------------------------------------------------
 
     def _receive_from_stream(self, events: int) -> Sequence[Blob] | None:
         stream = self._stream
@@ -163,7 +163,7 @@ class Inbox:
             # stays readable, so without a pause the worker would spin.
             time.sleep(NO_DESCRIPTORS_PAUSE_S)
             return
-        self._stream = Stream(_socket.socket(fileno=descriptor), self._max_body_bytes)
+        self._stream = RepStream(_socket.socket(fileno=descriptor), self._max_body_bytes)
         self._stream_fd = self._stream.fileno()
         self._only_stream_ready = [(self._stream_fd, POLLIN)]
         self._poll.register(self._stream_fd, POLLIN)
@@ -175,7 +175,7 @@ class Inbox:
             self._stream, self._stream_fd, self._only_stream_ready = None, _NO_DESCRIPTOR, None
 
     def close(self) -> None:
-        """Close the Unix stream and its listener, so that the balancer sends no more requests
+        """Close the stream and its listener, so that the balancer sends no more requests
         there. The REP socket stays open."""
         self._close_stream()
         if self._listener is not None:

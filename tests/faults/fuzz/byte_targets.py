@@ -7,6 +7,7 @@ from unicodedata import category
 from balancer.wire.client_request import FRAMES_MAX, decode_request
 from balancer.wire.encoding import LARGE_BYTES, WireError
 from balancer.wire.zmtp.curve_handshake import check_opening, command_names
+from balancer.wire.zmtp.req_rep import REQ, Receiver, encode, encode_opening
 from balancer.wire.zmtp.worker_handshake import examine
 from balancer.wire.zmtp.zmtp_frames import FRAMING, MORE
 from balancer.wire.zmtp.zmtp_handshake import Peer
@@ -65,6 +66,29 @@ def _split(envelope, framing):
         assert flags == MORE, "the envelope would end the reply"
         frames.append(envelope[start : (at := start + size_bytes)])
     return frames
+
+
+def req_rep(dice):
+    """Check that a message between balancer and local worker does not depend on how it is cut."""
+    frames = damage_message(dice, samples.request(dice))
+    if dice.random() < 0.05:
+        frames.append(b"x" * LARGE_BYTES)
+    parts = [encode_opening(REQ), encode(frames)]
+    at = dice.random() < 0.8
+    parts[at] = damage_bytes(dice, parts[at])
+    whole, chunks = _read_one_message(parts), _read_one_message(cut(dice, b"".join(parts)))
+    assert whole == chunks, f"{whole!r:.600} in one chunk, else {chunks!r:.600}"
+    return whole is not None
+
+
+def _read_one_message(chunks):
+    """Return the frames if the chunks are a handshake and exactly one message, otherwise None."""
+    receiver = Receiver(REQ, FRAME_BYTES_MAX)
+    try:
+        found = [frames for chunk in chunks if (frames := receiver.take(chunk))]
+    except WireError:
+        return None
+    return found[0] if len(found) == 1 and receiver.is_between_messages else None
 
 
 def handshakes(dice):

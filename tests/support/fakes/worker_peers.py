@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import zmq
 
-from balancer.net.unix_stream import Stream
+from balancer.net.req_rep_stream import RepStream
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
 
@@ -54,7 +54,7 @@ class Peer:
 
 
 class StreamPeer:
-    """Who listens for plain streams, as a worker of ours does beside its REP socket."""
+    """Listens for our own REQ socket, as a local worker does beside its socket of libzmq."""
 
     def __init__(self, path: str) -> None:
         self.path = path
@@ -63,9 +63,11 @@ class StreamPeer:
         self._listener.listen()
         self._listener.settimeout(PATIENCE_S)
 
-    def accept(self) -> Stream:
+    def accept(self) -> RepStream:
         """The next that connects; it is the caller's to close."""
-        return Stream(self._listener.accept()[0], STREAM_BODY_BYTES_MAX)
+        stream = RepStream(self._listener.accept()[0], STREAM_BODY_BYTES_MAX)
+        assert stream.receive() is None, "no message may come before our READY"
+        return stream
 
     def close(self) -> None:
         self._listener.close()

@@ -27,6 +27,24 @@ with Cluster(echo, workers=1) as cluster:
             assert len(cluster.call(picture)) == len(picture)
     print((faults() - before) * resource.getpagesize() / calls / len(picture))
 """
+ASYNC_FAULTS = """
+import asyncio, resource, numpy
+from balancer import AsyncClient, Cluster
+
+def faults(): return resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+
+async def main(address):
+    picture = numpy.ones(6_000_000, "u1")
+    async with AsyncClient(address) as client:
+        for calls in 5, 20:
+            before = faults()
+            for _ in range(calls):
+                assert len(await client.call(picture)) == len(picture)
+    print((faults() - before) * resource.getpagesize() / calls / len(picture))
+
+with Cluster("workers.demo:echo", workers=1) as cluster:
+    asyncio.run(main(cluster.address))
+"""
 SIGNALS = f"""
 import itertools, signal, time
 from balancer import Cluster
@@ -82,8 +100,9 @@ def test_the_caller_holds_an_answer_only_as_its_buffer_and_its_value():
 
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="it tests glibc's allocator")
-def test_a_call_faults_in_no_fresh_memory():
-    output = subprocess.check_output([sys.executable, "-c", FAULTS], cwd=PROJECT)
+@pytest.mark.parametrize("program", [FAULTS, ASYNC_FAULTS], ids=["Client", "AsyncClient"])
+def test_a_call_faults_in_no_fresh_memory(program):
+    output = subprocess.check_output([sys.executable, "-c", program], cwd=PROJECT)
     assert float(output) < 1
 
 

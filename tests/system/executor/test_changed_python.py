@@ -119,7 +119,7 @@ CHANGES_OUTSIDE = {
         "threading.RLock = type('Lock', (threading._PyRLock,), {'_is_owned': lambda self: False})",
         "RLock._is_owned does not tell",
     ),
-    "balancer.net.unix_stream": (
+    "balancer.net.req_rep_stream": (
         "import socket, sys; sys.modules['_socket'] = None",
         "no module _socket",
     ),

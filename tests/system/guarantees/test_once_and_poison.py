@@ -46,7 +46,7 @@ def test_a_once_request_whose_worker_dies_is_not_run_again_and_says_that_it_may_
 @pytest.mark.skipif(sys.platform != "linux", reason="its kernel tells who has read")
 def test_a_once_request_that_its_dead_worker_never_read_goes_to_the_next(cluster, client, record):
     """Unless the end of the other connection is known first: then nobody else may have it. Only
-    the Unix stream tells who has read, so with ``req_rep_only`` that is always so."""
+    our own REQ socket tells who has read, so with ``req_rep_only`` that is always so."""
     names = map(str, count())
 
     def is_undelivered():

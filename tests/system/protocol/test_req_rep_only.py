@@ -23,14 +23,14 @@ def answer(request):
     return request
 
 
-@pytest.mark.parametrize(("is_only", "socket"), [(False, "Stream"), (True, "RepSocket")])
-def test_the_option_decides_which_socket_carries_a_small_request(is_only, socket):
+@pytest.mark.parametrize(("is_only", "socket"), [(False, "RepStream"), (True, "RepSocket")])
+def test_the_option_decides_which_socket_carries_requests_of_every_size(is_only, socket):
     with Cluster(receiving_socket, workers=1, req_rep_only=is_only) as cluster:
-        assert cluster.call(1) == socket
+        assert {cluster.call(bytes(size)) for size in (0, 100_000, 5_000_000)} == {socket}
 
 
 def test_replies_are_the_same_with_and_without_req_rep_only():
-    requests = [1, "", None, "raise", {"a": (1, 2)}, {1, 2}, b"x" * 60_000, b"x" * 70_000]
+    requests = [1, "", None, "raise", {"a": (1, 2)}, {1, 2}, b"x" * 60_000, b"x" * 700_000]
     replies = []
     for is_only in (False, True):
         with Cluster(answer, workers=1, req_rep_only=is_only) as cluster:

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.style
 ON_THE_PATH_OF_A_REQUEST = (
     "server",
     "net.zmq_socket",
-    "net.unix_stream",
+    "net.req_rep_stream",
     "net.listener",
     "wire",
     "core",

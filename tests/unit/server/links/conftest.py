@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 import zmq
 
-from balancer.net.unix_stream import Stream
+from balancer.net.req_rep_stream import RepStream
 from balancer.server.links.link import Link
-from balancer.server.links.unix_stream_link import StreamLink
+from balancer.server.links.local_link import LocalLink
 from balancer.server.links.worker_socket import Target
 from tests.support.fakes.worker_peers import Peer, StreamPeer
 from tests.unit.server.links.linking import MAX_BODY_BYTES, WORKER, Dial, ready
@@ -26,7 +26,7 @@ def dial() -> Iterator[Dial]:
     ) -> Link:
         is_ours = is_ours or bool(stream_path)
         target = Target(WORKER, address, is_ours, must_ping, stream_path=stream_path)
-        links.append((StreamLink if stream_path else Link)(context, target, MAX_BODY_BYTES))
+        links.append((LocalLink if stream_path else Link)(context, target, MAX_BODY_BYTES))
         return links[-1]
 
     yield dial
@@ -44,9 +44,10 @@ def beside(tmp_path: Path) -> Iterator[StreamPeer]:
 @pytest.fixture
 def streaming(
     dial: Dial, worker: Peer, beside: StreamPeer
-) -> Iterator[tuple[StreamLink, Peer, StreamPeer, Stream]]:
+) -> Iterator[tuple[LocalLink, Peer, StreamPeer, RepStream]]:
     """A link that is ready, and the worker's ends of it."""
     link = ready(dial(worker.address, stream_path=beside.path))
-    assert isinstance(link, StreamLink)
+    assert isinstance(link, LocalLink)
     with closing(beside.accept()) as stream:
+        assert list(link.read()) == []  # the handshake
         yield link, worker, beside, stream

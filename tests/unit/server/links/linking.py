@@ -13,9 +13,9 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
-from balancer.net.unix_stream import Stream
+from balancer.net.req_rep_stream import RepStream
 from balancer.server.links.link import Link
-from balancer.server.links.unix_stream_link import StreamLink
+from balancer.server.links.local_link import LocalLink
 from tests.support.fakes.worker_peers import Peer, StreamPeer
 from tests.support.link_events import read_until
 
@@ -42,7 +42,7 @@ def lost(link: Link) -> WorkerLost:
 ANSWER = msgpack.packb("done")
 
 
-Streaming = tuple[StreamLink, Peer, StreamPeer, Stream]
+Streaming = tuple[LocalLink, Peer, StreamPeer, RepStream]
 
 
 def answered(link: Link) -> None:

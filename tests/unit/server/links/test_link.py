@@ -21,7 +21,7 @@ from balancer.core.events import (
     WorkerReply,
 )
 from balancer.server.links import worker_socket
-from balancer.server.links.unix_stream_link import StreamLink
+from balancer.server.links.local_link import LocalLink
 from balancer.server.links.worker_socket import Target
 from balancer.wire import size_limits, worker_messages
 from tests.support.fakes.worker_peers import Peer, StreamPeer, peer
@@ -247,7 +247,7 @@ def test_links_that_come_and_go_leave_no_descriptor_behind(beside: StreamPeer) -
         def cycle(number: int) -> None:
             address = nobody if number % 3 == 1 else worker.address
             target = Target(WORKER, address, is_ours=True, stream_path=beside.path)
-            with closing(StreamLink(context, target, 1)) as link, closing(beside.accept()):
+            with closing(LocalLink(context, target, 1)) as link, closing(beside.accept()):
                 if number % 3 < 2:
                     read_until(link, WorkerLost if address == nobody else WorkerReady)
 

@@ -21,6 +21,7 @@ from balancer.wire.zmtp.zmtp_frames import (
     Decoder,
     Framing,
     Message,
+    _take_usual,
     encode_command,
 )
 
@@ -90,6 +91,14 @@ def test_a_message_is_whole_wherever_it_is_cut(framing: Framing, most: int) -> N
     whole = [as_message(frames, framing) for frames in messages]
     for at in range(len(data) + 1):
         assert read(new(framing), [data[:at], data[at:]], most) == whole
+
+
+@pytest.mark.parametrize("start", [[b""], [b"", b"header"], [b"id", b""], [b"id", b"", b"header"]])
+@pytest.mark.parametrize("size_bytes", [0, 255, 256, 100_000])
+def test_the_fast_path_takes_a_usual_request_of_any_size(start, size_bytes):
+    frames, messages = [*start, bytes(size_bytes)], []
+    assert _take_usual(write(frames), 0, 1, messages) == len(write(frames))
+    assert messages == [as_message(frames)]
 
 
 def frames_of(sizes):

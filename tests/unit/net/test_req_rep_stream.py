@@ -1,4 +1,4 @@
-"""A plain stream between two ends that take turns: what arrives, and how an end is told."""
+"""Our own REQ and REP sockets: what arrives, and how an end is told."""
 
 import _socket
 import os
@@ -9,14 +9,20 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import closing
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 from pathlib import Path
+from random import Random
 
 import pytest
+import zmq
 
-from balancer.net.unix_stream import BUFFER_BYTES, Stream, connect
+from balancer.net.req_rep_stream import BUFFER_BYTES, RepStream, ReqStream, Stream, connect
+from balancer.wire.binary_task import pack_message, unpack_task
 from balancer.wire.encoding import LARGE_BYTES
-from tests.support.waiting import PATIENCE_S
+from balancer.wire.task import Task
+from balancer.wire.zmtp.req_rep import FRAMES_MAX, JOINED_BYTES, REP, REQ, encode, encode_opening
+from tests.support.waiting import PATIENCE_S, wait_until
 
 MAX_BODY_BYTES = 20_000_000
 TASK = [b"header", b"payload"]
@@ -31,7 +37,17 @@ def pair() -> Iterator[tuple[Stream, Stream]]:
 
 def ends() -> tuple[Stream, Stream]:
     ours, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
-    return Stream(ours, MAX_BODY_BYTES), Stream(theirs, MAX_BODY_BYTES)
+    req, rep = ReqStream(ours, MAX_BODY_BYTES), RepStream(theirs, MAX_BODY_BYTES)
+    assert req.receive() is rep.receive() is None  # the handshake
+    return req, rep
+
+
+def send_all(stream: ReqStream, frames) -> None:
+    assert stream.offer(frames)
+    while stream.unsent:
+        assert select.select([], [stream], [], PATIENCE_S)[1]
+        stream.flush()
+        assert not stream.has_ended
 
 
 def receive(stream: Stream) -> list[bytes]:
@@ -55,7 +71,7 @@ def test_a_task_goes_there_and_its_reply_comes_back(pair: tuple[Stream, Stream])
     assert not theirs.has_ended
 
 
-def test_the_largest_task_is_taken_whole_without_waiting(pair: tuple[Stream, Stream]) -> None:
+def test_a_task_of_64_kib_is_taken_whole_without_waiting(pair: tuple[Stream, Stream]) -> None:
     ours, theirs = pair
     for stream in pair:
         with socket.socket(fileno=os.dup(stream.fileno())) as copy:
@@ -91,8 +107,8 @@ def test_a_reply_sent_before_a_close_is_read_first() -> None:
 
 def test_a_close_in_the_middle_of_a_reply_gives_no_reply(pair: tuple[Stream, Stream]) -> None:
     raw, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
-    with closing(Stream(raw, MAX_BODY_BYTES)) as ours:
-        theirs.send(b"\x01\0\0\0\0\0\0\0\x05\0\0\0\0\0\0\0half")
+    with closing(ReqStream(raw, MAX_BODY_BYTES)) as ours:
+        theirs.send(encode_opening(REP) + encode([b"whole"])[:-1])
         theirs.close()
         assert ours.receive() is None
         assert ours.has_ended
@@ -127,11 +143,75 @@ def test_an_offer_to_a_closed_peer_fails(pair: tuple[Stream, Stream]) -> None:
     assert ours.has_ended
 
 
-def test_a_task_that_is_not_taken_whole_is_not_delivered(pair: tuple[Stream, Stream]) -> None:
+@contextmanager
+def beside_libzmq(listener, our_class, their_type):
+    """Yield one of our sockets and a real one of libzmq, after their handshake."""
+    listener.listen()
+    with zmq.Context() as context, context.socket(their_type) as theirs:
+        theirs.rcvtimeo, theirs.linger = int(PATIENCE_S * 1000), 0
+        theirs.connect(f"ipc://{listener.getsockname()}")
+        with closing(our_class(listener.accept()[0], MAX_BODY_BYTES)) as ours:
+            wait_until(lambda: ours.receive() or ours.receiver.is_ready or ours.has_ended)
+            yield ours, theirs
+
+
+def messages_of_all_sizes():
+    for size in (0, 1, 255, 256, LARGE_BYTES, JOINED_BYTES - 1, JOINED_BYTES, 10**6, 16 << 20):
+        frame = Random(size).randbytes(size)
+        yield from ([frame], [b"header", frame], [frame, b"", frame[:300]])
+    yield [bytes([number % 256]) * number for number in range(FRAMES_MAX)]
+
+
+def test_libzmq_can_be_the_rep_end(listener):
+    with beside_libzmq(listener, ReqStream, zmq.REP) as (ours, theirs):
+        for frames in messages_of_all_sizes():
+            send_all(ours, frames)
+            assert theirs.recv_multipart() == frames
+            theirs.send_multipart(frames)
+            assert receive(ours) == frames
+
+
+@pytest.mark.parametrize("route", [None, "short", "ü" * 200])
+def test_libzmq_reads_a_request_of_the_fast_path(listener, route):
+    task = Task(b"payload", "r1", 1, 2.5, 1000.25, route=route)
+    with beside_libzmq(listener, ReqStream, zmq.REP) as (ours, theirs):
+        assert ours.offer_message(pack_message(task))
+        assert unpack_task(theirs.recv_multipart()) == task
+
+
+def test_libzmq_can_be_the_req_end(listener):
+    with beside_libzmq(listener, RepStream, zmq.REQ) as (ours, theirs):
+        for frames in messages_of_all_sizes():
+            theirs.send_multipart(frames)
+            assert receive(ours) == frames
+            ours.send(frames)
+            assert theirs.recv_multipart() == frames
+
+
+@pytest.mark.parametrize("sizes", [[60_000], [5_000_000], [1000] * 1000], ids=sum)
+def test_a_small_buffer_never_blocks_the_balancers_end(pair, sizes):
     ours, theirs = pair
-    assert not ours.offer([bytes(20 * BUFFER_BYTES)])
-    assert ours.has_ended
-    assert theirs.receive() is None
+    with socket.socket(fileno=os.dup(ours.fileno())) as copy:
+        copy.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8192)
+    frames = [os.urandom(size) for size in sizes]
+    assert ours.offer(frames)
+    ours.flush()
+    assert ours.unsent
+    with ThreadPoolExecutor(1) as thread:
+        received = thread.submit(receive, theirs)
+        wait_until(lambda: not ours.unsent, step=ours.flush)
+        assert received.result() == frames
+
+
+def test_the_workers_end_reads_the_rest_of_a_large_frame_in_one_call(pair):
+    ours, theirs = pair
+    frame = os.urandom(15_000_000)
+    assert ours.offer([frame])
+    assert theirs.receiver.take(theirs.receive_chunk()) is None
+    with ThreadPoolExecutor(1) as thread:
+        chunk = thread.submit(theirs.receive_chunk)
+        wait_until(chunk.done, step=ours.flush)
+    assert theirs.receiver.take(chunk.result()) == [frame]
 
 
 def test_a_reply_to_a_closed_peer_ends_the_stream_without_an_exception(
@@ -146,11 +226,11 @@ def test_a_reply_to_a_closed_peer_ends_the_stream_without_an_exception(
 @pytest.mark.parametrize("data", [b"HTTP/1.1 400 Bad Request\r\n\r\n", bytes(100)])
 def test_invalid_bytes_end_the_stream(data: bytes) -> None:
     raw, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
-    with closing(Stream(raw, MAX_BODY_BYTES)) as ours, closing(theirs):
+    with closing(ReqStream(raw, MAX_BODY_BYTES)) as ours, closing(theirs):
         theirs.send(data)
         assert ours.receive() is None
         assert (ours.has_ended, ours.was_unread) == (True, False)
-        theirs.send(b"\x01\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0x")
+        theirs.send(encode_opening(REP) + encode([b"x"]))
         assert ours.receive() is None, "what comes after it is not believed"
 
 
@@ -173,14 +253,14 @@ def test_a_default_socket_timeout_of_user_code_does_not_apply(pair: tuple[Stream
 def test_a_broken_pipe_does_not_kill_a_process_with_the_default_sigpipe_action() -> None:
     code = """
 import _socket, signal
-from balancer.net.unix_stream import Stream
+from balancer.net.req_rep_stream import RepStream
 signal.signal(signal.SIGPIPE, signal.SIG_DFL)
 for size in (1, 1_000_000):
     ours, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
-    stream = Stream(ours, 1000)
+    stream = RepStream(ours, 1000)
     theirs.close()
-    assert not stream.offer([b"x"])
     stream.send([bytes(size)])
+    assert stream.has_ended and RepStream(ours, 1000).has_ended
 """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=PATIENCE_S)
     assert done.returncode == 0, (done.returncode, -signal.SIGPIPE, done.stderr)
@@ -196,12 +276,17 @@ def listener(tmp_path: Path) -> Iterator[socket.socket]:
         yield listener
 
 
-def test_a_stream_is_connected_before_anybody_accepts_it(listener: socket.socket) -> None:
+def test_a_task_waits_for_the_ready_of_a_worker_that_has_not_accepted_yet(listener):
     listener.listen(1)
     with closing(connect(listener.getsockname(), MAX_BODY_BYTES)) as ours:
         assert ours.offer(TASK)
+        ours.flush()
+        assert ours.was_unread
         connection, _ = listener.accept()
-        with closing(Stream(connection, MAX_BODY_BYTES)) as theirs:
+        assert connection.recv(1000, socket.MSG_PEEK) == encode_opening(REQ)
+        with closing(RepStream(connection, MAX_BODY_BYTES)) as theirs:
+            assert ours.receive() is None
+            ours.flush()
             assert theirs.receive() == TASK
 
 

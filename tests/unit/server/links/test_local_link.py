@@ -1,6 +1,5 @@
-"""The link to a local worker, which has a Unix stream beside its ZeroMQ socket."""
+"""The link to a local worker, which has our own REP socket, the stream, beside that of libzmq."""
 
-import select
 import sys
 from contextlib import closing
 from unittest.mock import ANY
@@ -21,10 +20,9 @@ from balancer.core.events import (
 )
 from balancer.wire import encoding, worker_messages
 from balancer.wire.task import Task
-from balancer.wire.unix_stream_frames import encode
+from balancer.wire.zmtp.req_rep import encode
 from tests.support.fakes.worker_peers import Peer, StreamPeer
 from tests.support.link_events import read_until
-from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.server.links.linking import (
     ANSWER,
     MAX_BODY_BYTES,
@@ -39,16 +37,16 @@ from tests.unit.server.links.linking import (
 LARGE_TASK = [TASK[0], bytes(encoding.LARGE_BYTES)]
 
 
-def test_tasks_go_by_the_stream_and_large_ones_by_zeromq(streaming: Streaming) -> None:
-    link, worker, _, stream = streaming
+def test_small_and_large_tasks_go_by_the_stream(streaming: Streaming) -> None:
+    link, _, _, stream = streaming
     for _ in range(3):
         assert link.send(TASK)
         assert stream.receive() == TASK
         stream.send([ANSWER])
         answered(link)
         assert link.send(LARGE_TASK)
-        assert worker.receive() == LARGE_TASK
-        worker.reply(ANSWER)
+        assert stream.receive() == LARGE_TASK
+        stream.send([ANSWER])
         answered(link)
     assert list(link.read()) == []
 
@@ -119,6 +117,7 @@ def test_the_ping_goes_by_the_stream(dial: Dial, worker: Peer, beside: StreamPee
     link = dial(worker.address, stream_path=beside.path, must_ping=True)
     assert read_until(link, WorkerConnected) == [WorkerConnected(WORKER)]
     with closing(beside.accept()) as stream:
+        assert list(link.read()) == []  # the handshake
         assert stream.receive() == worker_messages.PING
         stream.send([b"whatever"])
         assert read_until(link, WorkerReady) == [WorkerReady(WORKER)]
@@ -169,6 +168,20 @@ def test_a_task_that_was_never_read_is_undelivered(streaming: Streaming, has_rea
     assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=not has_read)
 
 
+def test_an_unread_task_that_was_sent_in_part_is_blamed_for_the_death(streaming):
+    link, _, _, stream = streaming
+    assert link.send([TASK[0], bytes(5_000_000)])
+    stream.close()
+    assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=False)
+
+
+def test_a_reply_before_the_end_of_its_task_loses_the_link(streaming):
+    link, _, _, stream = streaming
+    assert link.send([TASK[0], bytes(5_000_000)])
+    stream.send([ANSWER])
+    assert list(link.read()) == [WorkerLost(WORKER, "it sent a reply without a request")]
+
+
 def test_the_death_of_an_idle_worker_is_not_marked_as_undelivered(streaming: Streaming) -> None:
     link, worker, _, stream = streaming
     stream.close()
@@ -193,44 +206,6 @@ def test_a_link_is_lost_with_its_stream(streaming: Streaming, is_busy: bool) -> 
         stream.receive()
     stream.close()
     assert lost(link) == WorkerLost(WORKER, "its connection closed")
-
-
-def test_the_last_reply_by_the_socket_may_come_after_the_end_of_the_stream(
-    streaming: Streaming,
-) -> None:
-    link, worker, _, stream = streaming
-    link.send(LARGE_TASK)
-    worker.receive()
-    stream.close()
-    select.select(link.filenos(), [], [], PATIENCE_S)
-    assert list(link.read()) == []
-    closed = link.take_closed_stream()
-    assert closed is not None
-    closed.close()
-    assert link.take_closed_stream() is None
-    assert select.select(link.filenos(), [], [], 0.02)[0] == []
-    worker.reply(ANSWER)
-    reply = wait_until(link.read_reply, what="the last reply")
-    assert reply == ReplyArrived(WORKER, WorkerReply(Outcome.ANSWER, value=ANSWER))
-    assert not link.send(TASK), "that was its last"
-    assert lost(link) == WorkerLost(WORKER, "its connection closed", undelivered=True)
-
-
-def test_a_death_without_a_last_reply_is_reported_by_the_socket(streaming: Streaming) -> None:
-    link, worker, _, stream = streaming
-    link.send(LARGE_TASK)
-    worker.receive()
-    stream.close()
-    worker.close(linger_ms=0)
-    assert read_until(link, WorkerLost) == [WorkerLost(WORKER, "its connection closed")]
-
-
-def test_take_closed_stream_returns_none_while_the_stream_is_open(streaming: Streaming) -> None:
-    link, worker, _, _ = streaming
-    link.send(LARGE_TASK)
-    worker.receive()
-    assert list(link.read()) == []
-    assert link.take_closed_stream() is None
 
 
 def test_a_reply_by_the_stream_without_a_request_loses_the_link(streaming: Streaming) -> None:

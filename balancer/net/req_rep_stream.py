@@ -1,0 +1,247 @@
+"""Our own REQ and REP sockets, between the balancer and a local worker.
+
+They speak ZeroMQ's protocol on a Unix socket, *the stream*. libzmq wakes two threads on each side
+for every message; the stream wakes only the receiver. A libzmq connection to the same worker stays
+open for the heartbeat, because only libzmq's thread can answer while the handler holds the GIL.
+
+Only ``_socket`` is imported, not ``socket``. This saves each worker a third of a megabyte. It also
+keeps the stream independent of user code that replaces Python's socket class.
+"""
+
+import sys
+from collections.abc import Sequence
+
+from balancer.process.assumptions import assumption
+from balancer.process.memory_allocator import unfilled_bytes
+from balancer.wire.encoding import WireError
+from balancer.wire.size_limits import READ_BYTES, worker_frame_bytes_max
+from balancer.wire.zmtp.req_rep import (
+    JOINED_BYTES,
+    REP,
+    REQ,
+    Receiver,
+    encode,
+    encode_opening,
+    encode_parts,
+)
+
+with assumption("there is no module _socket with a class socket"):
+    import _socket
+    from _socket import socket as _Socket
+
+BUFFER_BYTES = 256 * 1024
+"""The size that we ask for the socket's kernel buffers."""
+_PARTS_AT_ONCE = 1024
+"""The most pieces that one ``sendmsg`` takes on Linux and macOS (IOV_MAX)."""
+_READS_MAX = 16
+"""The most further reads that one call of ``assemble`` makes. What a dead peer can have left in the
+kernel's buffer takes fewer reads than this."""
+_RESET_MEANS_UNREAD = sys.platform == "linux"
+"""True if a connection reset proves that the peer has not read our last message. Linux resets a
+Unix connection if the peer closes it with unread data (unix_release_sock in af_unix.c)."""
+_DONTWAIT: int = _socket.MSG_DONTWAIT
+# Writing to a closed socket must not raise SIGPIPE. Python ignores that signal, but user code may
+# have restored its default action, which ends the process. On a system without this flag, that can
+# still happen.
+_NOSIGNAL: int = getattr(_socket, "MSG_NOSIGNAL", 0)
+
+
+class Stream:
+    """What both ends share: the handshake, and reading messages. The ends take turns."""
+
+    _TYPE: bytes
+    _PEER_TYPE: bytes
+    _MAY_BLOCK: bool
+
+    def __init__(self, connection: _Socket, max_body_bytes: int) -> None:
+        """Send this end's part of the handshake. The peer's part is read like any other input."""
+        connection.setblocking(self._MAY_BLOCK)  # user code may have changed the default timeout
+        for side in (_socket.SO_SNDBUF, _socket.SO_RCVBUF):
+            connection.setsockopt(_socket.SOL_SOCKET, side, BUFFER_BYTES)
+        self.has_ended = False
+        """True if the peer is gone or has sent invalid data. The owner must then close the
+        stream."""
+        self.receiver = Receiver(self._PEER_TYPE, worker_frame_bytes_max(max_body_bytes))
+        self.unsent: list[bytes | memoryview] = []
+        """What the kernel has not taken yet of the latest message."""
+        self._was_reset = False
+        self._connection = connection
+        self._receive, self._send = connection.recv, connection.send
+        try:
+            connection.sendall(encode_opening(self._TYPE), _NOSIGNAL)  # it fits any empty buffer
+        except OSError:
+            self.has_ended = True
+
+    def fileno(self) -> int:
+        return self._connection.fileno()
+
+    def receive(self) -> list[bytes] | None:
+        """Return the next message if it is complete. Otherwise, or if the stream has ended, return
+        None."""
+        chunk = self.receive_chunk()
+        return self.assemble(chunk) if chunk is not None else None
+
+    def receive_chunk(self) -> bytes | None:
+        """Return the bytes that have arrived, or None if there are none or the stream has ended.
+
+        Pass the bytes to ``assemble``. A caller may skip that only if the receiver is between
+        messages, and the caller has checked that the bytes are exactly one complete message.
+        """
+        if self.has_ended:
+            return None
+        decoder = self.receiver.decoder
+        try:
+            if decoder.missing_bytes and decoder.read_large(self._receive_into, unfilled_bytes):
+                return b""  # the decoder has the bytes already
+            chunk = self._receive(READ_BYTES, _DONTWAIT)
+        except BlockingIOError:
+            return None
+        except OSError as error:
+            self._was_reset = isinstance(error, ConnectionResetError)
+            chunk = b""
+        self.has_ended = not chunk
+        return chunk or None
+
+    def _receive_into(self, buffer: memoryview) -> int:
+        # A worker reads the rest of a large frame in one call. After each further call, it would
+        # have to wait for the GIL or its event loop, which background work may hold for long.
+        flags = _socket.MSG_WAITALL if self._MAY_BLOCK else _DONTWAIT
+        return self._connection.recv_into(buffer, 0, flags)
+
+    def assemble(self, chunk: bytes) -> list[bytes] | None:
+        """Add received bytes to the current message, and read more if they have arrived. Return its
+        frames once it is complete, else None."""
+        try:
+            frames = self.receiver.take(chunk)
+            # The number of reads is limited. If more data is left, the socket stays readable and
+            # the caller comes back.
+            for _ in range(_READS_MAX):
+                next_chunk = self.receive_chunk() if frames is None else None
+                if next_chunk is None:
+                    break
+                frames = self.receiver.take(next_chunk)
+        except WireError:
+            self.has_ended = True
+            return None
+        return frames
+
+    def _send_unsent(self) -> bool:
+        """Send ``unsent`` until the kernel takes no more. Return True if it took any bytes."""
+        unsent, has_sent = self.unsent, False
+        try:
+            while unsent:
+                parts = unsent[:_PARTS_AT_ONCE]
+                sent_bytes = self._connection.sendmsg(parts, (), _NOSIGNAL)
+                has_sent = True
+                if sent_bytes < sum(map(len, parts)):
+                    _remove_sent(unsent, sent_bytes)
+                    break
+                del unsent[:_PARTS_AT_ONCE]
+        except BlockingIOError:
+            pass
+        except OSError:
+            self.has_ended = True
+        return has_sent
+
+    def close(self) -> None:
+        self._connection.close()
+        self.unsent = []
+
+
+def _remove_sent(parts: list[bytes | memoryview], sent_bytes: int) -> None:
+    """Remove the first bytes from the pieces of a message, which must be longer than that."""
+    at = 0
+    while sent_bytes >= len(parts[at]):
+        sent_bytes -= len(parts[at])
+        at += 1
+    parts[: at + 1] = [memoryview(parts[at])[sent_bytes:]]
+
+
+class ReqStream(Stream):
+    """The balancer's end. It never blocks: while a request is ``unsent``, call ``flush`` after each
+    read, and whenever the socket is writable."""
+
+    _TYPE, _PEER_TYPE, _MAY_BLOCK = REQ, REP, False
+    _was_sent_in_pieces = False
+
+    @property
+    def was_unread(self) -> bool:
+        """True if it is certain that the latest request has had no effect on the worker.
+
+        A request that the kernel did not take at once is so large that its arrival may have killed
+        the worker. It must be blamed for that death, or it could kill one worker after another.
+        """
+        is_unread = bool(self.unsent) or (self._was_reset and _RESET_MEANS_UNREAD)
+        return is_unread and not self._was_sent_in_pieces
+
+    def offer(self, frames: Sequence[bytes]) -> bool:
+        """Begin to send a request. Return False if the worker is gone and got none of it."""
+        if sum(map(len, frames)) < JOINED_BYTES:
+            return self.offer_message(encode(frames))
+        self.unsent, self._was_sent_in_pieces = [*encode_parts(frames)], False
+        self.flush()
+        return self._was_sent_in_pieces or not self.has_ended
+
+    def offer_message(self, message: bytes) -> bool:
+        """Like ``offer``, for a request that is encoded already."""
+        try:
+            sent_bytes = self._send(message, _NOSIGNAL) if self.receiver.is_ready else 0
+        except BlockingIOError:
+            sent_bytes = 0
+        except OSError:
+            self.has_ended = True
+            return False
+        self._was_sent_in_pieces = False
+        if sent_bytes < len(message):
+            self.unsent, self._was_sent_in_pieces = [message[sent_bytes:]], sent_bytes > 0
+        return True
+
+    def flush(self) -> None:
+        """Send more of the request, unless the worker's READY has yet to arrive."""
+        if self.receiver.is_ready and self._send_unsent() and self.unsent:
+            self._was_sent_in_pieces = True
+
+
+class RepStream(Stream):
+    """The worker's end. It blocks while it sends, and within a large frame that it receives."""
+
+    _TYPE, _PEER_TYPE, _MAY_BLOCK = REP, REQ, True
+
+    def send(self, frames: Sequence[bytes]) -> None:
+        """Send a reply, or drop it if the balancer is gone."""
+        if sum(map(len, frames)) < JOINED_BYTES:
+            self.send_message(encode(frames))
+            return
+        self.unsent = [*encode_parts(frames)]
+        while self.unsent and not self.has_ended:  # a signal ends a send early
+            self._send_unsent()
+
+    def send_message(self, message: bytes) -> None:
+        """Like ``send``, for a reply that is encoded already."""
+        try:
+            self._connection.sendall(message, _NOSIGNAL)
+        except OSError:
+            self.has_ended = True
+
+
+def unless_outdated(path: str | None) -> str | None:
+    """Return the path of a stream, or None if it comes from a launcher up to 0.13.0.
+
+    Such a launcher may still run after an upgrade. Its older processes speak another protocol at
+    that path, so libzmq must carry the requests.
+    """
+    return None if path is None or path.endswith(".stream") else path
+
+
+def connect(path: str, max_body_bytes: int) -> ReqStream:
+    """Connect the balancer to a worker that listens at this path. Raise OSError if the worker does
+    not listen or no descriptor is left."""
+    connection = _Socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+    try:
+        # Do not block if a hung or frozen worker has a full backlog.
+        connection.setblocking(False)
+        connection.connect(path)
+        return ReqStream(connection, max_body_bytes)
+    except BaseException:
+        connection.close()
+        raise

@@ -1,0 +1,65 @@
+"""This code beside earlier releases, which are taken from the history of git."""
+
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+from balancer import Client
+from tests.support.cluster import Cluster
+from tests.support.clusters.steps import balancer_pid, worker_pids
+from tests.support.processes import PROJECT
+from tests.support.waiting import PATIENCE_S, wait_until
+
+# The table of raised limits names modules and constants that earlier releases may lack.
+pytestmark = [pytest.mark.earlier_releases, pytest.mark.real_limits]
+
+RELEASES = {"0.7.2": "53d52dd", "0.13.0": "b506b2b"}
+
+
+@pytest.fixture(params=RELEASES)
+def release(request, tmp_path):
+    """A folder with an earlier release."""
+    command = ["git", "archive", RELEASES[request.param], ":!tests"]
+    archive = subprocess.check_output(command, cwd=PROJECT)
+    subprocess.run(["tar", "-x"], input=archive, cwd=tmp_path, check=True)
+    (tmp_path / "jobs.py").write_text("def echo(request): return request\n")
+    return tmp_path
+
+
+def upgrade(folder):
+    shutil.rmtree(folder / "balancer")
+    shutil.copytree(PROJECT / "balancer", folder / "balancer")
+
+
+def replace_worker(cluster):
+    pid = cluster.kill("echo-1")
+    wait_until(lambda: cluster.worker("echo-1")["pid"] not in (pid, None))
+
+
+def replace_balancer(cluster):
+    os.kill(balancer_pid(cluster), signal.SIGKILL)
+    wait_until(lambda: cluster.look()["cluster"]["balancer_restarts"] == 1)
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [(replace_worker, replace_balancer), (replace_balancer, replace_worker)],
+    ids=["worker first", "balancer first"],
+)
+def test_calls_go_on_after_an_upgrade_under_a_running_cluster(release, steps):
+    arguments = ["jobs:echo", "-w", "1"]
+    with (
+        Cluster(*arguments, project=release, cwd=release) as cluster,
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+    ):
+        assert cluster.look()["cluster"]["version"] in RELEASES
+        upgrade(release)
+        for step in steps:
+            step(cluster)
+            pids = worker_pids(cluster)
+            for payload in ("small", bytes(1_000_000)):
+                assert client.call(payload) == payload
+            assert worker_pids(cluster) == pids
