@@ -9,7 +9,15 @@ from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
 from balancer import __version__
-from balancer.cli.help_texts import COMMANDS, DESCRIPTION, EPILOG, USAGE, describe, with_operands
+from balancer.cli.help_texts import (
+    COMMANDS,
+    DESCRIPTION,
+    EPILOG,
+    SHORT_HELP,
+    USAGE,
+    describe,
+    with_operands,
+)
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.file_and_environment import read_settings
 from balancer.config.options import GROUPS, OPTIONS, POOL_OPTIONS, Option
@@ -137,8 +145,18 @@ def _cluster_parser(command: str) -> argparse.ArgumentParser:
         other.add_argument("--version", action="version", version=version, help=help)
     if command == "systemd":
         other.add_argument("--user", action="store_true", help="print a unit for systemctl --user")
-    other.add_argument("-h", "--help", action="help", help="show this and exit")
+    if command:
+        other.add_argument("-h", "--help", action="help", help="show this and exit")
+    else:
+        other.add_argument("-h", action=_ShortHelp, nargs=0, help="show a short help and exit")
+        other.add_argument("--help", action="help", help="show this and exit")
     return parser
+
+
+class _ShortHelp(argparse.Action):
+    def __call__(self, parser: argparse.ArgumentParser, *_: object, **__: object) -> None:
+        print(SHORT_HELP)
+        parser.exit()
 
 
 def _add_option(add_argument: Callable[..., object], option: Option) -> None:

@@ -48,6 +48,12 @@ class DeathRecord:
             # the worker cannot start or keep running. So the next one starts without a delay.
             self._ready_for_s = READY_LONG_ENOUGH_S
 
+    def record_sigterm(self) -> None:
+        """Record that the process leaves because of SIGTERM, and is not restarted."""
+        self.last_death = "got SIGTERM"
+        self.restart_cause = RestartCause.SIGNAL
+        self.died_at = self.down_since = time.monotonic()
+
     def record_start_error(self, trouble: str) -> None:
         """Record a failed start for which there is no process to inspect, only the error
         ``trouble``.

@@ -44,7 +44,11 @@ from balancer.text.app_names import without_arguments
 from balancer.wire.supervisor_messages import Order
 from balancer.wire.zmtp.curve_handshake import GREETING
 from balancer.wire.zmtp.kill_order import MEMORY_NOTICE, STOP_NOTICE, supervisor_greeting
-from balancer.worker.lifetime.exit_codes import EXIT_ASKED_FOR_REPLACEMENT, EXIT_BOOT_ERROR
+from balancer.worker.lifetime.exit_codes import (
+    EXIT_ASKED_FOR_REPLACEMENT,
+    EXIT_BOOT_ERROR,
+    EXIT_UNWOUND,
+)
 from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets, socket_path
 from balancer.worker.options import WorkerOptions
 
@@ -424,7 +428,9 @@ class Supervisor:
         if self._import_test is not None:
             self._import_test.containment.kill()
         self._worker, code = None, worker.process.exit_code or 0
-        self._restart_or_end(code, str(worker.process.exit_cause), worker)
+        has_unwound = code == EXIT_UNWOUND and worker.containment.is_ending
+        what = "was ended for a timeout or a cancel" if has_unwound else worker.process.exit_cause
+        self._restart_or_end(code, str(what), worker)
 
     def _restart_or_end(self, code: int, what: str, worker: KeyedWorker | None) -> None:
         text = f"worker {self._name} {what}"

@@ -97,10 +97,16 @@ class Throttle:
 
 
 def failed_attempt(
-    name: str, action: AttemptFailed, following: Sequence[Action], *, is_logged: bool
+    name: str,
+    action: AttemptFailed,
+    following: Sequence[Action],
+    *,
+    is_logged: bool,
+    restarts: bool = True,
 ) -> LogMessage:
     """Return the log message for a failed attempt at a request. ``following`` has the balancer's
-    next actions, from which the message tells whether the request went to another worker."""
+    next actions, from which the message tells whether the request went to another worker. Without
+    ``restarts``, the balancer does not know yet whether there is a worker to wait for."""
     slot, why = action.worker.slot, action.why
     text = f"request {name} {_FAILURE_TEXT[why].format(slot)} {log_duration(action.took_s)}"
     if action.why_invalid:
@@ -112,15 +118,14 @@ def failed_attempt(
             text += f"; forwarded to {next_action.worker.slot} (attempt {next_action.attempt})"
             break
     else:
-        if not any(
+        is_over = any(
             isinstance(a, Refuse | Answer) and a.request == action.request for a in following
-        ):
-            waits = (
-                "; another worker still has it"
-                if action.has_other_attempt
-                else "; waiting for a worker"
-            )
-            text += "" if action.is_overdue else waits
+        )
+        if not (is_over or action.is_overdue):
+            if action.has_other_attempt:
+                text += "; another worker still has it"
+            elif restarts:
+                text += "; waiting for a worker"
     fields = {"event": LogEvent.TRY_FAILED, "request": name, "worker": slot, "why": why.value}
     level = "info" if why is AttemptFailure.EMPTY else "warning"
     return LogMessage(level, text, {**fields, "ms": ms(action.took_s)}, is_logged)

@@ -172,7 +172,9 @@ class ActionLog:
         if not (is_logged or self.is_watched) or self._attempts.is_lane_follower(action.request):
             return []
         name = self._request_name(action.request)
-        message = log_messages.failed_attempt(name, action, following, is_logged=is_logged)
+        message = log_messages.failed_attempt(
+            name, action, following, is_logged=is_logged, restarts=self.config.restart
+        )
         message = self._with_path(message, action.request)
         message = concurrency_messages.with_neighbours(message, count_neighbours(action, following))
         return [_as_repeat(message) if self._attempts.is_follower(action.request) else message]

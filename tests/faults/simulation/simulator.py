@@ -38,7 +38,13 @@ from tests.faults.simulation.worlds.clients import Clients
 from tests.faults.simulation.worlds.fault_injection import FaultInjector, Links
 from tests.faults.simulation.worlds.launcher import Launcher
 from tests.faults.simulation.worlds.range_launcher import RangeLauncher
-from tests.faults.simulation.worlds.scenario import Fault, Scenario, draw, with_later_faults
+from tests.faults.simulation.worlds.scenario import (
+    Fault,
+    Scenario,
+    draw,
+    perhaps_without_restarts,
+    with_later_faults,
+)
 from tests.faults.simulation.worlds.tasks import Task
 from tests.faults.simulation.worlds.world import START_AT, World
 
@@ -102,8 +108,8 @@ class Simulation:
         ignored: Set[str] = frozenset(),
     ) -> None:
         self._tape = tape
-        self._scenario = scenario = scenario or with_later_faults(
-            draw(tape.track("scenario")), tape
+        self._scenario = scenario = scenario or perhaps_without_restarts(
+            with_later_faults(draw(tape.track("scenario")), tape), tape
         )
         self._world = world = World(tape, scenario.grid_s)
         self._launcher = (RangeLauncher if scenario.ranges else Launcher)(world, scenario)

@@ -156,7 +156,7 @@ def test_an_application_unwinds_and_loses_its_temp_dir(tmp_path, app):
         with pytest.raises(urllib.error.HTTPError) as caught:
             get(f"http://{address}/hang?{tmp_path}", b"", PATIENCE_S)
         caught.value.close()
-        cluster.wait_for_log("exited with code 5")
+        cluster.wait_for_log("ended for a timeout")
         assert (tmp_path / "unwound").exists()
         assert not any(tmp_path.glob("*.upload"))
         assert f" in {app}" in cluster.log()

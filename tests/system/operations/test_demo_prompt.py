@@ -92,7 +92,7 @@ def test_it_answers_as_the_readme_shows(demo):
     assert re.match(as_pattern(dialogue), without_log), screen
 
 
-@pytest.mark.parametrize("keys", ["exit\n", f"half a wo{CTRL_C}"])
+@pytest.mark.parametrize("keys", ["exit\n", "EXIT\n", f"half a wo{CTRL_C}"])
 def test_exit_and_ctrl_c_stop_the_cluster(demo, keys):
     with at_prompt(demo) as terminal:
         terminal.press(keys)
@@ -113,6 +113,24 @@ def test_the_log_appears_above_what_is_being_typed(demo):
         screen = terminal.wait_for(HELLO)
     assert "\nYou: hello\n" in screen
     assert all(re.match(r"\d\d:|You:|Load|  \[|$", row) for row in screen.splitlines()), screen
+
+
+def test_the_log_goes_on_while_the_prompt_waits(demo):
+    with at_prompt(demo) as terminal:
+        terminal.wait_until(lambda screen: screen.count("ready after") == 3)
+        first, _, last = demo.workers()
+        os.kill(first, signal.SIGSTOP)
+        terminal.press("hello\n")
+        wait_until(lambda: demo.status()["workers"][0]["state"] == "busy")
+        os.kill(last, signal.SIGKILL)
+        assert HELLO not in terminal.wait_for("killed by SIGKILL")
+        os.kill(first, signal.SIGCONT)
+        terminal.wait_for(HELLO)
+
+
+def test_the_log_says_why_there_is_no_prompt():
+    with Cluster() as cluster:
+        assert "uv run" in cluster.wait_for_log("no prompt")
 
 
 def test_the_end_of_the_input_ends_only_the_prompt(demo):

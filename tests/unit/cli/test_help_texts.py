@@ -6,6 +6,7 @@ import pytest
 
 from balancer.cli.help_texts import COMMANDS, COMMON_OPTIONS
 from balancer.config.options import OPTIONS
+from tests.support.manual.pages import README
 from tests.unit.cli.running import run
 
 
@@ -29,13 +30,21 @@ def test_help_has_examples_then_common_options_then_commands_then_all_options() 
     assert headings[3:8] == ["cluster", "workers", "network", "web", "logs"]
 
 
-def test_help_shows_a_dozen_common_options_by_topic() -> None:
+def test_the_short_help_fits_two_screens_and_has_the_options_of_the_readme() -> None:
+    code, shown, _ = run("-h")
+    assert (code, len(shown.splitlines()) <= 48) == (0, True)
+    flags = set(re.findall(r"--\w[\w-]+", README.text)) - {"--from"}  # an option of uvx
+    assert {*flags, *COMMANDS, "--help"} <= set(shown.split())
+
+
+def test_help_shows_the_common_options_by_topic() -> None:
     _, shown, _ = run("--help")
     common = shown.partition("\ncommon options")[2].partition("\n\n")[0]
     assert re.findall(r"^  (\w+)", common, re.M) == list(COMMON_OPTIONS)
     metavars = {option.short_flag or option.flag: option.kind.metavar for option in OPTIONS}
     found = re.findall(r"  (-[\w-]+) ?(\S*)  ", common)
-    assert len(found) == 12
+    metavars["--no-restart"] = metavars["--restart"]
+    assert len(found) == sum(map(len, COMMON_OPTIONS.values()))
     for flag, metavar in found:
         assert metavars[flag].startswith(metavar), flag
         assert bool(metavar) == bool(metavars[flag]), flag

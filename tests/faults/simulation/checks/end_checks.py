@@ -113,6 +113,8 @@ def _is_honest(model: CoreModel, now: float, request: OpenRequest, reason: Reaso
         case Reason.QUEUE_TIMEOUT:
             ends_at = request.patience_ends_at
             return not request.attempts and ends_at is not None and now >= ends_at - TINY_S
+        case Reason.POISONED if not model.restarts:
+            return request.is_poison and not _is_nobody_left(model, now, request)
         case Reason.POISONED:
             is_hopeless = model.availability(request) is Availability.NOBODY
             is_late = request.arrived.request in model.queued  # a worker that was overdue has died
@@ -162,6 +164,8 @@ def _is_nobody_left(model: CoreModel, now: float, request: OpenRequest) -> bool:
         return True
     if availability is not Availability.DOWN:
         return False
+    if request.is_poison and not model.restarts:
+        return True
     # In the step in which the last worker goes down, ``grace_ends_at`` is not set yet. A grace of 0
     # ends in that same step.
     ends_at = (

@@ -56,6 +56,7 @@ class CoreModel:
         ranges: Mapping[str, WorkerRange] | None = None,
     ) -> None:
         self._settings = settings
+        self.restarts = all(one.restarts for one in settings.values())
         self.has_overflow = any(one.overflow for one in settings.values())
         self.has_routes = any(one.routes for one in settings.values())
         self._has_weights = any(one.weight is not None for one in settings.values())

@@ -179,12 +179,20 @@ class Launcher:
         if self.current.get(slot) is not process:
             return
         self.current[slot] = None
+        if not (self._scenario.restarts or self._static[slot] or self._world.is_quiet):
+            self._world.later(track.steps_s(1, 2), partial(self._leave_empty, slot))
+            return
         if self.is_drawn(Fault.NO_RESTART, slot, 0.2) or (not is_noticed and track.chance(0.5)):
             return
         delay_s = track.steps_s(1, 2)
         if self.is_drawn(Fault.SLOW_RESTART, slot, 0.5):
             delay_s = track.duration_s(0.5, 3.0)
         self._world.later(delay_s, partial(self._start, slot))
+
+    def _leave_empty(self, slot: str) -> None:
+        """Remove the slot of a dead process, as with ``--no-restart``. A user may fill it again."""
+        if slot in self.current and self.current[slot] is None and not self._world.is_quiet:
+            self.remove_slot(slot)
 
     def _tell_of_death(self, process: Process) -> bool:
         """Schedule the report of the death. Return False if there is none, so that only a timeout

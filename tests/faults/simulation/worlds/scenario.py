@@ -128,6 +128,8 @@ class Scenario:
     ranges: Mapping[str, WorkerRange] = field(default_factory=dict)
     """The range of each pool that begins with one. The number of its slots is the upper bound."""
     range_faults: frozenset[str] = frozenset()
+    restarts: bool = True
+    """False for a cluster with ``--no-restart``."""
 
     def settings_with(self, ranges: Mapping[str, WorkerRange]) -> Mapping[str, PoolSettings]:
         """Return the settings of the pools with these ranges added, as the core gets them."""
@@ -197,6 +199,17 @@ def with_later_faults(scenario: Scenario, tape: Tape) -> Scenario:
         later -= {Fault.EXCLUSIVE, Fault.KEPT}
     limits = keeping_slow_workers(scenario.limits) if Fault.KEPT in later else scenario.limits
     return replace(scenario, faults=scenario.faults | later, limits=limits)
+
+
+def perhaps_without_restarts(scenario: Scenario, tape: Tape) -> Scenario:
+    track = tape.track("restarts", is_apart=True, salt="restarts")
+    if scenario.is_lasting or not track.chance(0.1):
+        return scenario
+    settings = {
+        pool: replace(scenario.settings.get(pool, PoolSettings()), restarts=False)
+        for pool in scenario.pools
+    }
+    return replace(scenario, settings=settings, restarts=False)
 
 
 def keeping_slow_workers(limits: Limits) -> Limits:

@@ -1,0 +1,1 @@
+"""Scripts that use a cluster with only pyzmq and msgpack."""

@@ -1,0 +1,31 @@
+"""Send one request to a cluster, and print the reply. This needs only pyzmq and msgpack."""
+
+import argparse
+import json
+import sys
+
+import msgpack
+import zmq
+
+TIMEOUT_S = 35  # a cluster answers within its deadline, which is 30 s by default
+
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("request", help="JSON, or else a text")
+parser.add_argument("address", nargs="?", default="tcp://127.0.0.1:5555", help="%(default)s")
+arguments = parser.parse_args()
+address = arguments.address
+try:
+    request = json.loads(arguments.request)
+except ValueError:
+    request = arguments.request
+
+socket = zmq.Context().socket(zmq.REQ)
+socket.linger = 0  # do not wait at the exit for a request that nobody has taken
+try:
+    socket.connect(address)
+except zmq.ZMQError:
+    parser.error(f"{address!r} is not an address like tcp://127.0.0.1:5555")
+socket.send(msgpack.packb(request))
+if not socket.poll(TIMEOUT_S * 1000):
+    sys.exit(f"nobody answered at {address} within {TIMEOUT_S} s: is the cluster running?")
+print(msgpack.unpackb(socket.recv(), strict_map_key=False))
