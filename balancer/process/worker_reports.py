@@ -54,8 +54,10 @@ def _parse(line: bytes) -> Report:
         fields = json.loads(line)
     except (ValueError, RecursionError):
         return Report("invalid")
-    if not isinstance(fields, dict) or not all(isinstance(text, str) for text in fields.values()):
+    if not isinstance(fields, dict):
         return Report("invalid")
+    # Each key that we know has a text. A worker of a later version may add other values.
+    fields = {key: value for key, value in fields.items() if isinstance(value, str)}
     match fields:
         case {"event": "ready" | "closed" as kind}:
             return Report(kind, "", fields)

@@ -8,8 +8,8 @@ and a msgpack map. A balancer sends orders only if the supervisor's greeting say
 them.
 """
 
-from collections.abc import Sequence
-from typing import NamedTuple, TypeVar
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple, TypeVar
 
 import msgpack
 
@@ -70,6 +70,11 @@ def decode(kind: type[_Message], frames: Sequence[Blob]) -> _Message:
         fields = decode_map(frames[-1])
     except WireError:
         fields = {}
+    return from_fields(kind, fields)
+
+
+def from_fields(kind: type[_Message], fields: Mapping[str, Any]) -> _Message:
+    """Return an order or an answer with those of the fields that this version knows."""
     defaults = kind._field_defaults
     return kind(
         **{k: v for k, v in fields.items() if k in defaults and type(v) is type(defaults[k])}

@@ -139,7 +139,11 @@ class CallQueue(Generic[Owner]):
         needs_deadline = False
         while self.unsent:
             call = next(iter(self.unsent.values()))
-            if type(call.request.timeout_s) is DefaultTimeout and self.welcome is not None:
+            if self.welcome is None:
+                if not call.request.waits_for_next_cluster:
+                    # At a stop this call fails, so it needs the goodbye, which the hello asks for.
+                    self.greet(dealer, now)
+            elif type(call.request.timeout_s) is DefaultTimeout:
                 needs_deadline = True
                 welcome = self.welcome
                 if welcome.deadline_s != DEFAULT_TIMEOUT_S:

@@ -41,7 +41,7 @@ from balancer.process.worker_reports import Report, read_reports
 from balancer.process.working_directory import WorkingDirectory
 from balancer.remote.supervisor.json_log import WorkerLog
 from balancer.text.app_names import without_arguments
-from balancer.wire.supervisor_messages import Order
+from balancer.wire.supervisor_messages import Order, from_fields
 from balancer.wire.zmtp.curve_handshake import GREETING
 from balancer.wire.zmtp.kill_order import MEMORY_NOTICE, STOP_NOTICE, supervisor_greeting
 from balancer.worker.lifetime.exit_codes import (
@@ -326,7 +326,7 @@ class Supervisor:
                 # A thread that the handler's import has started could keep the worker alive.
                 self.loop.after(FAILED_START_EXIT_TIMEOUT_S, self._worker.containment.kill)
             case "order":
-                self._carry_out_order(self._worker, Order(**json.loads(report.text)))
+                self._carry_out_order(self._worker, from_fields(Order, json.loads(report.text)))
             case "closed":
                 self._limit_exit(self._worker)
             case "stops":

@@ -4,13 +4,16 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 
 import pytest
 
 from balancer import Client
 from tests.support.cluster import Cluster
 from tests.support.clusters.steps import balancer_pid, worker_pids
-from tests.support.processes import PROJECT
+from tests.support.http import HttpClient
+from tests.support.ports import free_address, free_port
+from tests.support.processes import PROJECT, running
 from tests.support.waiting import PATIENCE_S, wait_until
 
 # The table of raised limits names modules and constants that earlier releases may lack.
@@ -51,15 +54,45 @@ def replace_balancer(cluster):
 )
 def test_calls_go_on_after_an_upgrade_under_a_running_cluster(release, steps):
     arguments = ["jobs:echo", "-w", "1"]
+    http = HttpClient(free_port())
+    arguments += ["--http", http.host]
     with (
         Cluster(*arguments, project=release, cwd=release) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         assert cluster.look()["cluster"]["version"] in RELEASES
+        assert http.post("/", 21).json == 21
         upgrade(release)
         for step in steps:
             step(cluster)
             pids = worker_pids(cluster)
             for payload in ("small", bytes(1_000_000)):
                 assert client.call(payload) == payload
+            assert http.post("/", 21).json == 21
             assert worker_pids(cluster) == pids
+
+
+CALLS = """
+import sys, balancer
+with balancer.Client(sys.argv[1]) as client:
+    print(balancer.__version__, flush=True)
+    for line in sys.stdin:
+        print(client.call(1, once=True), client.call(2, timeout=60), *client.map([3]), flush=True)
+"""
+
+
+@pytest.mark.parametrize("is_client_older", [True, False])
+def test_clients_and_clusters_mix_across_a_stop(release, is_client_older):
+    of_client, of_cluster = (release, PROJECT) if is_client_older else (PROJECT, release)
+    folder = release / "handlers"
+    folder.mkdir()
+    shutil.copy(release / "jobs.py", folder)
+    address, pipes = free_address(), {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with running(
+        [sys.executable, "-c", CALLS, address], cwd=of_client, text=True, **pipes
+    ) as calls:
+        assert (calls.stdout.readline().strip() in RELEASES) == is_client_older
+        for _ in range(2):
+            with Cluster("jobs:echo", "-w", "1", project=of_cluster, cwd=folder, bind=address):
+                print(file=calls.stdin, flush=True)
+                assert calls.stdout.readline() == "1 2 3\n"

@@ -119,18 +119,26 @@ def test_a_request_that_is_over_makes_room_for_its_clients_next(end: Event) -> N
 
 
 @pytest.mark.parametrize(
-    ("timeout_s", "advice"),
+    ("timeout_s", "try_timeout_s", "overtime", "advice"),
     [
-        (4.0, ", and give the call a longer timeout, or none"),
-        (2.0, ""),
-        (20.0, "; no call gets more time than deadline_max, which is 5 s"),
+        (1.0, 3.0, False, "{timeout}"),
+        (2.0, 3.0, True, "{timeout}"),
+        (4.0, 3.0, True, "{timeout}"),
+        (4.0, 3.0, False, "{try_timeout}, and {timeout}, or none"),
+        (2.0, 1.5, True, "{try_timeout}"),
+        (20.0, 3.0, True, "{try_timeout}; no call gets more time than deadline_max, which is 5 s"),
     ],
 )
-def test_a_call_that_ends_too_early_is_told_the_longest_time(timeout_s: float, advice: str) -> None:
-    story = Story("a", deadline_s=2.0, deadline_max_s=5.0, try_timeout_s=3.0, overtime=True)
+def test_a_504_names_only_the_limits_that_ended_the_call(
+    timeout_s, try_timeout_s, overtime, advice
+):
+    limits = {"deadline_s": 2.0, "deadline_max_s": 5.0, "try_timeout_s": try_timeout_s}
+    story = Story("a", "b", overtime=overtime, **limits)
     story.at(1000.0, request(1, timeout_s=timeout_s))
+    if try_timeout_s < timeout_s:
+        story.at(1000.0 + try_timeout_s)
     story.at(1000.0 + min(timeout_s, 5.0))
-    assert (
-        story.refusal().detail
-        == f"a worker was busy with it: set try_timeout above your longest job{advice}"
+    assert story.refusal().detail == "a worker was busy with it: " + advice.format(
+        timeout="give the call a longer timeout",
+        try_timeout="set try_timeout above your longest job",
     )

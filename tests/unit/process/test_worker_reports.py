@@ -66,6 +66,11 @@ def test_a_malformed_line_is_read_as_invalid(line: bytes) -> None:
     assert reports_after_each(line + b"\n") == [[Report("invalid")]]
 
 
+def test_unknown_keys_of_a_later_version_are_ignored() -> None:
+    later = lines(READY | {"number": 1, "map": {"a": None}})
+    assert reports_after_each(later) == [[Report("ready", "", READY)]]
+
+
 def test_a_line_above_the_size_limit_is_read_as_invalid_and_later_reports_are_read() -> None:
     found = reports_after_each(b"x" * REPORT_BYTES_MAX, b"x", lines(READY))
     assert found == [[], [Report("invalid")], [Report("ready", "", READY)]]

@@ -89,10 +89,10 @@ def restart(batch):
 def stop_and_start(batch):
     """The queue outlasts ``drain_timeout``, and an item takes much less than a fifth of that.
 
-    No item ends just when the queue is refused, after 8 s. The balancer would then exit while the
-    client sends the refused items again, and those with ``once`` would fail as ``connection_lost``.
+    An item ends at about the time when the queue is refused, after 8 s. So the balancer may exit
+    while the client sends the refused items again. ``test_end_of_a_stop.py`` forces such a race.
     """
-    batch.begin("--drain-timeout", "10s", workers=1, rounds=30, work_s=0.7)
+    batch.begin("--drain-timeout", "10s", workers=1, rounds=30, work_s=0.67)
     cluster, enough = batch.deployment.cluster, 15 * batch.row.kind.lanes
     batch.wait_until(lambda: cluster.look()["queue"]["length"] >= enough, "a queue of 10 s")
     cluster.launcher.terminate()

@@ -45,6 +45,17 @@ def test_a_request_that_can_fail_over_keeps_the_time_to_do_so(workers, wishes, e
     assert allowed_silence_s(story.core.silence_scale_s(busy)) == expected_s
 
 
+@pytest.mark.parametrize(("silent_others", "expected_s"), [(1, 3), (2, 48)])
+def test_a_worker_that_is_silent_itself_is_no_place_to_fail_over_to(silent_others, expected_s):
+    story = Story("a", "b", "c", try_timeout_s=240, deadline_s=720, deadline_max_s=720)
+    workers = [*map(worker_id, "abc")]
+    for worker in workers:
+        story.core.pools.find(worker).is_ours = False
+    busy = worker_id(forwarded_to(story.at(1000.0, request(1, timeout_s=15))))
+    silent = [busy, *[one for one in workers if one != busy][:silent_others]]
+    assert allowed_silence_s(story.core.silence_scale_s(busy, silent)) == expected_s
+
+
 def test_a_worker_gets_requests_only_when_it_is_neither_silent_nor_blocked() -> None:
     story = Story("a", lanes=4, try_timeout_s=100, deadline_s=300)
     story.at(1000.0, request(1))

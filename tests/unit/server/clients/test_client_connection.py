@@ -281,6 +281,8 @@ def test_a_small_reply_is_queued_even_if_a_larger_one_is_refused(
     ends.ours.flush()
     said += ends.fill()
     assert not ends.ours.queue_reply(ENVELOPE, bytes(SMALL_ANSWER_BYTES + 1))
+    ends.ours.goodbye = ENVELOPE, b"nothing that is unanswered has run"
+    assert not ends.ours.queue_goodbye()
     said += ends.say(bytes(SMALL_ANSWER_BYTES))
     read = b""
     while ends.ours.is_write_blocked:
