@@ -101,6 +101,13 @@ def no_chunks_reply(may_have_run: bool) -> Reply:
     return Reply(400, error=text, reason="malformed", may_have_run=may_have_run)
 
 
+def no_exact_calls_reply(may_have_run: bool) -> Reply:
+    """Return the reply to a call of ``client.function`` for a balancer that does not take it."""
+    fix = "upgrade it, or use client.call"
+    text = f"Error 400: Bad Request. This cluster is too old for client.function: {fix}."
+    return Reply(400, error=text, reason="malformed", may_have_run=may_have_run)
+
+
 def lost_reply(may_have_run: bool, text: str) -> Reply:
     """Return the reply to a call that lost its connection, or whose client was closed."""
     return Reply(

@@ -115,7 +115,9 @@ def decode_notice(frames: Sequence[Blob]) -> Notice:
 def encode_pong(lanes: int) -> bytes:
     """Encode a worker's reply to a ping. It gives the number of lanes, and asks that pulses name
     the lanes whose requests may have ended. A worker with lanes does not offer to take batches."""
-    packed: bytes = msgpack.packb({"lanes": lanes, "ended": True, "raw": True, "chunks": True})
+    packed: bytes = msgpack.packb(
+        {"lanes": lanes, "ended": True, "raw": True, "chunks": True, "calls": True}
+    )
     return packed
 
 

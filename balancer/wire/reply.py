@@ -151,6 +151,7 @@ class Welcome:
     reads_raw: bool = False
     """True if a request may have arrays as their memory."""
     takes_map_chunks: bool = False
+    takes_exact_calls: bool = False
 
 
 def read_welcome(frame: bytes) -> Welcome:
@@ -171,4 +172,5 @@ def read_welcome(frame: bytes) -> Welcome:
         deadline_max_ms / 1000 if type(deadline_max_ms) is int else 0.0,
         body.get("raw") is True,
         body.get("chunks") is True,
+        body.get("calls") is True,
     )

@@ -160,7 +160,13 @@ def encode_welcome(
     ready, and the longest time for any call. ``items`` says that this balancer knows the header
     field ``item_of``, ``raw`` that it takes arrays as their memory, and ``chunks`` that it takes
     the chunks of a ``map``."""
-    body: dict[str, Any] = {"life": cluster_run_id, "items": True, "raw": True, "chunks": True}
+    body: dict[str, Any] = {
+        "life": cluster_run_id,
+        "items": True,
+        "raw": True,
+        "chunks": True,
+        "calls": True,
+    }
     if not is_ready:
         body["ready"] = False
     if max_body_bytes is not None:

@@ -52,7 +52,7 @@ def task(
     media_type: str | None = None,
     **others: Any,
 ) -> Any:
-    """Mark a function, so that clients can call it by its name: ``client.call.resize(request)``.
+    """Mark a function, so that clients can call it by its name: ``client.function("resize")``.
 
     The result is the function itself. The options are:
 
@@ -124,7 +124,7 @@ def _mark_of(call: Any, attribute: str, kind: type[Mark]) -> Mark | None:
 def _explain_unknown(name: str) -> str:
     text = f"@task has no option {name!r}, only try_timeout, retries, unpack, validate, media_type"
     if name in ("timeout", "priority", "key", "id"):
-        return f"{text}: write {name} in each call, for example call.resize(request, {name}=…)"
+        return f'{text}: write {name} in each call, for example function("resize", {name}=…)'
     if name == "once":
         return f"{text}: write retries=0"
     if name in ("workers", "weight", "policy", "routes", "env"):

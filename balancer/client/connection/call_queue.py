@@ -16,8 +16,15 @@ from balancer.client.call import (
     hello_frames,
 )
 from balancer.client.connection.dealer import Dealer
-from balancer.client.error_replies import LOST, lost_reply, no_chunks_reply, too_large_reply
+from balancer.client.error_replies import (
+    LOST,
+    lost_reply,
+    no_chunks_reply,
+    no_exact_calls_reply,
+    too_large_reply,
+)
 from balancer.text import ignored_settings
+from balancer.wire.payloads.exact_calls import has_exact_calls
 from balancer.wire.payloads.map_chunks import is_map_chunk
 from balancer.wire.payloads.raw_arrays import is_raw, unpack_raw
 from balancer.wire.reply import Reply, Welcome
@@ -35,7 +42,7 @@ class CallQueue(Generic[Owner]):
     Four kinds of call are held back until the welcome arrives. A call with ``once`` needs the id
     of the cluster's run (``life``). A large call needs ``max_body``. A call with the default
     timeout needs the cluster's ``deadline``, which may extend that timeout. A chunk of a ``map``
-    needs the balancer's word that it takes chunks.
+    or an exact call needs the balancer's word that it takes them.
     """
 
     def __init__(self) -> None:
@@ -116,6 +123,8 @@ class CallQueue(Generic[Owner]):
                 call.request.payload = unpack_raw(call.request.payload).to_typed()
             if max_body is not None and len(call.request.payload) > max_body:
                 yield call, too_large_reply(call.may_have_run, len(call.request.payload), max_body)
+            elif not self.welcome.takes_exact_calls and has_exact_calls(call.request.payload):
+                yield call, no_exact_calls_reply(call.may_have_run)
             elif not self.welcome.takes_map_chunks and is_map_chunk(call.request.payload):
                 yield call, no_chunks_reply(call.may_have_run)
             elif call.request.once and call.may_have_run and call.cluster_run_id != cluster_run_id:

@@ -1,7 +1,7 @@
 """Fit a request to what its worker can receive, or reply in the worker's place.
 
 A worker says in its reply to the first ping whether it reads arrays as memory (``raw_arrays.py``),
-whether it takes the chunks of a ``map``, and how large a payload may be.
+whether it takes the chunks of a ``map`` and exact calls, and how large a payload may be.
 """
 
 import math
@@ -10,16 +10,22 @@ from collections.abc import Sequence
 from balancer.core.events import ANSWER, NotEntered, NotReceivable, Outcome, WorkerReply
 from balancer.text.units import format_size_bytes
 from balancer.wire.encoding import Blob, WireError
+from balancer.wire.payloads.exact_calls import has_exact_calls
 from balancer.wire.payloads.map_chunks import is_map_chunk
 from balancer.wire.payloads.raw_arrays import is_raw, unpack_raw
 from balancer.wire.size_limits import worker_frame_bytes_max
 from balancer.wire.task import Task
-from balancer.wire.worker_reply import max_body_in, reads_raw, takes_map_chunks
+from balancer.wire.worker_reply import max_body_in, reads_raw, takes_exact_calls, takes_map_chunks
 
 _NO_MAP_CHUNKS = NotReceivable(
     Outcome.EXPIRED,
     error="it has not said that it takes chunks; leave out chunksize, or use a current Python "
     "worker, with probe = true",
+)
+_NO_EXACT_CALLS = NotReceivable(
+    Outcome.EXPIRED,
+    error="it has not said that it takes calls of client.function; use client.call, or a current "
+    "Python worker, with probe = true",
 )
 _CURVE_OVERHEAD_BYTES = 33
 """By how much encryption lengthens a frame. The limit of a socket applies to the longer form."""
@@ -33,7 +39,7 @@ class Fitting:
         """True if the worker has said that it reads arrays as their memory."""
         self.takes_all = False
         """True if every payload can go to the worker as it is, so that ``fit`` is not needed."""
-        self._takes_map_chunks = False
+        self._takes_map_chunks = self._takes_exact_calls = False
         self._max_body_bytes = max_body_bytes
         """The cluster's ``max_body``."""
         self._own_max_body_bytes: int | None = None
@@ -44,12 +50,15 @@ class Fitting:
         self.reads_raw = reads_raw(frames)
         self._own_max_body_bytes = max_body_in(frames)
         self._takes_map_chunks = takes_map_chunks(frames)
-        takes_all_sizes = self._payload_bytes_max() >= self._max_body_bytes
-        self.takes_all = self.reads_raw and self._takes_map_chunks and takes_all_sizes
+        self._takes_exact_calls = takes_exact_calls(frames)
+        takes_all_forms = self.reads_raw and self._takes_map_chunks and self._takes_exact_calls
+        self.takes_all = takes_all_forms and self._payload_bytes_max() >= self._max_body_bytes
 
     def fit(self, task: Task) -> Task | WorkerReply:
         """Return the request in a form that the worker reads, or the reply that the balancer gives
         in its place if there is none."""
+        if not self._takes_exact_calls and has_exact_calls(task.payload):
+            return _NO_EXACT_CALLS
         if not self._takes_map_chunks and is_map_chunk(task.payload):
             return _NO_MAP_CHUNKS
         fitted = task if self.reads_raw else _plain_or_refusal(task, self._max_body_bytes)

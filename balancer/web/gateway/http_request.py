@@ -11,6 +11,7 @@ from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import Any, NoReturn
 
+from balancer.text.argument_advice import ADVICE_TO_UNPACK
 from balancer.text.printable_text import quoted
 from balancer.text.units import parse_duration_s
 from balancer.web.gateway.http_response import Refusal
@@ -179,7 +180,7 @@ def _as_file(body: bytes, content_type: bytes, not_json: Refusal) -> bytes:
         raise not_json
     fix = f"send a file with its own Content-Type or {BINARY}"
     if media_type == URL_ENCODED and body.isascii():
-        fix += "; a URL-encoded form needs several required parameters, or @task(unpack=True)"
+        fix += f"; this function takes no URL-encoded form: {ADVICE_TO_UNPACK}"
     raise Refusal(400, f"{not_json}; {fix}") from None
 
 
@@ -187,7 +188,7 @@ def decode_json(body: bytes, what: str = "the body") -> Any:
     """Return the JSON value of a body, or of a part of it. Raise Refusal if it has none."""
     if not body:
         fix = "send a JSON value, for example null, which arrives as None"
-        defaults = "for a function's defaults, send no body, and write @task(unpack=True)"
+        defaults = f"a function that takes arguments by name needs no body: {ADVICE_TO_UNPACK}"
         raise Refusal(400, f"{what} is empty: {fix}; {defaults}")
     try:
         return _DECODER.decode(body.decode(_encoding_of(body[:4]), "surrogatepass"))

@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 
 from balancer.client.call import PackedRequest
 from balancer.client.named_calls import BoundCall
+from balancer.values.exact_call import ExactCall
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.http_request import FORM, URL_ENCODED
@@ -36,6 +37,9 @@ class Served:
 
     def _call(self, payload):
         return self._answer(PackedRequest.pack(payload, timeout_s=60, once=False).payload)
+
+    def call_exactly(self, *arguments, **keywords):
+        return self._call(ExactCall([*arguments, keywords]))
 
     def _answer(self, payload):
         *header, value = answer(encode_task(Task(payload, "a", 1, 60)), self.handler, 1 << 20)

@@ -6,12 +6,14 @@ import sys
 
 import pytest
 
+from balancer import Client
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.machines.dask_cluster import dask_cluster
 
 JOBS = """
 import os
+def subtract(a, b=1): return a - b
 def look(_): return os.getpid(), os.environ.get("MALLOC_TRIM_THRESHOLD_")
 """
 POOLS = """
@@ -47,6 +49,14 @@ def test_the_nannys_setting_for_malloc_reaches_only_a_pool_that_sets_it(dask, tm
     with Cluster(*options, cwd=tmp_path) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
         assert [client.ask(1, route=name).body[1] for name in ("usual", "own")] == [None, "65536"]
+
+
+def test_a_worker_on_dask_takes_a_call_with_keywords(dask, tmp_path):
+    options = ["jobs:subtract", "--on", dask.on, "-w", "1", *LONG_TIMEOUTS]
+    with Cluster(*options, cwd=tmp_path) as cluster, Client(cluster.address) as client:
+        subtract = client.function("subtract", chunksize=2)
+        assert subtract(b={2}, a={1, 2}) == {1}
+        assert [*subtract.map([5, 6], b=2)] == [3, 4]
 
 
 @pytest.mark.real_limits

@@ -41,6 +41,25 @@ with Cluster("math:sqrt") as cluster:
     assert_type(cluster, Cluster)
     assert_type(cluster.name, str)
 """
+# Each checker reports a comment that ignores an error which it has not found.
+WITH_FUNCTION = """\
+# mypy: warn-unused-ignores
+# pyright: reportUnnecessaryTypeIgnoreComment=true
+from collections.abc import Iterator
+from typing import assert_type
+from balancer import AsyncClient, Client
+
+def embed(texts: list[str], normalize: bool = True) -> list[float]: return []
+async def fetch(url: str) -> bytes: return b""
+def count(end: int) -> Iterator[int]: yield end
+
+async def main(client: Client, other: AsyncClient) -> None:
+    assert_type(client.function(embed, timeout=5)(["a"], normalize=False), list[float])
+    assert_type(client.function(fetch).submit("a").result(), bytes)
+    assert_type(await other.function(count)(1), list[int])
+    client.function(embed)(["a"], normalise=False)  # type: ignore
+    await other.function(embed)(5)  # type: ignore
+"""
 
 
 @pytest.mark.parametrize("checker", CHECKERS)
@@ -52,6 +71,7 @@ def test_the_client_programs_have_no_type_errors(checker, tmp_path):
         if block.language == "python" and re.search(r"(Client|Cluster|Executor)\(", block.text)
     }
     assert programs
+    programs["function.py"] = WITH_FUNCTION
     for name, text in {**programs, "typed.py": WITH_CLUSTER, "pyproject.toml": SETTINGS}.items():
         (tmp_path / name).write_text(text, encoding="utf-8")
     environment = os.environ | {"PYTHONPATH": str(PROJECT)}

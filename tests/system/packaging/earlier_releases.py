@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from balancer import Client
+from balancer import BadRequest, Client, Unavailable
 from tests.support.cluster import Cluster
 from tests.support.clusters.steps import balancer_pid, worker_pids
 from tests.support.http import HttpClient
@@ -70,6 +70,22 @@ def test_calls_go_on_after_an_upgrade_under_a_running_cluster(release, steps):
                 assert client.call(payload) == payload
             assert http.post("/", 21).json == 21
             assert worker_pids(cluster) == pids
+
+
+def test_an_earlier_cluster_or_worker_gets_no_call_of_function(release):
+    with (
+        Cluster("jobs:echo", "-w", "1", project=release, cwd=release) as cluster,
+        Client(cluster.address) as client,
+    ):
+        with pytest.raises(BadRequest, match="too old"):
+            client.function("echo")(1)
+        upgrade(release)
+        replace_balancer(cluster)
+        assert client.call(1) == 1
+        with pytest.raises(Unavailable, match="probe = true"):
+            client.function("echo")(1)
+        replace_worker(cluster)
+        assert client.function("echo")(request=1) == 1
 
 
 CALLS = """

@@ -33,9 +33,8 @@ public are `balancer.errors` with the exceptions of a call, `balancer.client` wi
 `balancer.joblib_backend`, and `workers`, another name for what handlers import, which works beside
 a `workers` of your own. All other modules are internal. `help()` shows types and full texts.
 
-A `timeout` that is `<unset>` is 30 s, or the cluster's `deadline` if that is longer. In place of
-`payload`, `call`, `submit` and `stream` also take several arguments, and send their list.
-`.call.NAME(…)` calls a function by its name, and likewise for `submit`, `map` and `stream`.
+A `timeout` that is `<unset>` is 30 s, or the cluster's `deadline` if that is longer.
+[Arguments](arguments.md) describes `.call.NAME(…)`, and several values in place of `payload`.
 
 `python -m tests.tools.manual.generate` generates this page from the code.
 """
@@ -122,6 +121,8 @@ def entries(thing: Any) -> Iterator[tuple[str, str]]:
         yield from fields(thing)
         for name, member in members(thing):
             call = parameters(member) if inspect.isfunction(member) else ""
+            if member is balancer.Client.function:  # ``call`` and ``map`` show the defaults
+                call = "(function, /, **options)"
             yield f"`.{name}{call}`", summary(member.__doc__ or "")
 
 

@@ -79,21 +79,23 @@ class Way(NamedTuple):
     send: Callable[..., str]
 
 
-def draw_function(dice):
+def draw_function(dice, annotated_share=0.65):
     names = dice.sample(["alpha", "beta", "größe", "request", "file"], dice.randint(1, 3))
     required = dice.randint(0, len(names))
-    parameters = [_draw_argument(dice, name, n < required) for n, name in enumerate(names)]
+    parameters = [
+        _draw_argument(dice, name, n < required, annotated_share) for n, name in enumerate(names)
+    ]
     validate = any(one.annotation for one in parameters) and dice.random() < 0.3
     unpack = dice.choice([None, None, True, False if required < 2 else None])
     return Function(parameters, unpack, validate)
 
 
-def _draw_argument(dice, name, is_required):
+def _draw_argument(dice, name, is_required, annotated_share):
     annotation = dice.choice([*ANNOTATED_VALUES])
     value = dice.choice(ANNOTATED_VALUES[annotation])
     like_value = {bool: "False", int: "1", float: "0.5", str: "'x'"}.get(type(value), "None")
     default = "" if is_required else dice.choice([like_value, like_value, "None"])
-    return Argument(name, annotation if dice.random() < 0.65 else "", default, value)
+    return Argument(name, annotation if dice.random() < annotated_share else "", default, value)
 
 
 def draw_arguments(dice, function):
@@ -109,6 +111,10 @@ def ways_to_send(given):
     yield Way("map", given, [], lambda served: served.call(_by_name(given)))
     if len(given) > 1:
         yield Way("list", given, [], lambda served: served.call(values))
+    yield from ways_over_http(given)
+
+
+def ways_over_http(given):
     for cut in range(len(given) + 1):
         for in_body, in_query in (given[:cut], given[cut:]), (given[cut:], given[:cut]):
             if all(_is_text(one.value) for one in in_query):

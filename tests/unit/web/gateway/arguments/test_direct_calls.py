@@ -1,7 +1,7 @@
 """With status 200, a function has got what a direct call would give it.
 
-The only exceptions are the rows of the manual's table "Differences from a direct call". Each 400
-has advice, and the request works once the advice is followed.
+The two ways that the guides teach have no exception. For the older ways, the only exceptions are
+the rows of the manual's table "Differences from a direct call".
 """
 
 import re
@@ -18,10 +18,50 @@ from tests.unit.web.gateway.arguments.drawn_calls import (
     Function,
     draw_arguments,
     draw_function,
+    ways_over_http,
     ways_to_send,
 )
 
 PICTURE = b"\x89PNG\r\n"
+
+
+@pytest.mark.parametrize("seed", range(150))
+def test_by_function_the_arguments_are_always_those_of_a_direct_call(seed):
+    dice = Random(seed)
+    function = draw_function(dice)
+    served = function._replace(unpack=function.unpack or None).serve()
+    given = draw_arguments(dice, function)
+    for cut in range(len(given) + 1):
+        arguments = [one.value for one in given[:cut]]
+        keywords = {one.name: one.value for one in given[cut:]}
+        assert served.call_exactly(*arguments, **keywords) == served.function(
+            *arguments, **keywords
+        )
+
+
+@pytest.mark.parametrize("seed", range(150))
+def test_with_the_advised_options_http_gives_those_arguments_or_a_400(seed):
+    dice = Random(seed)
+    function = draw_function(dice, annotated_share=1)._replace(unpack=True, validate=True)
+    served, given = function.serve(), draw_arguments(dice, function)
+    direct = served.function(*[one.value for one in given])
+    for way in ways_over_http(given):
+        answer = way.send(served)
+        may_be_refused = way.kind == "upload"  # its argument has no name
+        assert answer == direct or (may_be_refused and answer.startswith("400")), way[:3]
+
+
+def test_the_advice_of_a_400_leads_to_the_right_value():
+    texts = Argument("texts", "list[str]", "", ["a", "b"])
+    function = Function([texts, Argument("upper", "bool", "True", False)], None, False)
+    refusal = function.serve().json(texts.value, "upper=false")
+    assert re.search(r"^400.*unpack=True, validate=True.*by name", refusal)
+    advised = function._replace(unpack=True, validate=True).serve()
+    assert advised.json(texts.value, "upper=false").startswith("400")
+    assert advised.json({"texts": texts.value}, "upper=false") == "[['a', 'b'], False]"
+
+
+# --- the older ways -------------------------------------------------------------------------------
 
 
 def is_unpacked(function):
@@ -71,7 +111,7 @@ EXCEPTIONS = {
 
 
 def answer_after_advice(function, way):
-    """Return the function as it has to be written, and its answer once all advice is followed."""
+    """Return the function, with ``unpack`` if a 400 has named that option, and its answer."""
     answer = way.send(function.serve())
     if answer.startswith("400") and way.kind == "upload" and f"or {BINARY}" in answer:
         return answer_after_advice(function, way._replace(send=partial(way.send, kind=BINARY)))
@@ -117,6 +157,6 @@ def test_a_usual_function_gets_what_a_direct_call_gives_it(parameters, unpack):
 
 
 def test_the_manual_has_a_row_for_each_exception():
-    page = (PROJECT / "balancer/docs/guides/handlers.md").read_text(encoding="utf-8")
-    section = page.partition("### Differences from a direct call")[2].partition("\n#")[0]
+    page = (PROJECT / "balancer/docs/reference/arguments.md").read_text(encoding="utf-8")
+    section = page.partition("## Differences from a direct call")[2].partition("\n#")[0]
     assert re.findall(r"^\| \*(.+?)\* \|", section, re.MULTILINE) == [*EXCEPTIONS]
