@@ -91,6 +91,27 @@ def test_a_large_reply_is_sent_while_it_is_read(pair: tuple[Stream, Stream]) -> 
     sender.join()
 
 
+def test_a_signal_does_not_cut_a_large_reply_short(pair):
+    ours, theirs = pair
+    reply, sender = [os.urandom(5_000_000)], threading.get_ident()
+    signalled = threading.Event()
+
+    def interrupt_and_receive():
+        assert select.select([ours], [], [], PATIENCE_S)[0]
+        signal.pthread_kill(sender, signal.SIGUSR1)
+        assert signalled.wait(PATIENCE_S)
+        return receive(ours)
+
+    before = signal.signal(signal.SIGUSR1, lambda *_: signalled.set())
+    try:
+        with ThreadPoolExecutor(1) as thread:
+            received = thread.submit(interrupt_and_receive)
+            theirs.send(reply)
+            assert received.result() == reply
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+
+
 def test_a_reply_sent_before_a_close_is_read_first() -> None:
     for size in (1, BUFFER_BYTES - 1000):
         ours, theirs = ends()
@@ -195,6 +216,7 @@ def test_a_small_buffer_never_blocks_the_balancers_end(pair, sizes):
         copy.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 8192)
     frames = [os.urandom(size) for size in sizes]
     assert ours.offer(frames)
+    assert not ours.was_unread, "a part of it has arrived"
     ours.flush()
     assert ours.unsent
     with ThreadPoolExecutor(1) as thread:

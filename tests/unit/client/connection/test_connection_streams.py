@@ -5,7 +5,7 @@ from time import monotonic
 
 import pytest
 
-from balancer.client.call import PackedRequest
+from balancer.client.call import HELLO_ID, PackedRequest
 from balancer.client.connection.connection import Connection
 from balancer.client.streams import ClientStreamSteps
 from balancer.core.events import Reason
@@ -70,6 +70,18 @@ def test_a_replaced_socket_carries_the_end_of_its_stream_and_is_closed_then(scen
     assert (peer, "close" in header) == (scene.peer, True)
     scene.advance_until(lambda: closing_call.answer)
     assert not scene.connection._retired
+
+
+def test_a_goodbye_on_a_replaced_socket_refuses_no_call_of_the_new_one(scene):
+    scene.retire()
+    running = scene.submit(PackedRequest(b"\1", NEVER_S))
+    scene.advance_until(lambda: scene.socket.poll(0))
+    scene.socket.recv_multipart()
+    scene.socket.send_multipart([scene.peer, HELLO_ID, b"", refused(Reason.DRAINING)])
+    after_goodbye = scene.submit(scene.steps.next)
+    scene.answer(answered(1))
+    scene.advance_until(lambda: after_goodbye.answer)
+    assert (running.may_have_run, running.refusal) == (True, None)
 
 
 def test_a_forgotten_request_is_not_sent_on_a_replaced_socket(scene):
