@@ -27,6 +27,13 @@ CELLS = {
     "datetime64[s, UTC]": ["2024-01-01", None],
     "timedelta64[ns]": [1, None, -(10**15)],
     "period[M]": ["2024-01", None],
+    "period[Q-NOV]": ["1969Q1", "2024Q4"],
+    "period[15min]": ["2024-01-01 10:15", None],
+    "interval[int64, left]": [pandas.Interval(9, 10, "left"), pandas.Interval(10, 11, "left")],
+    "interval[float64, right]": [pandas.Interval(-numpy.inf, 0.1), None],
+    "interval[datetime64[ns, UTC], right]": [
+        pandas.Interval(pandas.Timestamp(0, tz="UTC"), pandas.Timestamp(1, tz="UTC"))
+    ],
     "Sparse[int]": [0, 1],
 }
 OBJECTS = [
@@ -51,7 +58,9 @@ def draw_column(dice, rows):
         times = pandas.Series(pandas.date_range("2024-01-01", periods=rows, freq="h", tz="UTC"))
         return times.dt.tz_convert(timezone(timedelta(hours=5, minutes=30)))
     if kind == "cut":
-        return pandas.cut(pandas.Series(range(rows), dtype=float), [0, 1, 5])
+        return pandas.cut(
+            pandas.Series(range(rows), dtype=float), [0, 1, 5, dice.choice([9, numpy.inf])]
+        )
     cells = CELLS.get(kind) or (OBJECTS[0] if kind == "inferred" else dice.choice(OBJECTS))
     column = pandas.Series(cells, dtype=None if kind == "inferred" else kind)
     return column.take(dice.choices(range(len(cells)), k=rows)).reset_index(drop=True)
@@ -74,7 +83,9 @@ def draw_axis(dice, length):
             return pandas.date_range("2024-03-01", periods=length, freq=freq, tz="Europe/Berlin")
         case "level":
             return level().rename(dice.choice([None, "label", ("a", 1)]))
-    return pandas.MultiIndex.from_arrays([level(), level()], names=["first", None])
+    return pandas.MultiIndex.from_arrays(
+        [level(), level()], names=dice.choice([["first", None], [1, 0], [0, 0]])
+    )
 
 
 def draw_frame(dice):
@@ -84,4 +95,4 @@ def draw_frame(dice):
     frame.index = draw_axis(dice, rows)
     if columns:
         frame.columns = draw_axis(dice, len(columns))
-    return frame
+    return frame.iloc[1::7, :2] if dice.random() < 0.3 else frame
