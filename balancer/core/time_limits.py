@@ -17,7 +17,7 @@ second term leaves time for a hang to fail over. If R < L, the limit stays ``try
 
 Some attempts get more time, such as those of exclusive requests and of web applications. A
 function's own ``@task(try_timeout=…)`` is an upper bound for all three instants. No other code
-computes the instants. ``outcomes/timeouts.py`` acts on them, and ``docs/guides/time-limits.md``
+computes the instants. ``outcomes/timeouts.py`` acts on them, and ``docs/reference/timing.md``
 has a table for all kinds of attempts.
 """
 

@@ -81,7 +81,7 @@ def test_the_model_that_is_shown_is_the_one_that_is_measured() -> None:
 
 
 def test_each_place_in_the_code_that_is_named_exists() -> None:
-    places = re.findall(r"`(\w+/[\w/]+\.py)(?:: (\w+))?`", HOW_IT_WORKS.text.split("| path |")[0])
+    places = re.findall(r"`(\w+/[\w/]+\.py)(?:: (\w+))?`", HOW_IT_WORKS.text)
     assert places
     for path, name in places:
         folder = README.path.parent if path.startswith("tests/") else HOW_IT_WORKS.path.parent

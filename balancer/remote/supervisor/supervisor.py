@@ -5,7 +5,7 @@ other worker, requests wait for the restart, for up to ``startup_timeout``.
 
 No order comes from a balancer that has ended, is cut off, or is of a release without kill orders.
 So the supervisor also kills a worker that is still busy after the time limit of its request.
-``docs/guides/time-limits.md`` lists these limits.
+``docs/reference/timing.md`` lists these limits.
 
 A worker with ``--concurrency`` has a single deadline instead, which it keeps moving forward. It is
 killed if its event loop stays blocked, or if a request of an earlier balancer hangs.

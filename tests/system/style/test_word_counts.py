@@ -11,6 +11,11 @@ def test_the_readme_has_at_most_1000_words() -> None:
     assert len(README.text.split()) <= 1000
 
 
-def test_the_manual_has_at_most_45158_words_in_32_pages() -> None:
-    assert len(MANUAL) <= 32
-    assert sum(len(one.text.split()) for one in MANUAL) <= 45_311
+def test_the_guides_have_at_most_22000_words() -> None:
+    guides = [one for one in MANUAL if one.path.parent.name == "guides"]
+    assert 0 < sum(len(one.text.split()) for one in guides) <= 22_000
+
+
+def test_the_manual_has_at_most_44500_words_in_39_pages() -> None:
+    assert len(MANUAL) <= 39
+    assert sum(len(one.text.split()) for one in MANUAL) <= 44_500

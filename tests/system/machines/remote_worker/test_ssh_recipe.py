@@ -43,7 +43,7 @@ def write_ssh(folder):
 )
 def test_the_worker_answers_and_ends_with_ssh(tmp_path):
     [block] = [
-        one for one in page("balancer/docs/guides/machines.md").blocks if "ssh -tt" in one.text
+        one for one in page("balancer/docs/reference/remote.md").blocks if "ssh -tt" in one.text
     ]
     subprocess.run(["sh", "-c", block.text], cwd=tmp_path, check=True)
     write_ssh(tmp_path)
