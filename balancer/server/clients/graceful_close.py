@@ -4,7 +4,7 @@ import fcntl
 import selectors
 import sys
 import termios
-from collections.abc import Iterable
+from collections.abc import Collection
 from time import monotonic
 
 from balancer.server.clients.client_connection import ClientConnection
@@ -12,7 +12,9 @@ from balancer.server.clients.client_connection import ClientConnection
 QUIET_S = 0.02
 
 
-def drain_connections(connections: Iterable[ClientConnection], linger_s: float) -> None:
+def drain_connections(
+    connections: Collection[ClientConnection], linger_s: float, *, says_goodbye: bool = False
+) -> None:
     """Send all queued replies and wait until the clients have disconnected, at most ``linger_s``.
     The caller closes the connections afterwards. An idle client may never disconnect, so the wait
     also ends when all replies are delivered and nothing has arrived for QUIET_S.
@@ -21,15 +23,20 @@ def drain_connections(connections: Iterable[ClientConnection], linger_s: float) 
     the kernel resets the connection, and replies in transit are lost (RFC 2525, 2.17).
     """
     ends_at = monotonic() + linger_s
+    # An idle client reads its goodbye only at its next call, and until then a Unix socket counts
+    # it as undelivered. So only connections with replies in transit are waited for.
+    in_transit = [one for one in connections if not _has_delivered(one)]
     with selectors.DefaultSelector() as selector:
         for connection in connections:
+            if says_goodbye and connection.queue_goodbye():
+                connection.flush()
             writing = selectors.EVENT_WRITE if connection.is_write_blocked else 0
             selector.register(connection, selectors.EVENT_READ | writing, connection)
             if not connection.is_write_blocked:
                 connection.finish()
         while selector.get_map() and (left_s := ends_at - monotonic()) > 0:
             events = selector.select(min(left_s, QUIET_S))
-            if not events and all(_has_delivered(key.data) for key in selector.get_map().values()):
+            if not events and all(one.has_ended or _has_delivered(one) for one in in_transit):
                 return
             for key, _ in events:
                 _drain(key.data, selector)

@@ -1,11 +1,14 @@
 """What clients were told last reaches them, whatever they still send."""
 
 import socket
+import sys
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+
+import pytest
 
 from balancer.core.events import ClientId
 from balancer.server.clients.client_connection import ClientConnection
@@ -108,3 +111,18 @@ def test_an_idle_client_that_has_all_its_answers_is_not_waited_for() -> None:
             draining.result(PATIENCE_S)
         finally:
             client.close()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells what is delivered")
+def test_an_idle_client_at_a_unix_socket_is_not_waited_for_and_finds_its_goodbye() -> None:
+    client, accepted = socket.socketpair()
+    accepted.setblocking(False)
+    ours = ClientConnection(accepted, ClientId(b"1"), Peer(1_000_000, 11), 8)
+    ours.goodbye = ENVELOPE, b"goodbye"
+    with ThreadPoolExecutor(1) as pool, client:
+        client.sendall(GREETING + READY)
+        wait_until(lambda: ours.is_greeted, step=lambda: ours.receive(64))
+        client.recv(10_000)
+        pool.submit(drain_connections, [ours], NEVER_S, says_goodbye=True).result(PATIENCE_S)
+        ours.close()
+        assert read_all(client).endswith(b"goodbye")
