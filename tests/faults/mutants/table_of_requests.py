@@ -9,8 +9,8 @@ REQUESTS: dict[str, Slips] = {
             "        match = self._match(None)\n        if not match.sharing:",
         ),
         "a request without a route goes to every pool": (
-            "return int(not patterns or NO_ROUTE in patterns)",
-            "return 1",
+            "[(closeness(pool.settings.routes, route), pool)",
+            "[(route is None or closeness(pool.settings.routes, route), pool)",
         ),
         "a pool with a weight gets all requests": ("        credits[first] -= sum(weights)\n", ""),
         "an open request loses its weighted pool at a reload": (
