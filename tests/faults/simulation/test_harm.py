@@ -45,6 +45,7 @@ def seeds_for(mutant, count):
     return (FIRST_SEEDS.get(mutant.name, 0), *range(count))
 
 
+@pytest.mark.gate_takes_every(3)
 @pytest.mark.parametrize("seed", range(10))
 def test_the_protections_do_no_harm(seed):
     harm = harm_of(random_load(seed))
@@ -57,6 +58,7 @@ def test_a_harmful_protection_is_found(mutant):
     assert not all(harm_of(random_load(seed), core).is_allowed for seed in seeds_for(mutant, 100))
 
 
+@pytest.mark.gate_takes_every(3)
 @pytest.mark.parametrize("seed", range(5))
 def test_a_range_does_no_harm(seed):
     harm = harm_of_range(seed)

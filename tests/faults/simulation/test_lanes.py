@@ -33,6 +33,7 @@ def test_the_campaign_draws_lanes_for_some_seeds_and_leaves_the_others_as_they_a
             assert simulator.play(seed).digest() == result.digest()
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("overtime", [False, True])
 @pytest.mark.parametrize("has_threads", [False, True])
 @pytest.mark.parametrize("workers", [1, 2, 4])

@@ -30,6 +30,12 @@ def test_no_promise_is_broken(results: list[Result]) -> None:
     assert not broken, f"replay with: python -m tests.faults.simulation --seed {min(broken)}"
 
 
+@pytest.mark.parametrize("seed", [3841, 8748, 19289])
+def test_a_seed_that_has_found_a_bug_breaks_no_promise(seed):
+    """The gate plays only the first 1,000 seeds, so add each later one that finds a bug."""
+    assert worlds.play(seed).error is None
+
+
 def test_every_fault_and_every_outcome_occurs(results: list[Result]) -> None:
     faults = {fault for result in results for fault in result.faults}
     outcomes = {outcome for result in results for outcome in result.outcomes}

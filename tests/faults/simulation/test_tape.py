@@ -20,6 +20,7 @@ class ForgetsAnswersOfSecondAttempts(Dispatcher):
         return [a for a in actions if not (isinstance(a, Answer) and a.attempts > 1)]
 
 
+@pytest.mark.gate_takes_every(3)
 @pytest.mark.parametrize("seed", range(4))
 def test_a_recorded_tape_replays_with_the_same_trace(seed: int) -> None:
     result = play(seed)

@@ -22,6 +22,7 @@ def served_by_each(client, calls):
         return list(Counter(pids).values())
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("limit", [1, 3])
 @pytest.mark.parametrize("concurrency", [1, 8])
 def test_each_process_serves_max_requests(concurrency, limit):

@@ -153,6 +153,7 @@ async def later(payloads):
         yield payload
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("way", ["Client", "AsyncClient", "async iterable"])
 @pytest.mark.parametrize(
     ("payloads", "error"),

@@ -58,6 +58,7 @@ def test_only_arguments_that_do_not_fit_are_a_bad_request(cluster):
         cluster.function("length")(1)
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("chunksize", [1, 2])
 def test_a_map_takes_several_iterables_and_keywords(cluster, chunksize):
     power = cluster.function("power", chunksize=chunksize)

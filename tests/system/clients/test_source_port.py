@@ -33,6 +33,7 @@ def namespace():
         yield
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.usefixtures("both_sockets")
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "[::1]"])
 def test_the_port_stays_free_while_a_call_waits(host):
@@ -44,6 +45,7 @@ def test_the_port_stays_free_while_a_call_waits(host):
         assert sockets_at(PORT) == []
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("host", ["127.0.0.1", "[::1]"])
 @pytest.mark.parametrize("kind", ["plain", "libzmq", "key"])
 def test_a_cluster_starts_there_and_answers_the_call(kind, host, tmp_path):

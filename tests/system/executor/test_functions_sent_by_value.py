@@ -80,6 +80,7 @@ print("checked")
 GUARDED = TOP + 'if __name__ == "__main__":' + indent(BODY, "    ")
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("method", ["spawn", "forkserver", "fork"])
 @pytest.mark.parametrize("script", [GUARDED, TOP + BODY], ids=["guarded", "unguarded"])
 def test_functions_of_a_script_run_with_and_without_a_main_guard(tmp_path, script, method):

@@ -167,6 +167,7 @@ def test_the_thread_limit_and_idle_timeout_options_of_loky_apply() -> None:
         assert Parallel()([delayed(calls.double)(2)]) == [4]
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("order", ["C", "F"])
 @pytest.mark.parametrize("mode", ["r+", "c"])
 def test_each_view_of_a_memory_map_arrives_as_it_is(tmp_path: Path, order, mode) -> None:

@@ -74,6 +74,7 @@ def result_of(run_group, pool, method, name):
     return ast.literal_eval(result.read_text())
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("name", PROGRAMS)
 @pytest.mark.parametrize("method", METHODS)
 def test_a_program_gives_the_result_of_the_standard_pool(run_group, method, name):
@@ -84,6 +85,7 @@ def test_a_program_gives_the_result_of_the_standard_pool(run_group, method, name
     assert result_of(run_group, "ours", method, name) == standard
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("group", OPTIONS_OF_GROUPS)
 @pytest.mark.parametrize("method", METHODS)
 def test_the_programs_end_without_an_error(run_group, method, group):

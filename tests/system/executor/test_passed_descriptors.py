@@ -70,6 +70,7 @@ def test_without_retries_a_running_call_can_close_its_pipe(tmp_path: Path) -> No
             (tmp_path / "gate").touch()
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("retries", [0, 1])
 @pytest.mark.parametrize(
     ("argument", "sent"),

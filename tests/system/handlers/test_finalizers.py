@@ -66,6 +66,7 @@ def test_a_plain_program_leaves_complete_files(folder):
     assert rows_in(folder) == complete(["oak"])
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("end", ["stop", "recycle", "restart", "scale", "replace"])
 def test_a_worker_of_a_cluster_leaves_complete_files(folder, preload, end):
     options = ["-w", "2", *LONG_TIMEOUTS, *preload]
@@ -94,6 +95,7 @@ def test_a_worker_of_a_cluster_leaves_complete_files(folder, preload, end):
     assert len((folder / "imported").read_text().split()) == started
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("app", ["wsgi", "asgi"])
 def test_an_application_leaves_complete_files(folder, preload, app):
     address = f"127.0.0.1:{free_port()}"

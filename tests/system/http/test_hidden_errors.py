@@ -41,6 +41,7 @@ def api(broken: Path, dashboard: HttpClient) -> Iterator[Gateway]:
             yield one
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("accept", ["*/*", "application/x-ndjson"])
 @pytest.mark.parametrize(
     ("path", "value"),

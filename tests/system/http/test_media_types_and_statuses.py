@@ -53,6 +53,7 @@ def test_a_wrong_media_type_is_refused(media_type: str) -> None:
         task(media_type=media_type)
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("accept", ["*/*", "text/event-stream"])
 @pytest.mark.parametrize("status", [400, 401, 413, 404, 499])
 def test_a_bad_request_has_its_status(api: Gateway, status: int, accept: str) -> None:

@@ -56,6 +56,7 @@ def test_a_projects_modules_hide_none_of_the_standard_library_from_the_command(t
     assert "workers = 3" in run("python -m balancer", tmp_path, "-w3", "--print-config")
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("path", [BIN, "/nowhere"], ids=["activated", "not activated"])
 @pytest.mark.parametrize("program", OTHER_PROGRAMS)
 def test_the_hint_of_another_program_can_be_copied(program, path, tmp_path):

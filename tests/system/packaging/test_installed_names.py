@@ -153,6 +153,7 @@ FORMS = {
 }
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("form", FORMS)
 def test_the_projects_own_workers_wins(python: Path, tmp_path: Path, form: str) -> None:
     write(tmp_path, **FORMS[form])

@@ -43,6 +43,7 @@ def check_index_error(error: Any) -> None:
     assert error.traceback in "".join(traceback.format_exception(error))
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("route", ["first", "awaited"])
 def test_each_kind_of_call_gets_the_class_and_the_traceback(cluster: Cluster, route: str) -> None:
     error = raised(cluster, route, [])
@@ -76,6 +77,7 @@ def test_a_pickled_or_copied_error_keeps_them(cluster: Cluster) -> None:
         assert twin.__notes__ == ["of order 7"]
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize(
     ("kind", "error_type"),
     [

@@ -127,6 +127,7 @@ def test_the_idle_processes_of_joblib_keep_no_worker(shared):
         assert notes.read("events") == ["closed"]
 
 
+@pytest.mark.gate_takes_each_value
 @with_and_without_lanes
 @pytest.mark.parametrize(("name", "start"), [("Plain", "ordinary"), ("Async", "ordinary_async")])
 def test_idle_pools_daemons_and_what_the_start_began_keep_no_worker(name, start, options, shared):
@@ -135,6 +136,7 @@ def test_idle_pools_daemons_and_what_the_start_began_keep_no_worker(name, start,
         assert notes.read("events") == ["closed"]
 
 
+@pytest.mark.gate_takes_each_value
 @with_and_without_lanes
 @pytest.mark.parametrize("work", ["work", "work_async"])
 def test_the_lifespan_ends_after_the_background_tasks_of_fastapi(work, options, shared):
@@ -151,6 +153,7 @@ class KeepsAlive(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+@pytest.mark.gate_takes_every(2)
 @with_and_without_lanes
 def test_a_connection_of_httpx_and_an_idle_thread_of_anyio_keep_no_worker(options, shared):
     with ThreadingHTTPServer(("127.0.0.1", 0), KeepsAlive) as server:
@@ -163,6 +166,7 @@ def test_a_connection_of_httpx_and_an_idle_thread_of_anyio_keep_no_worker(option
             server.shutdown()
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @with_and_without_lanes
 def test_a_thread_of_flask_keeps_its_worker(options, shared):
     with shared.application("flask_app", *options) as (http, notes):
@@ -170,6 +174,7 @@ def test_a_thread_of_flask_keeps_its_worker(options, shared):
         assert notes.read("events") == ["work ended"]
 
 
+@pytest.mark.gate_takes_every(2)
 @with_and_without_lanes
 def test_the_close_of_a_wsgi_response_keeps_its_worker(options, shared):
     with shared.application("flask_app", *options) as (http, notes):
@@ -181,6 +186,7 @@ def test_the_close_of_a_wsgi_response_keeps_its_worker(options, shared):
         assert notes.read("events") == ["work ended"]
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @with_and_without_lanes
 def test_an_open_stream_keeps_its_worker(options, notes):
     with handler(notes, "Streaming", *options) as client:
@@ -202,6 +208,7 @@ def test_a_task_that_blocks_the_loop_beyond_the_timeouts_is_not_killed(notes):
         assert notes.read("events") == ["blocked", "work ended", "closed"]
 
 
+@pytest.mark.gate_takes_every(2)
 @with_and_without_lanes
 def test_a_worker_that_dies_during_the_question_is_replaced(options, notes):
     with handler(notes, "Async", *options) as client:
@@ -213,6 +220,7 @@ def test_a_worker_that_dies_during_the_question_is_replaced(options, notes):
         assert client.call("nothing") != pid
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @with_and_without_lanes
 def test_questions_do_not_count_as_requests(options, notes):
     with (
@@ -224,6 +232,7 @@ def test_questions_do_not_count_as_requests(options, notes):
         assert "served 3 requests" not in cluster.log()
 
 
+@pytest.mark.gate_takes_every(2)
 @with_and_without_lanes
 def test_a_worker_with_a_key_names_its_background_work(options, notes, monkeypatch):
     def ask():

@@ -188,6 +188,7 @@ def test_a_request_tries_each_number_once_and_gets_a_503_when_none_can_start(sta
         assert sum(one["started_on_demand"] for one in full_status(run.cluster)["pools"]) == 3
 
 
+@pytest.mark.gate_takes_each_value
 @both_ways
 @pytest.mark.parametrize("how", ["reload", "restart"])
 def test_new_code_reaches_a_pool_at_zero_and_all_later_workers(start, options, how):

@@ -9,6 +9,8 @@ import pytest
 
 from tests.support.processes import PROJECT
 
+pytestmark = pytest.mark.style
+
 PROGRAM = """\
 # mypy: enable-error-code="exhaustive-match"
 from balancer.control.balancer_protocol import Answer, Command, Report

@@ -20,7 +20,7 @@ def ci(*words, env=None):
 
 def test_the_list_of_steps_begins_with_style():
     names = [line.split()[0] for line in ci("--list").stdout.splitlines()]
-    assert names[:3] == ["step", "style", "quick_tier"]
+    assert names[:3] == ["step", "style", "system_tier"]
 
 
 def test_the_gate_has_the_steps_that_have_found_bugs_of_the_product():

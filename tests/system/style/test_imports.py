@@ -2,11 +2,12 @@
 
 import ast
 import re
+import subprocess
+import sys
 from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
-from importlinter.cli import lint_imports
 
 from tests.support.checkout import files_of_a_clone
 from tests.support.processes import PROJECT
@@ -59,7 +60,10 @@ def loaded_by(module):
 
 def test_folders_import_at_most_what_the_contracts_allow():
     contracts = Path(__file__).with_name("imports.toml")
-    if lint_imports(str(contracts), no_cache=True, no_logo=True) != 0:
+    # The linter configures logging, which in this process would disable the loggers of later tests.
+    program = "from importlinter.cli import lint_imports_command; lint_imports_command()"
+    command = [sys.executable, "-c", program, "--config", contracts, "--no-cache"]
+    if subprocess.run(command, cwd=PROJECT).returncode != 0:
         pytest.fail(f"remove the import named below, or allow it in {contracts}", pytrace=False)
 
 

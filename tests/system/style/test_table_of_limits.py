@@ -4,15 +4,17 @@ import ast
 
 import pytest
 
+from tests.support.processes import PROJECT
 from tests.support.timing.patience.sitecustomize import LIMITS
 from tests.system.style.product_sources import SOURCES, tree_of
 
 pytestmark = pytest.mark.style
 
+ROWS = {(f"balancer.{module}", name) for module, limits in LIMITS.items() for name in limits}
+
 
 def test_each_module_that_imports_a_limit_by_name_has_a_row_for_it():
     """The process of the test has imported the product before, so its copy would stay real."""
-    rows = {(f"balancer.{module}", name) for module, limits in LIMITS.items() for name in limits}
     copies = {
         (module, alias.name)
         for module in SOURCES
@@ -20,10 +22,43 @@ def test_each_module_that_imports_a_limit_by_name_has_a_row_for_it():
         for node in ast.walk(tree_of(module))
         if isinstance(node, ast.ImportFrom)
         for alias in node.names
-        if (node.module, alias.name) in rows
+        if (node.module, alias.name) in ROWS
     }
     assert copies
-    assert copies - rows == set()
+    assert copies - ROWS == set()
+
+
+def unmarked_users_of_limits(file):
+    """Yield the tests that lack the marker ``real_limits``, but use an imported limit of the table:
+    directly, or through a function or constant of their file."""
+    tree = ast.parse(file.read_bytes())
+    limited = {
+        alias.asname or alias.name
+        for node in ast.walk(tree)
+        if isinstance(node, ast.ImportFrom)
+        for alias in node.names
+        if (node.module, alias.name) in ROWS
+    }
+    for node in tree.body if limited else ():
+        name = (
+            ast.unparse(node.targets[0])
+            if isinstance(node, ast.Assign)
+            else getattr(node, "name", "")
+        )
+        is_marked = "mark.real_limits" in ast.unparse(node)
+        if name == "pytestmark" and is_marked:
+            return
+        if limited & {one.id for one in ast.walk(node) if isinstance(one, ast.Name)}:
+            limited.add(name)
+            if name.startswith("test_") and not is_marked:
+                yield f"{file.name}::{name}"
+
+
+def test_a_test_that_uses_a_limit_of_the_table_has_the_real_limits():
+    """Otherwise it would wait past the real limit, and never reach the raised one."""
+    files = {*PROJECT.glob("tests/**/test_*.py")} - {*PROJECT.glob("tests/unit/**/*.py")}
+    assert files
+    assert [test for file in sorted(files) for test in unmarked_users_of_limits(file)] == []
 
 
 def test_no_row_is_for_the_main_module_of_a_process():

@@ -91,6 +91,7 @@ def new_traceparent(flags="01"):
     return trace_id, f"00-{trace_id:032x}-00f067aa0ba902b7-{flags}"
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("route", ["plain", "awaited"])
 def test_a_trace_has_the_caller_the_killed_attempt_and_the_next(collector, cluster, route):
     with caller() as trace_id:
@@ -151,6 +152,7 @@ def test_an_attempt_that_hangs_until_the_deadline_is_recorded(collector):
     collector.expect(trace_id, "caller", "  call plain !", "    lost attempt plain 1 timeout !")
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("route", ["plain", "awaited"])
 def test_an_exception_is_an_event_with_its_stack(collector, cluster, route):
     with caller() as trace_id:
@@ -161,6 +163,7 @@ def test_an_exception_is_an_event_with_its_stack(collector, cluster, route):
     assert "in act" in attributes_of(span.events[0])["exception.stacktrace"]
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("route", ["chunks", "awaited_chunks"])
 def test_a_generator_keeps_its_span_from_chunk_to_chunk(collector, cluster, route):
     with caller() as trace_id:
@@ -220,6 +223,7 @@ def test_a_function_over_http_continues_the_trace(collector, cluster):
     assert {span.trace_state for span in collector.spans_of(trace_id)} == {"a=b"}
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("headers", [{}, {"traceparent": "00-garbage"}])
 def test_a_request_without_a_valid_trace_begins_one(collector, cluster, headers):
     request = cluster.http.post("/plain", ["raise"], **headers).json["request"]
@@ -233,6 +237,7 @@ def test_a_trace_that_is_not_sampled_has_no_spans(collector, cluster):
     assert collector.tree(trace_id) == []
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("concurrency", ["1", "4"])
 @pytest.mark.parametrize("app", ["wsgi", "asgi"])
 def test_an_application_continues_the_trace(collector, app, concurrency):

@@ -27,6 +27,7 @@ def stream(server, path):
             yield response
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("awaits", [False, True])
 @pytest.mark.parametrize("parts", [1, 3])
 def test_the_parts_arrive_while_the_loop_is_blocked(server, tmp_path, parts, awaits):
@@ -37,6 +38,7 @@ def test_the_parts_arrive_while_the_loop_is_blocked(server, tmp_path, parts, awa
         assert response.read() == b""
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("path", ["/tokens", "/wrapped"])
 def test_a_client_that_leaves_frees_the_lock_of_the_generator(server, path):
     for _ in range(2):

@@ -66,6 +66,7 @@ def site(request, tmp_path_factory):
         yield Site(cluster, connect, folder / "file", app)
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize(
     ("method", "status", "size_bytes"),
     [("GET", 200, SIZE_BYTES), ("GET", 206, SIZE_BYTES), ("GET", 404, 100), ("HEAD", 200, 100)],

@@ -55,6 +55,7 @@ def has_open(pid, file):
     return any(os.path.realpath(one) == str(file) for one in Path(f"/proc/{pid}/fd").iterdir())
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize(
     ("skip", "length"),
     [(0, SIZE_BYTES), (0, None), (1234, None), (1234, SIZE_BYTES - 1234), (1, 20_000_000)],

@@ -44,6 +44,7 @@ def server(request):
         yield server
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("query", ["", "?in-parts"])
 @pytest.mark.parametrize("header", ["X-Accel-Redirect", "x-sendfile"])
 def test_the_proxy_gets_the_head_and_no_body(server, header, query):

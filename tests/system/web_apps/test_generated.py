@@ -131,6 +131,7 @@ def test_small_asgi_programs_respond_as_under_uvicorn(asgi):
         asgi.compare(program)
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("client", ["closes", "resets"])
 @pytest.mark.parametrize("moment", strategies.DISCONNECTS)
 def test_an_asgi_application_learns_that_its_client_has_left(asgi, moment, client):

@@ -87,22 +87,26 @@ def summary_of(size_bytes):
 # --- uploads --------------------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("size", [1, 64 * KIB, 64 * KIB + 1, MIB, 16 * MIB + 1])
 def test_a_body_arrives_exactly_with_a_length_and_in_chunks(server, size):
     upload(server, size)
     assert server.request("POST", "/", body=blocks(size)).body == summary_of(size)
 
 
+@pytest.mark.gate_takes_every(2)
 def test_an_upload_takes_little_memory(server):
     growth = Growth(server.cluster.launcher.pid)
     upload(server, 150 * MB)
     assert growth.peak_mb() < 30
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_the_next_worker_gets_the_same_bytes(server, tmp_path):
     upload_and_kill(server, 20 * MB, tmp_path)
 
 
+@pytest.mark.gate_takes_every(2)
 def test_uploads_side_by_side_refuse_no_request(server, disk):
     size = 12 * MB
     with ExitStack() as stack:
@@ -119,6 +123,7 @@ def test_uploads_side_by_side_refuse_no_request(server, disk):
                 assert answer.read() == summary_of(size)
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_an_abandoned_upload_frees_its_file(server, disk):
     with begin_put(server, 2 * MB) as connection:
         connection.sendall(bytes(MB))
@@ -126,6 +131,7 @@ def test_an_abandoned_upload_frees_its_file(server, disk):
         assert not [*disk.iterdir()]
 
 
+@pytest.mark.gate_takes_every(2)
 def test_a_new_gateway_takes_uploads(server, disk):
     with begin_put(server, 2 * MB) as connection:
         connection.sendall(bytes(MB))
@@ -145,6 +151,7 @@ def test_an_upload_survives_the_removal_of_the_runtime_directory():
 # --- the limit of one body ------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_the_limit_is_1_gib_and_a_413_is_logged(server):
     assert status_of_announced(server, 1 << 30) == 100
     assert status_of_announced(server, (1 << 30) + 1) == 413
@@ -181,6 +188,7 @@ def test_a_reload_may_set_max_body_to_its_default(tmp_path):
 # --- responses ------------------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("kind", ["whole", "parts"])
 @pytest.mark.parametrize("size", [64 * KIB + 1, 256 * KIB, 256 * KIB + 1, 17 * MIB])
 def test_a_response_arrives_exactly(server, kind, size):
@@ -192,6 +200,7 @@ def wait_for_heads(readers):
         reader.recv(1, socket.MSG_PEEK)
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("kind", ["whole", "lingering"])
 def test_slow_readers_hold_no_worker_and_little_memory(server, kind):
     count, size = 30, 8 * MB
@@ -203,6 +212,7 @@ def test_slow_readers_hold_no_worker_and_little_memory(server, kind):
         assert {read_summary(reader) for reader in readers} == {summary_of(size)}
 
 
+@pytest.mark.gate_takes_every(2)
 def test_a_slow_reader_gets_the_chunks_of_a_stream_in_order(server):
     size = 9 * MB
     with (
@@ -215,6 +225,7 @@ def test_a_slow_reader_gets_the_chunks_of_a_stream_in_order(server):
             assert answer.read(200_000) == content(size)[start : start + 200_000]
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("path", [f"/whole/{8 * MB}", f"/parts/{8 * MB}"])
 def test_abandoned_downloads_keep_no_memory(server, path):
     growth = Growth(server.pid())

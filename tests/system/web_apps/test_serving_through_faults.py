@@ -59,12 +59,14 @@ def opened(server, path):
             yield response
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
 def test_an_idempotent_request_goes_to_the_next_worker_after_a_death(server, file, method):
     assert server.request(method, f"/dies-once?{file}").status == 200
     assert lines(file) == ["run", "run"]
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("method", ["POST", "PATCH"])
 def test_any_other_request_runs_at_most_once(server, file, method):
     answer = server.request(method, f"/dies-once?{file}")
@@ -73,12 +75,14 @@ def test_any_other_request_runs_at_most_once(server, file, method):
     assert lines(file) == ["run"]
 
 
+@pytest.mark.gate_takes_every(2)
 def test_an_option_lets_a_post_run_again(app, file):
     with cluster(app, "--retry-post") as server:
         assert server.post(f"/dies-once?{file}", 1).status == 200
     assert lines(file) == ["run", "run"]
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @pytest.mark.short_limit
 def test_after_a_timeout_a_get_runs_again_and_a_post_does_not(app, tmp_path):
     get, post = tmp_path / "get", tmp_path / "post"
@@ -88,11 +92,13 @@ def test_after_a_timeout_a_get_runs_again_and_a_post_does_not(app, tmp_path):
     assert (lines(get), lines(post)) == (["run", "run"], ["run"])
 
 
+@pytest.mark.gate_takes_every(2)
 def test_a_request_that_kills_every_worker_is_stopped(server, file):
     answer = server.get(f"/dies?{file}")
     assert (answer.status, answer.json["reason"], len(lines(file))) == (500, "poisoned", 2)
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("status", [200, 204, 304, 404, 500, 503])
 def test_every_status_with_an_empty_body_is_an_answer(server, file, status):
     before = server.totals()["by_status"].get(str(status), 0)
@@ -106,6 +112,7 @@ def test_every_status_with_an_empty_body_is_an_answer(server, file, status):
     assert f"(GET /status/{status})" in trace.stdout
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_an_exception_is_in_the_log_and_not_in_the_response(server):
     answer = server.get("/raises")
     assert (answer.status, answer.text) == (500, "Internal Server Error")
@@ -113,6 +120,7 @@ def test_an_exception_is_in_the_log_and_not_in_the_response(server):
     server.cluster.wait_for_log(f"request {answer.headers['x-request-id']!r} failed")
 
 
+@pytest.mark.gate_takes_every(2)
 def test_a_request_whose_client_has_left_does_not_run_and_kills_no_worker(server, file):
     pids = {worker["pid"] for worker in server.cluster.look()["workers"]}
     log, gone = file.with_suffix(".log"), server.totals()["clients_gone"]
@@ -129,6 +137,7 @@ def test_a_request_whose_client_has_left_does_not_run_and_kills_no_worker(server
 # --- bodies ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_a_response_may_be_above_max_body_and_a_request_may_not(server):
     for size in (MAX_BODY - 200, MAX_BODY - 50, MAX_BODY, 5 * MAX_BODY + 1):
         assert server.get(f"/large/{size}").body == b"x" * size
@@ -139,10 +148,12 @@ def test_a_response_may_be_above_max_body_and_a_request_may_not(server):
         assert "max" in answer.json["error"]
 
 
+@pytest.mark.gate_takes_every(2)
 def test_a_body_in_chunks_arrives_whole(server):
     assert server.request("POST", "/", body=iter([b"ab", b"cde"])).json["size"] == 5
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_a_stream_goes_at_its_clients_pace_and_ends_when_that_leaves(server, file):
     with opened(server, f"/endless?{file}") as response:
         assert len(response.read(1_000_000)) == 1_000_000
@@ -152,6 +163,7 @@ def test_a_stream_goes_at_its_clients_pace_and_ends_when_that_leaves(server, fil
     wait_until(lambda: lines(file)[-1] == "closed")
 
 
+@pytest.mark.gate_takes_every(2)
 @pytest.mark.short_limit
 def test_a_request_behind_open_streams_is_told_why_it_timed_out(app, file):
     with cluster(app, "--deadline", "3s", "--try-timeout", "2.9s", workers=1) as server:
@@ -160,6 +172,7 @@ def test_a_request_behind_open_streams_is_told_why_it_timed_out(app, file):
         server.cluster.wait_for_log("if they hold open streams")
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @pytest.mark.short_limit
 def test_a_steady_reader_may_take_longer_for_a_chunk_than_stream_idle(app):
     size = 2 * MAX_BODY
@@ -177,11 +190,13 @@ def test_a_steady_reader_may_take_longer_for_a_chunk_than_stream_idle(app):
             assert len(response.read()) == size
 
 
+@pytest.mark.gate_takes_every(2)
 def test_a_head_request_ends_an_endless_stream(server, file):
     assert server.request("HEAD", f"/endless?{file}").status == 200
     wait_until(lambda: lines(file)[-1] == "closed")
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_the_client_sees_that_a_stream_broke(server, file):
     with opened(server, f"/breaks?{file}") as response:
         assert response.read(5) == b"begun"
@@ -193,6 +208,7 @@ def test_the_client_sees_that_a_stream_broke(server, file):
 # --- the life of the cluster ----------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("options", [(), ("--preload",)])
 def test_recycling_and_rolling_restarts_lose_no_post(app, options):
     with cluster(app, "--max-requests", "20", *LONG_TIMEOUTS, *options) as server:
@@ -207,7 +223,9 @@ def test_recycling_and_rolling_restarts_lose_no_post(app, options):
     assert "refused" not in server.cluster.log()
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("is_hurried", [False, True])
+@pytest.mark.real_limits
 def test_a_stop_waits_for_a_download_unless_it_is_hurried(app, is_hurried):
     with (
         cluster(app, *LONG_TIMEOUTS, workers=1) as server,
@@ -224,6 +242,7 @@ def test_a_stop_waits_for_a_download_unless_it_is_hurried(app, is_hurried):
         assert server.cluster.launcher.wait(PATIENCE_S / 2) == 0
 
 
+@pytest.mark.gate_takes_every(2)
 def test_a_request_that_a_stop_refuses_does_not_end_a_stream(app, file):
     with (
         cluster(app, *LONG_TIMEOUTS) as server,
@@ -245,6 +264,7 @@ def test_a_request_that_a_stop_refuses_does_not_end_a_stream(app, file):
         assert len(stream.read(20_000_000)) == 20_000_000
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_more_requests_may_be_open_than_one_client_may_have(app, file):
     with (
         cluster(app, "--client-limit", "2", *LONG_TIMEOUTS) as server,
@@ -263,12 +283,14 @@ def test_more_requests_may_be_open_than_one_client_may_have(app, file):
 FORWARDED = {"X_Forwarded_For": "198.51.100.7, 203.0.113.9", "X_Forwarded_Proto": "https"}
 
 
+@pytest.mark.gate_takes_every(2)
 def test_the_application_decides_about_host_names_and_origins(server):
     answer = server.get("/", Host="shop.example", Origin="https://other.example", **FORWARDED)
     assert (answer.json["client"], answer.json["scheme"]) == ("127.0.0.1", "http")
     assert answer.headers.keys() == {"content-type", "date", "transfer-encoding"}
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize(
     ("proxies", "expected"),
     [("127.0.0.0/8", ("203.0.113.9", "https")), ("10.0.0.1", ("127.0.0.1", "http"))],
@@ -279,6 +301,7 @@ def test_forwarded_headers_count_only_from_a_trusted_proxy(app, proxies, expecte
     assert (answer["client"], answer["scheme"]) == expected
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_a_token_and_host_names_are_checked_if_they_are_given(app, tmp_path):
     token = tmp_path / "token"
     token.write_text("t" * 32)
@@ -292,12 +315,14 @@ def test_a_token_and_host_names_are_checked_if_they_are_given(app, tmp_path):
         assert server.get("/.well-known/failover-cluster/readyz", Host="10.0.0.1").status == 200
 
 
+@pytest.mark.gate_takes_every(2)
 def test_health_paths_hide_none_of_the_applications(server):
     assert server.get("/healthz").text == "its own"
     assert server.get("/readyz").text == "ok\n"
     assert server.post("/readyz", 1).status == 404
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 def test_probes_need_no_worker(app):
     with cluster(app, workers=1) as server:
         command_here("drain", f"{app.rpartition(':')[2]}-1", "--name", server.cluster.name)
@@ -305,6 +330,7 @@ def test_probes_need_no_worker(app):
         assert server.get("/.well-known/failover-cluster/healthz").status == 200
 
 
+@pytest.mark.gate_takes_every(2)
 def test_a_websocket_is_refused_in_one_line(server):
     headers = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Key": "a" * 24}
     answer = server.request("GET", "/", headers)

@@ -77,6 +77,7 @@ class Counter:
 # --- slow clients -------------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_every(3, first=2)
 def test_a_steady_upload_completes(server):
     client = server.connect(head("Content-Length: 10000"))
     for sent in range(2000, 10_001, 2000):
@@ -86,6 +87,7 @@ def test_a_steady_upload_completes(server):
     assert answer(client) == (200, b"10000")
 
 
+@pytest.mark.gate_takes_every(3, first=1)
 def test_a_byte_now_and_then_gets_a_408(server):
     client = server.connect(head("Content-Length: 10000"))
     for sent in (1, 2):
@@ -97,6 +99,7 @@ def test_a_byte_now_and_then_gets_a_408(server):
     assert b"less than 1 KiB of the body arrived in 60 s" in text
 
 
+@pytest.mark.gate_takes_every(3)
 def test_a_stalled_head_gets_a_408(server):
     client = server.connect(head() + b"GET / HT")
     assert answer(client)[0] == 200
@@ -106,6 +109,7 @@ def test_a_stalled_head_gets_a_408(server):
     assert b"not complete after 60 s" in text
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("expect", [(), ("Expect: 100-continue",)])
 def test_the_time_that_the_application_takes_does_not_count(server, expect):
     async def late(*arguments):
@@ -126,6 +130,7 @@ def test_the_time_that_the_application_takes_does_not_count(server, expect):
     assert answer(client) == (200, b"200000")
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("lines", [(), (CLOSE,)])
 def test_a_steady_download_completes(server, lines):
     server.app, size_bytes = Response(LARGE), 0
@@ -136,6 +141,7 @@ def test_a_steady_download_completes(server, lines):
     assert size_bytes == len(LARGE)
 
 
+@pytest.mark.gate_takes_every(3, first=2)
 def test_a_client_that_stops_reading_is_cut_off(server):
     server.app = Response(LARGE)
     with begin(server.connect(head())) as response:
@@ -144,6 +150,7 @@ def test_a_client_that_stops_reading_is_cut_off(server):
             response.read()
 
 
+@pytest.mark.gate_takes_every(3, first=1)
 def test_an_idle_connection_is_kept_and_then_closed(server):
     client = server.connect()
     for _ in range(3):
@@ -156,6 +163,7 @@ def test_an_idle_connection_is_kept_and_then_closed(server):
 # --- early refusals -----------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("lines", [(), (CLOSE,), ("Expect: 100-continue",)])
 @pytest.mark.parametrize(
     ("framing", "start", "status"),
@@ -172,6 +180,7 @@ def test_a_client_that_still_sends_can_read_its_refusal(server, framing, start, 
     assert answer(server.connect(head(framing, *lines) + start + LARGE))[0] == status
 
 
+@pytest.mark.gate_takes_every(3)
 def test_a_refused_client_cannot_send_for_ever(server, monkeypatch):
     def is_cut_off():
         client.sendall(b"x")
@@ -185,6 +194,7 @@ def test_a_refused_client_cannot_send_for_ever(server, monkeypatch):
         wait_until(is_cut_off)
 
 
+@pytest.mark.gate_takes_every(3, first=2)
 def test_the_connection_outlasts_the_refusal_of_a_small_body(server):
     server.app = Response("no", 404)
     client = server.connect(head("Content-Length: 2"))
@@ -193,6 +203,7 @@ def test_the_connection_outlasts_the_refusal_of_a_small_body(server):
     assert answer(client)[0] == 404
 
 
+@pytest.mark.gate_takes_every(3, first=1)
 def test_invalid_http_gets_a_400_after_the_earlier_responses(server):
     client, received = server.connect(head() + b"no request\r\n\r\n"), b""
     while b"not valid HTTP" not in received:
@@ -204,6 +215,7 @@ def test_invalid_http_gets_a_400_after_the_earlier_responses(server):
 # --- heads --------------------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("piece_bytes", [1000, 1_000_000])
 @pytest.mark.parametrize(
     ("target", "cookie", "status"),
@@ -219,11 +231,13 @@ def test_a_head_may_have_64_kib(server, target, cookie, status, piece_bytes):
     assert (found, b"64 KiB" in text) == (status, status != 200)
 
 
+@pytest.mark.gate_takes_every(3)
 def test_the_fields_after_a_body_have_the_same_limit(server):
     client = server.connect(head("Transfer-Encoding: chunked") + b"0\r\nX: " + b"x" * 1_000_000)
     assert answer(client)[0] == 431
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize(
     ("start", "path", "query", "host"),
@@ -242,6 +256,7 @@ def test_each_form_of_target_gives_its_path_query_and_host(server, start, path, 
     assert scope["headers"] == [(b"host", host)]
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize("start", ["GET *", "GET a", "GET ftp://a/", "GET http://[/"])
 def test_an_invalid_target_gets_a_400(server, start):
@@ -250,6 +265,7 @@ def test_an_invalid_target_gets_a_400(server, start):
     assert b"percent-encoded" in text
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize("piece_bytes", [1, 1000])
 def test_bytes_outside_ascii_are_percent_encoded_in_the_target_only(server, piece_bytes):
@@ -265,6 +281,7 @@ def test_bytes_outside_ascii_are_percent_encoded_in_the_target_only(server, piec
         assert (b"name", "é".encode()) in scope["headers"]
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize(
     "lines",
@@ -281,6 +298,7 @@ def test_a_doubtful_host_or_framing_gets_a_400(server, lines):
     assert lines[-1].partition(":")[0] in text.decode()
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @without_tls
 def test_the_application_sees_an_offer_to_upgrade(server):
     offer = head("Connection: upgrade", "Upgrade: websocket", "Content-Length: 1")
@@ -291,6 +309,7 @@ def test_the_application_sees_an_offer_to_upgrade(server):
 # --- responses ----------------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("headers", [[], [(b"Transfer-Encoding", b"chunked")]])
 def test_http_1_0_gets_no_chunks(server, headers):
     server.app = responding(b"a", b"b", headers=headers)
@@ -299,6 +318,7 @@ def test_http_1_0_gets_no_chunks(server, headers):
     assert b"chunked" not in received
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize(("method", "status"), [("HEAD", 200), ("GET", 204), ("GET", 304)])
 def test_head_204_and_304_responses_have_no_body(server, method, status):
@@ -307,6 +327,7 @@ def test_head_204_and_304_responses_have_no_body(server, method, status):
     assert received.split(b"\r\n\r\n")[1].startswith(b"HTTP/1.1 %d" % status)
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize("headers", [[], [(b"Date", b"then")]])
 def test_a_response_may_have_any_status_and_has_one_date_header(server, headers):
@@ -334,6 +355,7 @@ def test_the_status_text_is_written_if_http_allows_it(server, text, line):
     assert read_all(server.connect(OLD)).startswith(line + b"\r\ndate: ")
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("headers", [[], [(b"content-length", b"%d" % (6 * WRITE_BYTES))]])
 def test_large_parts_arrive_unchanged(server, headers):
     sizes = (WRITE_BYTES - 1, WRITE_BYTES, WRITE_BYTES + 1, 3 * WRITE_BYTES)
@@ -342,6 +364,7 @@ def test_large_parts_arrive_unchanged(server, headers):
     assert answer(server.connect(head())) == (200, b"".join(parts))
 
 
+@pytest.mark.gate_takes_every(2)
 @without_tls
 def test_little_is_buffered_for_a_slow_reader(server):
     server.app = Response(LARGE)
@@ -367,6 +390,7 @@ def test_a_response_without_framing_whose_end_is_dropped_is_incomplete(server):
             response.read()
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize("header", [(b"a", b"b\r\nc: d"), (b"a: b", b"c")])
 def test_an_invalid_header_gives_a_500(server, header):
@@ -375,6 +399,7 @@ def test_an_invalid_header_gives_a_500(server, header):
     assert isinstance(server.errors.pop()["exception"], ValueError)
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize(("length", "count"), [(b"2", 2), (b"3", 1)])
 def test_a_wrong_length_does_not_garble_the_next_response(server, length, count):
@@ -383,6 +408,7 @@ def test_a_wrong_length_does_not_garble_the_next_response(server, length, count)
     assert [one.partition(b"\r\n\r\n")[2] for one in responses] == [b"ab"] * count
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("headers", [[], [(b"content-length", b"9000000")]])
 @pytest.mark.parametrize("sent", [head(), OLD], ids=["1.1", "1.0"])
 def test_an_aborted_response_is_flushed_and_incomplete(server, sent, headers):
@@ -400,6 +426,7 @@ def test_an_aborted_response_is_flushed_and_incomplete(server, sent, headers):
             response.read()
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @without_tls
 def test_a_small_response_takes_one_write_and_no_timer(server, monkeypatch):
     server.app = Response("small")
@@ -427,6 +454,7 @@ def waiting_client(server, is_streaming):
     return client, response
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("is_streaming", [False, True])
 def test_a_hang_up_cancels_the_application(server, is_streaming):
     client, response = waiting_client(server, is_streaming)
@@ -436,6 +464,7 @@ def test_a_hang_up_cancels_the_application(server, is_streaming):
     wait_until(lambda: server.counter.cancelled)
 
 
+@pytest.mark.gate_takes_every(3, first=2)
 def test_a_hang_up_after_pipelined_requests_cancels_the_application(server):
     server.app = responding(then=server.counter.wait)
     server.counter.is_open = False
@@ -445,6 +474,7 @@ def test_a_hang_up_after_pipelined_requests_cancels_the_application(server):
     wait_until(lambda: server.pass_time(0) or server.counter.cancelled)
 
 
+@pytest.mark.gate_takes_every(2)
 @without_tls
 def test_pipelined_requests_are_read_ahead_only_up_to_a_limit(server):
     server.counter.is_open = False
@@ -455,6 +485,7 @@ def test_pipelined_requests_are_read_ahead_only_up_to_a_limit(server):
     assert read_all(client).count(b"200 OK") == 81
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("parts", [[LARGE], [b"x"] * 100], ids=["whole", "parts"])
 def test_a_hang_up_between_two_writes_is_not_logged(server, caplog, parts):
     async def app(scope, receive, send):
@@ -467,6 +498,7 @@ def test_a_hang_up_between_two_writes_is_not_logged(server, caplog, parts):
     assert caplog.messages == []
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize("is_streaming", [False, True])
 def test_a_client_that_closes_its_half_gets_the_response(server, is_streaming):
@@ -478,6 +510,7 @@ def test_a_client_that_closes_its_half_gets_the_response(server, is_streaming):
     assert client.recv(1) == b""
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize("ending", ["error", "stop"])
 def test_a_stream_that_breaks_after_its_client_closed_a_half_is_incomplete(server, ending):
@@ -497,6 +530,7 @@ def test_a_stream_that_breaks_after_its_client_closed_a_half_is_incomplete(serve
             response.read()
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize("headers", [[], [(b"content-length", b"2")]])
 def test_a_client_that_closes_one_half_and_later_the_other_is_noticed(server, headers, monkeypatch):
@@ -515,6 +549,7 @@ def test_a_client_that_closes_one_half_and_later_the_other_is_noticed(server, he
     wait_until(lambda: server.pass_time(0) or server.counter.cancelled)
 
 
+@pytest.mark.gate_takes_every(3, first=1)
 def test_an_abandoned_response_is_freed_without_the_garbage_collector(server, request):
     async def app(scope, receive, send):
         response = Response(LARGE)
@@ -529,6 +564,7 @@ def test_an_abandoned_response_is_freed_without_the_garbage_collector(server, re
     wait_until(lambda: responses[0]() is None)
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @without_tls
 def test_half_of_a_request_gets_a_400(server):
     client = server.connect(head("Content-Length: 2") + b"x")
@@ -539,6 +575,7 @@ def test_half_of_a_request_gets_a_400(server):
 # --- a server that stops ------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_every(3)
 def test_an_idle_connection_does_not_hold_up_a_stop(server, caplog, monkeypatch):
     monkeypatch.setattr(connection_limits, "LAST_REQUEST_S", NEVER_S)
     client = server.connect(head())
@@ -550,6 +587,7 @@ def test_an_idle_connection_does_not_hold_up_a_stop(server, caplog, monkeypatch)
     assert client.recv(1) == b""
 
 
+@pytest.mark.gate_takes_every(3, first=2)
 def test_a_stop_refuses_an_upload_that_has_begun(server):
     client = server.connect(head("Content-Length: 2") + b"x")
     wait_until(lambda: server.counter.scopes)
@@ -572,6 +610,7 @@ def test_a_stop_leaves_a_response_without_framing_incomplete(server):
 # --- many connections ---------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_every(3, first=1)
 def test_a_connection_above_the_limit_gets_a_503(server):
     server.counter.is_open = False
     busy = [server.connect(head()) for _ in range(8)]
@@ -584,6 +623,7 @@ def test_a_connection_above_the_limit_gets_a_503(server):
     assert {answer(client)[0] for client in busy} == {200}
 
 
+@pytest.mark.gate_takes_every(3)
 def test_the_longest_idle_connection_makes_room_and_gets_a_503(server):
     idle = []
     for count in range(1, 9):
@@ -596,6 +636,7 @@ def test_the_longest_idle_connection_makes_room_and_gets_a_503(server):
     assert answer(idle[1])[0] == 200
 
 
+@pytest.mark.gate_takes_every(2)
 @without_tls
 def test_a_burst_far_above_the_limit_waits_in_the_backlog(server):
     clients = [server.connect(head()) for _ in range(100)]
@@ -608,6 +649,7 @@ def test_a_burst_far_above_the_limit_waits_in_the_backlog(server):
 # --- single checks ------------------------------------------------------------------------------
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @without_tls
 def test_the_checks_of_host_and_token_work_alone(server):
     access = Mock(tokens=Mock(refusal=lambda token: "" if token == b"right" else "wrong"))
@@ -638,6 +680,7 @@ def download(server, tmp_path):
         yield response
 
 
+@pytest.mark.gate_takes_every(2)
 @without_tls
 def test_a_steady_download_of_a_file_completes(server, download):
     size_bytes = 0
@@ -647,6 +690,7 @@ def test_a_steady_download_of_a_file_completes(server, download):
     assert size_bytes == len(LARGE)
 
 
+@pytest.mark.gate_takes_each_value
 @without_tls
 @pytest.mark.parametrize("is_revoked", [False, True])
 def test_a_stalled_or_revoked_download_of_a_file_is_ended(server, download, is_revoked):
@@ -659,6 +703,7 @@ def test_a_stalled_or_revoked_download_of_a_file_is_ended(server, download, is_r
         download.read()
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @without_tls
 def test_a_silent_stream_ends_when_its_token_is_removed(server):
     tokens = Mock(refusal=Mock(return_value=""))
@@ -671,6 +716,7 @@ def test_a_silent_stream_ends_when_its_token_is_removed(server):
             response.read()
 
 
+@pytest.mark.gate_takes_every(2)
 @without_tls
 def test_a_head_that_begins_behind_another_request_keeps_its_bytes(server):
     client = server.connect(head() + b"GET / HTTP/1.1\r\n")
