@@ -61,8 +61,8 @@ def loaded_by(module):
 def test_folders_import_at_most_what_the_contracts_allow():
     contracts = Path(__file__).with_name("imports.toml")
     # The linter configures logging, which in this process would disable the loggers of later tests.
-    program = "from importlinter.cli import lint_imports_command; lint_imports_command()"
-    command = [sys.executable, "-c", program, "--config", contracts, "--no-cache"]
+    call = f"lint_imports({str(contracts)!r}, no_cache=True, no_logo=True)"
+    command = [sys.executable, "-c", f"from importlinter.cli import lint_imports; exit({call})"]
     if subprocess.run(command, cwd=PROJECT).returncode != 0:
         pytest.fail(f"remove the import named below, or allow it in {contracts}", pytrace=False)
 
