@@ -45,6 +45,8 @@ def refusal_of(value: Any) -> Unsendable:
     ways = [way for method, way in _METHODS.items() if hasattr(cls, method)]
     if isinstance(value, Iterable):
         ways.append("list() of it")
+    if cls.__name__ in ("Interval", "Period") and cls.__module__.partition(".")[0] == "pandas":
+        ways.append("str() of it, or a pandas.Series of only such values")
     way = ways[0] if ways else "a dict or a str"
     return Unsendable(
         f"an object of type {cls.__name__}; send {way}, or use balancer.register_type()"
