@@ -43,12 +43,22 @@ def write_labels(axis: Any, is_packed: bool) -> Form:
     """Return the form of a flat Index. It has the dtype "mixed" if there are periods or intervals
     among other labels, as after ``reset_index()`` or with ``margins=True``."""
     form = write_column(axis, is_packed)
-    if form["dtype"] == "object" and not {*map(type, form["values"])}.isdisjoint((tuple, *_KINDS)):
+    if form["dtype"] == "object" and _has_period_or_interval(form["values"]):
         typed = [typed_form(label) for label in form["values"]]
         if any(typed):
             values = [readable_label(label) for label in form["values"]]
             form |= {"dtype": "mixed", "values": values, "typed": typed}
     return form
+
+
+def _has_period_or_interval(labels: Any) -> bool:
+    """Look into tuples, too, but without a call for each label, because an index may be long."""
+    kinds = {*map(type, labels)}
+    if not kinds.isdisjoint(_KINDS):
+        return True
+    return tuple in kinds and _has_period_or_interval(
+        [part for label in labels if type(label) is tuple for part in label]
+    )
 
 
 def read_labels(form: Form) -> Any:
