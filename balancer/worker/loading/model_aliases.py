@@ -1,0 +1,47 @@
+"""Find a field of a pydantic model that would lose its value in a call by ``client.function``.
+
+A model travels as its dump, and the worker reads each field by its alias or else by its name. A few
+models cannot read their dump in that way, and a field would silently get its default.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+from balancer.errors.handler import BadRequest
+
+_BY_NAME = ("validate_by_name", "populate_by_name")
+
+
+def check_aliases(core_schema: Any) -> None:
+    """Raise BadRequest unless each model in the schema can read its own dump."""
+    for model in _models_in(core_schema):
+        _check_fields(model, reads_names=True)
+        if model.__pydantic_custom_init__:  # pydantic does not pass ``by_name`` through it
+            for inner in _models_in(model.__pydantic_core_schema__):
+                _check_fields(inner, reads_names=any(map(inner.model_config.get, _BY_NAME)))
+
+
+def _models_in(schema: Any) -> Iterator[Any]:
+    if isinstance(schema, dict):
+        if schema.get("type") == "model" and hasattr(schema.get("cls"), "model_fields"):
+            yield schema["cls"]
+        schema = [*schema.values()]
+    if isinstance(schema, list | tuple):
+        for part in schema:
+            yield from _models_in(part)
+
+
+def _check_fields(model: Any, *, reads_names: bool) -> None:
+    fields = {name: field for name, field in model.model_fields.items() if not field.exclude}
+    dumps_aliases = model.model_config.get("serialize_by_alias")
+    dumped = {
+        name: (dumps_aliases and one.serialization_alias) or name for name, one in fields.items()
+    }
+    for name, field in fields.items():
+        alias = field.validation_alias or name
+        keys = [*getattr(alias, "choices", [alias]), *[name] * reads_names]
+        if next((key for key in keys if key in dumped.values()), None) != dumped[name]:
+            raise BadRequest(
+                f"{model.__name__}.{name} is sent as {dumped[name]!r}, but read from {alias!r}: "
+                "give it one alias for both, and set serialize_by_alias=True in model_config"
+            )

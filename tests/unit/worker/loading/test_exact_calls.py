@@ -1,0 +1,36 @@
+"""The check of a call's arguments allows what a direct call allows."""
+
+from functools import wraps
+
+import pytest
+
+from balancer import BadRequest
+from balancer.values.exact_call import ExactCall
+from balancer.worker.loading.exact_calls import taking_calls
+
+
+def with_unit(function):
+    @wraps(function)
+    def wrapper(*arguments, unit="m", **keywords):
+        return f"{function(*arguments, **keywords)} {unit}"
+
+    return wrapper
+
+
+@with_unit
+def double(length):
+    return 2 * length
+
+
+class Ruler:
+    @with_unit
+    def double(self, length):
+        return 2 * length
+
+
+@pytest.mark.parametrize("function", [double, Ruler().double])
+def test_a_decorator_may_add_a_keyword(function):
+    call = taking_calls(function, function)
+    assert call(ExactCall([2, {"unit": "km"}])) == function(2, unit="km") == "4 km"
+    with pytest.raises(BadRequest, match="'colour'"):
+        call(ExactCall([2, {"colour": "red"}]))
