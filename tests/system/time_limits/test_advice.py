@@ -50,7 +50,7 @@ LONG = r"set Cluster\(try_timeout=...\) above your longest job"
         ([2.0] * 3, {"timeout": 3}, QUEUE, {"timeout": 3, "workers": 3}),
         ([0.4] * 5, {"timeout": 1}, QUEUE, {}),
         ([0.4] * 5, {"deadline_max": 1, "deadline": 1, "try_timeout": 0.9}, "deadline_max", {}),
-        ([1.0], {"timeout": 0.3}, "give the call a longer timeout, or none", {"timeout": None}),
+        ([1.0], {"timeout": 0.3}, "give the call a longer timeout", {"timeout": 20}),
         ([1.0], {"try_timeout": 0.2}, LONG, {"try_timeout": 20}),
         (
             [1.0],
