@@ -21,13 +21,13 @@ def cluster():
 
 
 @pytest.mark.parametrize("name", ["call", "submit", "map", "stream"])
-def test_arguments_by_name_belong_in_a_dict(cluster, name):
-    with pytest.raises(TypeError, match=rf"{name}\.echo\(\) .* or a dict"):
+def test_arguments_by_name_need_client_function(cluster, name):
+    with pytest.raises(TypeError, match=rf"{name}\.echo\(\) .* client\.function"):
         getattr(cluster, name).echo(left=1, right=2)
 
 
 def test_map_takes_one_iterable(cluster):
-    with pytest.raises(TypeError, match="as from zip"):
+    with pytest.raises(TypeError, match=r"function.*\.map"):
         cluster.map([1], [2])
 
 

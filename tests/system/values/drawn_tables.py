@@ -2,7 +2,7 @@
 
 from datetime import date, timedelta, timezone
 from decimal import Decimal
-from fractions import Fraction
+from ipaddress import IPv4Address
 
 import numpy
 import pandas
@@ -42,7 +42,7 @@ OBJECTS = [
     [1, "1", 1.5, b"1", Decimal("1.50")],
     [(1, 2), (3, (4,))],
     [pandas.Timestamp("2024-01-01").to_pydatetime()],
-    [Fraction(1, 3)],
+    [IPv4Address(1)],
 ]
 
 
