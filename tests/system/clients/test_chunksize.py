@@ -59,6 +59,7 @@ def anywhere(request, tmp_path):
             yield stack.enter_context(Cluster(f"{JOBS}:Jobs", **chosen)), chosen["workers"] > 0
 
 
+@pytest.mark.gate_takes_every(2)
 def test_drawn_payloads_give_the_same_results_through_a_kill(anywhere, tmp_path):
     client, may_kill = anywhere
     for seed in range(12):

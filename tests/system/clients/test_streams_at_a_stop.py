@@ -41,6 +41,7 @@ def stop_until_refused(cluster, client):
     wait_until(lambda: is_refused(client))
 
 
+@pytest.mark.gate_takes_every(3)
 def test_streams_get_all_chunks_while_other_calls_are_refused(key):
     with counting(key, workers=3) as cluster, Client(cluster.address, key=key) as client:
         first, second = client.stream(30), client.stream(30, timeout=PATIENCE_S)
@@ -53,6 +54,7 @@ def test_streams_get_all_chunks_while_other_calls_are_refused(key):
         assert cluster.launcher.wait(PATIENCE_S) == 0
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @pytest.mark.parametrize("key", ["libzmq", "key"], indirect=True)
 def test_an_async_stream_gets_all_chunks_while_other_calls_are_refused(key):
     async def read(cluster):
@@ -83,6 +85,7 @@ def test_a_stream_stays_with_its_cluster_while_new_calls_go_to_the_next_address(
         assert not any(one._retired for one in client._connection._connection._connections)
 
 
+@pytest.mark.gate_takes_every(3, first=1)
 def test_a_stream_that_is_closed_early_lets_the_cluster_stop(key):
     with counting(key, workers=3) as cluster, Client(cluster.address, key=key) as client:
         kept = client.stream(30)  # it keeps the connection open

@@ -89,6 +89,7 @@ CAUSES = {
 }
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.short_limit
 @pytest.mark.parametrize(
     ("cause", "app"),

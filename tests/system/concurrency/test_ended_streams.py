@@ -104,6 +104,7 @@ def site_with_requests(folder, cause, has_lanes):
         yield site, workers
 
 
+@pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize(
     ("cause", "mode", "of_streams", "of_unanswered"),
     [

@@ -109,6 +109,7 @@ def test_prometheus_scrapes_from_another_host(container, tmp_path):
     wait_until(lambda: values("up") == ["1"], what="a scrape without errors")
 
 
+@pytest.mark.gate_takes_every(2, first=1)
 @pytest.mark.parametrize("requirement", ["", "tqdm"])
 def test_the_steps_of_the_image_install_the_requirements_and_the_manual(tmp_path, requirement):
     """No container is built: its COPY and RUN lines run in a virtual environment."""

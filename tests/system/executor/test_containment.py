@@ -58,6 +58,7 @@ def test_a_worker_takes_the_programs_of_inner_executors_with_it_but_not_of_outer
         assert not any(map(is_alive, [own, inner]))
 
 
+@pytest.mark.gate_takes_every(3)
 @each_method
 def test_only_the_calls_that_pass_the_memory_limit_fail(method):
     gc.collect()  # A forked worker would get more room by freeing the garbage of earlier tests.

@@ -32,6 +32,7 @@ def run(folder: Path, *arguments: str) -> subprocess.CompletedProcess:
     )
 
 
+@pytest.mark.gate_takes_every(3)
 @pytest.mark.parametrize(("point", "method"), STARTS)
 def test_earlier_and_later_calls_run(tmp_path: Path, point: str, method: str) -> None:
     ended = run(tmp_path, point, method, "submits")

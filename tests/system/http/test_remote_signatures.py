@@ -31,6 +31,7 @@ def cluster_of(folder, *pools):
         yield cluster, client
 
 
+@pytest.mark.gate_takes_every(2)
 @pytest.mark.parametrize("options", [(), ("--concurrency", "2")])
 def test_a_probed_worker_tells_its_signature(tmp_path, options):
     address = free_address()

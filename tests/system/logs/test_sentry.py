@@ -69,6 +69,7 @@ def last_function(event):
     return event["exception"]["values"][-1]["stacktrace"]["frames"][-1]["function"]
 
 
+@pytest.mark.gate_takes_every(2)
 @pytest.mark.parametrize(
     ("path", "options"),
     [

@@ -16,6 +16,7 @@ COMMANDS = [
 ]
 
 
+@pytest.mark.gate_takes_every(8)
 @pytest.mark.parametrize("module", sorted({module for module, *_ in COMMANDS}))
 def test_it_has_the_options_that_are_shown(module):
     usage = subprocess.check_output(

@@ -42,6 +42,7 @@ def kill(cluster, worker):
     return command_here("kill", worker, "--name", cluster.name).stdout.endswith("is killed\n")
 
 
+@pytest.mark.gate_takes_every(2)
 @pytest.mark.short_limit
 @pytest.mark.parametrize("options", [(), ("--concurrency", "2"), ("--preload",)])
 def test_restarts_recycling_a_hang_and_a_kill_lose_no_request(tmp_path, record, options):

@@ -201,6 +201,7 @@ OWN_BALANCER = {
 }
 
 
+@pytest.mark.gate_takes_every(2)
 @pytest.mark.parametrize(
     ("python", "form"),
     [*(("wheel", form) for form in OWN_BALANCER), ("editable", "folder")],

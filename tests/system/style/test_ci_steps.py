@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import sys
 
 import pytest
 
@@ -61,3 +62,17 @@ def test_the_tests_of_the_executor_run_on_the_newest_python():
 def test_only_packages_that_depend_on_the_system_are_tested_like_macos():
     assert depends_on_system(PROJECT / "balancer/containment")
     assert not depends_on_system(PROJECT / "balancer/core")
+
+
+def test_the_gate_and_the_exhaustive_step_share_the_rows_of_each_test():
+    def collected(*options):
+        file = "tests/system/deployment/web_servers/test_what_real_clients_send.py"
+        command = [sys.executable, "-m", "pytest", "-n0", "--co", "--verbosity=-1", file, *options]
+        env = os.environ | {"PYTEST_ADDOPTS": ""}
+        lines = subprocess.check_output(command, cwd=PROJECT, env=env, text=True).splitlines()
+        return {line for line in lines if "::" in line}
+
+    gate, rest = collected("--gate"), collected("-m", "exhaustive")
+    assert rest
+    assert gate == collected() - rest
+    assert {row.partition("[")[0] for row in rest} <= {row.partition("[")[0] for row in gate}
