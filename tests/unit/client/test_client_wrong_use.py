@@ -80,7 +80,7 @@ class Calculator:
 def test_a_handler_method_used_on_the_cluster_object_gets_a_hint(capsys):
     with Cluster(Calculator, workers=0) as cluster:
         assert "Calculator.add serves no route: write @task" in capsys.readouterr().err
-        with pytest.raises(AttributeError, match=r"write cluster\.call\.double"):
+        with pytest.raises(AttributeError, match=r'write cluster\.function\("double"'):
             cluster.double(1)
 
 
@@ -90,5 +90,8 @@ def test_an_executor_names_its_arguments():
 
 
 def test_a_task_name_used_directly_on_the_client_gets_a_hint(address):
-    with Client(address) as client, pytest.raises(AttributeError, match=r"client\.call\.predict"):
+    with (
+        Client(address) as client,
+        pytest.raises(AttributeError, match=r'client\.function\("predict"'),
+    ):
         client.predict(1)

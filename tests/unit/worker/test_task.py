@@ -38,7 +38,7 @@ def test_a_task_is_the_function_itself() -> None:
         ({"retries": -1}, ValueError, "must be 0 or more"),
         ({"retries": True}, TypeError, "must be a whole number"),
         ({"once": True}, TypeError, "write retries=0"),
-        ({"priority": 0}, TypeError, r"in each call, for example call.resize\(request, priority="),
+        ({"priority": 0}, TypeError, r'for example function\("resize", priority='),
         ({"workers": 2}, TypeError, r"in the \[\[pool\]\] table"),
         ({"max_retries": 2}, TypeError, "no option 'max_retries', only try_timeout, retries"),
         ({"unpack": 1}, TypeError, "must be True or False"),

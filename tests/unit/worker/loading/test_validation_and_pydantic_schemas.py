@@ -120,11 +120,11 @@ def run_python(program):
     return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True)
 
 
-def test_a_handler_without_the_option_is_called_directly_and_imports_no_pydantic():
+def test_a_handler_without_the_option_gets_its_request_itself_and_imports_no_pydantic():
     done = run_python(
         "import sys, dataclasses, balancer.worker.__main__ as worker, workers.demo as demo\n"
         "from balancer.worker.loading.descriptions import describe_handler\n"
-        "print(worker.load('workers.demo:echo').call is demo.echo)\n"
+        "print(worker.load('workers.demo:echo').call(demo) is demo)\n"
         "describe_handler('workers.demo:echo')\n"
         "print('pydantic' in sys.modules)"
     )
