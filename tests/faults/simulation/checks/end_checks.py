@@ -162,10 +162,10 @@ def _is_nobody_left(model: CoreModel, now: float, request: OpenRequest) -> bool:
     availability = model.availability(request)
     if availability is Availability.NOBODY:
         return True
+    if request.is_poison and not model.restarts:  # then no worker starts in an empty slot
+        return availability in (Availability.DOWN, Availability.STARTING)
     if availability is not Availability.DOWN:
         return False
-    if request.is_poison and not model.restarts:
-        return True
     # In the step in which the last worker goes down, ``grace_ends_at`` is not set yet. A grace of 0
     # ends in that same step.
     ends_at = (
