@@ -30,7 +30,7 @@ def test_no_promise_is_broken(results: list[Result]) -> None:
     assert not broken, f"replay with: python -m tests.faults.simulation --seed {min(broken)}"
 
 
-@pytest.mark.parametrize("seed", [3841, 4857, 8748, 19289])
+@pytest.mark.parametrize("seed", [3841, 4857, 6398, 8748, 19289])
 def test_a_seed_that_has_found_a_bug_breaks_no_promise(seed):
     """The gate plays only the first 1,000 seeds, so add each later one that finds a bug."""
     assert worlds.play(seed).error is None

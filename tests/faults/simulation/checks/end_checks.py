@@ -123,7 +123,8 @@ def _is_honest(model: CoreModel, now: float, request: OpenRequest, reason: Reaso
             return _is_budget_spent(model, now, request)
         case Reason.EXHAUSTED:
             is_done = request.done_by is not None
-            return bool(request.attempts) and not is_done and _is_nobody_left(model, now, request)
+            is_over = _is_nobody_left(model, now, request) or _ends_at_reconnect(model, request)
+            return bool(request.attempts) and not is_done and is_over
         case Reason.NO_WORKERS:
             is_known = model.has_route(request)
             return not request.attempts and is_known and _is_nobody_left(model, now, request)
@@ -156,6 +157,17 @@ def _is_budget_spent(model: CoreModel, now: float, request: OpenRequest) -> bool
     # The model has already charged a retry for the failure of this very request.
     spent = retries.within_window(retries.again, now)
     return spent + retries.within_window(retries.unused, now) > allowed
+
+
+def _ends_at_reconnect(model: CoreModel, request: OpenRequest) -> bool:
+    """Return True if a request in a cluster without restarts got its last strike because its worker
+    connected anew. The core handles the loss first, when the slot is empty. The model already has
+    the new connection."""
+    event = model.event
+    if model.restarts or not request.is_poison or not isinstance(event, ev.WorkerConnected):
+        return False
+    was_its_worker = any(one.worker == event.worker.slot for one in request.failed)
+    return was_its_worker and model.availability(request) is Availability.ALIVE
 
 
 def _is_nobody_left(model: CoreModel, now: float, request: OpenRequest) -> bool:
