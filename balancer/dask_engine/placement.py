@@ -21,7 +21,7 @@ from balancer.dask_engine.hosts import Host
 from balancer.dask_engine.launcher_link import LauncherLink
 from balancer.dask_engine.project_code import ProjectVersion
 from balancer.launcher.context import BAD_CONFIGURATION, POOL_FAILED
-from balancer.launcher.workers.arguments_and_environment import common_arguments, log_variables
+from balancer.launcher.workers.arguments_and_environment import common_arguments, common_variables
 from balancer.process.restart_policy import RestartPolicy, describe_delay
 
 RETRY_S = 5.0
@@ -93,7 +93,7 @@ class PlacedWorker:
             version=self.version.id,
             import_path=self.version.import_path,
             arguments=[config.app or pool.handler, *options],
-            variables=variables | log_variables(config),
+            variables=variables | common_variables(config),
             stop_grace_s=config.stop_grace_s,
             drain_timeout_s=config.drain_timeout_s,
         )

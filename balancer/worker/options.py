@@ -6,6 +6,10 @@ This is a plain class, because importing ``dataclasses`` would slow the start of
 import json
 from typing import Self
 
+ONLY_POOL_VARIABLE = "FAILOVER_CLUSTER_ONLY_POOL"
+"""The environment variable that tells a worker that its pool gets all requests of its cluster. It
+is no flag, because a worker of an earlier release would refuse to start with an unknown flag."""
+
 
 class WorkerOptions:
     """Each attribute is the value of the flag of that name, unless it says otherwise."""

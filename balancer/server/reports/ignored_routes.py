@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from balancer.control.log_events import LogEvent
-from balancer.core.pool_settings import PoolSettings
+from balancer.core.pool_settings import PoolSettings, pools_to_call
 from balancer.core.pools.routes import NAMED_MAX
 from balancer.server.reports.log_messages import LogMessage
 
@@ -18,13 +18,14 @@ class IgnoredRoutes:
         not been given yet."""
         self._has_reported = False
         self._expected: set[str | None] = set()
-        """The routes that get no warning, because they name a handler or the only pool."""
+        """The routes that get no warning, because they name a handler or a pool."""
 
     def configure(self, pools: Mapping[str, PoolSettings]) -> None:
         """Apply the settings of the pools, which are given by name."""
         has_routes = any(pool.routes for pool in pools.values())
         self.is_watching = not has_routes and not self._has_reported
-        self._expected = {pool.handler_name for pool in pools.values()}
+        handler_names = {name: pool.handler_name for name, pool in pools.items()}
+        self._expected = {*handler_names.values(), *pools_to_call(handler_names)}
         # The name of the only pool is also an HTTP path, and the HTTP gateway sends that path as
         # the route. Such a route is no mistake.
         if len(pools) == 1:

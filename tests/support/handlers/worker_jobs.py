@@ -356,10 +356,6 @@ class NotCallable:
     pass
 
 
-def no_arguments() -> None:
-    pass
-
-
 def close_stderr_and_fail(request: Any) -> None:
     sys.stderr.close()
     raise ValueError("in silence")

@@ -1,5 +1,6 @@
 """Every command and code block of every page, run as it stands there after a fresh install."""
 
+import re
 import shutil
 import subprocess
 from contextlib import closing
@@ -10,7 +11,8 @@ import pytest
 from tests.support.checkout import files_of_a_clone
 from tests.support.manual.pages import MODELS, PAGES, README, Page
 from tests.support.manual.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_environment
-from tests.support.processes import PROJECT
+from tests.support.processes import PROJECT, running
+from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.real_limits  # a reader has no others
 
@@ -45,3 +47,15 @@ def test_a_page_does_what_it_shows(clone: Path, tmp_path: Path, page: Page) -> N
         pytest.skip(f"the page needs {' and '.join(PROGRAMS[page.name])}")
     with closing(Reader(clone if page is README else tmp_path, clone / ".venv")) as reader:
         reader.follow(page)
+
+
+def test_the_kill_lines_work_in_the_script_that_has_started_the_cluster(clone: Path) -> None:
+    start = next(one.text for one in README.blocks if "--no-restart" in one.text).strip()
+    kills = [one.text for one in README.blocks if "kill -9" in one.text]
+    wait = "until [ $(failover-cluster status 2>&1 | grep -cw idle) -ge 2 ]; do sleep 0.2; done"
+    lines = ["source .venv/bin/activate", f"{start} &", "cluster=$!", wait, *kills]
+    script = "\n".join([*lines, "kill $cluster; wait"])
+    options = {"cwd": clone, "env": outside_any_virtual_environment(), "stdout": subprocess.PIPE}
+    with running(["bash", "-c", script], text=True, **options) as shell:
+        printed, _ = shell.communicate(timeout=PATIENCE_S)
+    assert re.findall(r"'status': (\d+)", printed) == ["200", "503"]

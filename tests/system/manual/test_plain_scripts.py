@@ -38,3 +38,27 @@ def test_the_plain_worker_answers_or_declines(tmp_path):
         cluster.wait_for_workers(1)
         assert ask("bye", cluster.address)["status"] == 503
         assert ask("hello", cluster.address)["body"] == "hi"
+
+
+def test_the_client_asks_the_plain_worker_directly():
+    address = free_address()
+    with running([sys.executable, PLAIN_REP, address]):
+        assert subprocess.check_output([sys.executable, ASK, "hello", address]) == b"hi\n"
+        done = subprocess.run([sys.executable, ASK, "bye", address], capture_output=True, text=True)
+    assert (done.returncode, done.stderr) == (1, "the reply is empty: the worker has declined\n")
+    assert b"usage:" in subprocess.check_output([sys.executable, PLAIN_REP, "--help"])
+
+
+def test_the_client_prints_tuples_as_keys(tmp_path):
+    (tmp_path / "grid.py").write_text("def cell(request): return {(1, 2): request}\n")
+    with Cluster("grid:cell", "-w", "1", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
+        assert ask("a", cluster.address)["body"] == {(1, 2): "a"}
+
+
+def test_an_older_python_is_told_the_version_that_the_cluster_needs():
+    source = (PROJECT / "run_cluster.py").read_text()
+    ast.parse(source, feature_version=(3, 8))
+    older = f"import sys; sys.hexversion = 0x030A0DF0\n{source}"
+    done = subprocess.run([sys.executable, "-c", older], capture_output=True, text=True)
+    assert done.returncode == 1
+    assert done.stderr.startswith("run_cluster.py needs Python 3.11 or newer")

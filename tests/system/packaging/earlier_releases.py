@@ -19,7 +19,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 # The table of raised limits names modules and constants that earlier releases may lack.
 pytestmark = [pytest.mark.earlier_releases, pytest.mark.real_limits]
 
-RELEASES = {"0.7.2": "53d52dd", "0.13.0": "b506b2b"}
+RELEASES = {"0.7.2": "53d52dd", "0.13.0": "b506b2b", "0.19.0": "078b711"}
 
 
 @pytest.fixture(params=RELEASES)
@@ -72,6 +72,7 @@ def test_calls_go_on_after_an_upgrade_under_a_running_cluster(release, steps):
             assert worker_pids(cluster) == pids
 
 
+@pytest.mark.parametrize("release", ["0.7.2", "0.13.0"], indirect=True)
 def test_an_earlier_cluster_or_worker_gets_no_call_of_function(release):
     with (
         Cluster("jobs:echo", "-w", "1", project=release, cwd=release) as cluster,

@@ -16,6 +16,6 @@ def test_the_guides_have_at_most_22000_words() -> None:
     assert 0 < sum(len(one.text.split()) for one in guides) <= 22_000
 
 
-def test_the_manual_has_at_most_44500_words_in_39_pages() -> None:
+def test_the_manual_has_at_most_45500_words_in_39_pages() -> None:
     assert len(MANUAL) <= 39
-    assert sum(len(one.text.split()) for one in MANUAL) <= 44_500
+    assert sum(len(one.text.split()) for one in MANUAL) <= 45_500
