@@ -5,10 +5,8 @@ a second later. It sends that signal only if the core allows it (``core/outcomes
 After the signal the worker sends no reply, whatever the handler does.
 """
 
-import faulthandler
 import gc
 import os
-import signal
 import sys
 from functools import partial
 
@@ -22,6 +20,7 @@ from balancer.containment.marks import NO_MARK, freeze_programs, kill_all_marked
 from balancer.containment.thread_programs import is_of_other_thread
 from balancer.worker.current_request import current_request
 from balancer.worker.lifetime.exit_codes import EXIT_UNWOUND
+from balancer.worker.stack_output import handle_after_stack
 
 PROGRAMS_WAIT_S_MAX = 0.25
 """The longest time to wait for the worker's killed programs to end. One may be stuck in the kernel,
@@ -34,17 +33,13 @@ class AttemptEnded(BaseException):
     """Raised in a handler whose time is over, or whose call was cancelled."""
 
 
-def unwind_on_signal(stack_descriptor: int, mark: int) -> None:
-    """Install the signal handler for UNWIND_SIGNAL. It writes the stacks to the descriptor, kills
-    the programs that this worker has started (they have its ``mark``), and raises an exception in
-    the user's handler."""
+def unwind_on_signal(mark: int) -> None:
+    """Install the signal handler for UNWIND_SIGNAL. It writes the stacks, kills the programs that
+    this worker has started (they have its ``mark``), and raises an exception in the user's
+    handler."""
     global _mark
     _mark = mark
-    signal.signal(UNWIND_SIGNAL, _unwind)
-    faulthandler.register(UNWIND_SIGNAL, stack_descriptor, all_threads=True, chain=True)
-    # faulthandler has asked the kernel to restart a system call that this signal interrupts. User
-    # code that waits in a system call would then never get its exception, so undo that.
-    signal.siginterrupt(UNWIND_SIGNAL, True)
+    handle_after_stack(UNWIND_SIGNAL, _unwind)
 
 
 def _unwind(number: int, frame: FrameType | None) -> None:

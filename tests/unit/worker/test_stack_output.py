@@ -2,6 +2,9 @@
 
 import signal
 
+import pytest
+
+from balancer.process.output_records import STACK_SIGNAL
 from tests.support.worker_process import (
     send,
     serving,
@@ -9,10 +12,11 @@ from tests.support.worker_process import (
 )
 
 
-def test_sigabrt_writes_the_stack_of_a_worker_that_holds_the_gil() -> None:
+@pytest.mark.parametrize("number", [signal.SIGABRT, STACK_SIGNAL])
+def test_a_worker_that_holds_the_gil_writes_its_stack_and_dies(number) -> None:
     with serving("workers.demo:hang") as (worker, req):
         send(req, "hang")
         wait_until_spinning(worker.process.pid)
-        worker.process.send_signal(signal.SIGABRT)
-        assert worker.exit_code() == -signal.SIGABRT
+        worker.process.send_signal(number)
+        assert worker.exit_code() == -number
         assert "in hang" in worker.log()

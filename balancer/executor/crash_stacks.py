@@ -1,0 +1,29 @@
+"""Have an ``Executor``'s worker write its stack when it crashes, unless that harms a runtime.
+
+A JVM or wasmtime handles SIGSEGV, SIGBUS, SIGFPE or SIGILL as part of its normal work, and a forked
+worker inherits its handlers. Switching faulthandler on or off would replace them.
+"""
+
+import ctypes
+import faulthandler
+import signal
+
+STDERR = 2
+_FAULTS = signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL
+# ``signal.getsignal`` does not see a handler that native code has set after Python's start.
+_native_handler = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_int)(
+    ("PyOS_getsig", ctypes.pythonapi)
+)
+
+
+def write_to(descriptor: int) -> None:
+    """Write the stack of a crash to this descriptor, unless a runtime already handles faults."""
+    # While faulthandler is on, ``enable`` changes only its descriptor.
+    if faulthandler.is_enabled() or not any(map(_native_handler, _FAULTS)):
+        faulthandler.enable(descriptor, all_threads=False)
+
+
+def write_to_stderr() -> None:
+    """Keep the crash of a child that a call has forked from being taken for its worker's."""
+    if faulthandler.is_enabled():
+        faulthandler.enable(STDERR, all_threads=False)
