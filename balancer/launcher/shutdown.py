@@ -1,13 +1,13 @@
 """Shut down the cluster, on request or after a failure: finish open requests first, or kill."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from balancer.config.cluster import Config
 from balancer.control.balancer_protocol import Drain
 from balancer.launcher.context import LauncherContext
 from balancer.launcher.reload.config_reload import Reload
 from balancer.launcher.services.balancer_process import BalancerProcess
-from balancer.launcher.services.gateway_processes import HttpProcess
+from balancer.launcher.services.gateway_processes import CurveProcess, HttpProcess
 from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
 
 SECOND_STOP_S = 3.0
@@ -27,7 +27,7 @@ class Shutdown:
         balancer: BalancerProcess,
         supervisor: WorkerSupervisor,
         reload: Reload,
-        http: HttpProcess,
+        gateways: Sequence[HttpProcess | CurveProcess],
         announce_stop: Callable[[], None],
     ) -> None:
         self.failure = ""
@@ -37,7 +37,7 @@ class Shutdown:
         self._balancer = balancer
         self._supervisor = supervisor
         self._reload = reload
-        self._http = http
+        self._gateways = gateways
         self._announce_stop = announce_stop
         self._stop_signals = 0
         self._are_workers_stopped = False
@@ -105,10 +105,12 @@ class Shutdown:
         self._balancer.ask_to_stop(drain, timeout_s + DRAIN_MARGIN_S)
         self._supervisor.rolling_restart.stop()
         self._reload.stop()
-        self._http.drain(timeout_s)
+        for gateway in self._gateways:
+            gateway.drain(timeout_s)
 
     def _kill_all(self) -> None:
         self._are_workers_stopped = True
         self._balancer.kill()
         self._supervisor.kill()
-        self._http.drain(0.0)
+        for gateway in self._gateways:
+            gateway.drain(0.0)

@@ -10,6 +10,7 @@ from selectors import EVENT_READ
 import zmq
 
 from balancer.control.channel import Channel, Message
+from balancer.net.delivery import TIME_IS_OVER
 from balancer.net.keys.curve import Authenticator, Unprotected, prove_protection
 from balancer.net.keys.key_file import KeyFile, KeyFileError
 from balancer.net.listener import CannotBind, Listener
@@ -17,7 +18,7 @@ from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.process.event_loop import Loop
 from balancer.process.parent_death import attach_to_launcher
 from balancer.remote.curve_gateway.gateway import Gateway
-from balancer.remote.curve_gateway.tunnel import GatewayContext
+from balancer.remote.curve_gateway.tunnel import LINGER_S, GatewayContext
 
 CONNECTIONS_MAX = 10_000
 DESCRIPTORS_PER_CONNECTION = 8
@@ -53,6 +54,8 @@ class GatewayProgram:
         elif message["op"] == "pulse" and self._gateway is not None:
             self._launcher.send(message)
         else:
+            # A launcher up to 0.19.0 gives no time, and kills this process a little later.
+            self._loop.after(message.get("timeout_s", 0.0) + LINGER_S, self._give_up_clients)
             self._stop()
 
     def _open(self, settings: Message) -> Gateway:
@@ -71,6 +74,10 @@ class GatewayProgram:
         listener = Listener(settings["bind"])
         keys.watch(self._loop.after, self._log)
         return Gateway(context, listener, keys, connections_max, self._loop.after, self._log)
+
+    def _give_up_clients(self) -> None:
+        for tunnel in [*self._gateway.tunnels] if self._gateway else ():
+            tunnel.close("" if tunnel.has_delivered else TIME_IS_OVER)
 
     def _log(self, text: str) -> None:
         self._launcher.send_log({"op": "log", "text": text})

@@ -4,12 +4,27 @@ import fcntl
 import selectors
 import sys
 import termios
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from time import monotonic
 
+from balancer.net.delivery import Delivery
 from balancer.server.clients.client_connection import ClientConnection
 
 QUIET_S = 0.02
+
+
+def deliver_replies(
+    connections: Collection[ClientConnection], serve: Callable[[], bool]
+) -> list[Delivery]:
+    """Call ``serve`` as long as replies move towards any client, until it returns False. Return the
+    deliveries that are incomplete."""
+    deliveries = {one: Delivery(monotonic()) for one in connections}
+    while True:
+        for connection, delivery in deliveries.items():
+            delivery.look(monotonic(), connection.undelivered_bytes)
+        deliveries = {one: its for one, its in deliveries.items() if not its.is_complete}
+        if all(one.is_stalled for one in deliveries.values()) or not serve():
+            return [*deliveries.values()]
 
 
 def drain_connections(

@@ -1,5 +1,6 @@
 """The log messages and events about requests and workers: their text and their rate limit."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -21,9 +22,10 @@ from balancer.core.events import (
     WorkerFailing,
     WorkerReply,
 )
+from balancer.net.delivery import TIME_IS_OVER, Delivery, describe_stall
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.reports.app_statuses import AppReply, shown_status
-from balancer.text.number_format import log_duration
+from balancer.text.number_format import log_duration, plural
 from balancer.text.printable_text import printable_line
 from balancer.text.slow_requests import OWN_POOL, fix_for_hang
 
@@ -292,6 +294,23 @@ def full(connections: int) -> LogMessage:
         "disconnects; raise `ulimit -n` to accept more"
     )
     return LogMessage("warning", text, {"event": LogEvent.FULL})
+
+
+def answers_cut_off(incomplete: Sequence[Delivery]) -> list[LogMessage]:
+    """Return the warnings about the clients that a stop has left without their last answers."""
+    causes = Counter(describe_stall() if one.is_stalled else TIME_IS_OVER for one in incomplete)
+    return [
+        LogMessage("warning", f"gave up {plural(count, 'client')} at the stop: {cause}", {})
+        for cause, count in causes.items()
+    ]
+
+
+def refused_while_loading(slot: str) -> LogMessage:
+    text = (
+        f"a request got a 503 while the remote worker {slot} was loading; to have requests wait "
+        "for it, set --revive-grace above the time that it needs to start"
+    )
+    return LogMessage("warning", text, {"worker": slot})
 
 
 def client_refused(text: str) -> LogMessage:

@@ -3,6 +3,7 @@
 Half of the requests have `once`. The hosts are network namespaces, so this needs root,
 iproute2 and nftables. The two rows with ssh also need openssh-server. In the row join, a host with
 4 workers joins, gets new and broken code, recycles and leaves. The row 256-workers starts 16 hosts.
+The rows outage-* have only two long jobs, with --try-timeout 10m and timeout=65.
 
 lost       requests without their answer, except for the uncertain ones
 twice      repeated runs of requests without once / with once
@@ -35,6 +36,7 @@ ROWS = {
     "join": joining_host.join_and_leave,
     "cut-45s": partial(fault_rows.break_link, faults=[Host.cut], away_s=45),
     "drop-45s": partial(fault_rows.break_link, faults=[Host.mute, Host.deaf], away_s=45),
+    **{f"outage-{s}s": partial(fault_rows.outlast_outage, away_s=s) for s in (5, 8, 14, 20)},
     "kill-one": partial(fault_rows.signal_worker, number=signal.SIGKILL),
     "kill-both": fault_rows.kill_host,
     "freeze": partial(fault_rows.signal_worker, number=signal.SIGSTOP),

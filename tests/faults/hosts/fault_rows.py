@@ -6,6 +6,7 @@ import sys
 import time
 from contextlib import suppress
 
+from balancer import Client
 from tests.faults.hosts.site import start_workers
 from tests.faults.hosts.verdict import Effect
 from tests.support.waiting import wait_until
@@ -131,3 +132,29 @@ def lose_balancer(site, fault):
     reasons = {one["reason"] for one in site.stop_load() if one["once"]}
     assert reasons == {"", "connection_lost"}, f"requests with once ended as {reasons}"
     return Effect(pair, noticed_s=moved_s, loses_balancer=True)
+
+
+def outlast_outage(site, away_s):
+    """Drop the packets of a host with two long jobs and an idle worker. No job may run twice."""
+    workers = site.add_workers(3)
+    host, address = workers[0].host, f"ipc://{site.folder}/clients"
+    site.add_cluster(site.network.add_host(), workers, address, ("--try-timeout", "10m"))
+    holds = [worker.file("hold-False") for worker in workers]
+    for hold in holds:
+        hold.touch()
+    with Client(address, timeout=65) as client:
+        sent_at = time.monotonic()
+        calls = [client.submit({"number": number, "once": False}) for number in range(2)]
+        wait_until(lambda: site.runs().total() == 2, what="both jobs")
+        host.deaf()
+        host.mute()
+        time.sleep(away_s)
+        host.heal()
+        for hold in holds:
+            hold.unlink()
+        for number, call in enumerate(calls):
+            worker = not call.exception() and call.result()["worker"]
+            result = {"number": number, "once": False, "worker": worker}
+            site.own_results.append(result | {"took_s": time.monotonic() - sent_at})
+    assert site.runs().total() == 2, site.runs()
+    return Effect()

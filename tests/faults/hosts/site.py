@@ -69,6 +69,9 @@ class Site:
         self.network, self.folder, self._stack = network, folder, stack
         self.key = write_keys(folder / "cluster.key", new_secret())
         self.clusters = []
+        self._load = None
+        self.own_results = []
+        """The results of a row that sends its requests itself."""
 
     @property
     def key_option(self):
@@ -79,14 +82,15 @@ class Site:
         host = self.network.add_host()
         return start_workers([Worker(self, host, 6001 + number) for number in range(count)])
 
-    def add_cluster(self, host, workers, bind=None):
+    def add_cluster(self, host, workers, bind=None, options=()):
         """Return a cluster that has all these workers in rotation."""
         config = self.folder / f"{host.address}.toml"
         endpoints = json.dumps([worker.endpoint for worker in workers])
         lines = ["[[pool]]", 'name = "remote"', "probe = true", 'policy = "round_robin"']
         config.write_text("\n".join([*lines, f"endpoints = {endpoints}"]))
         bind = bind or f"tcp://{host.address}:5555"
-        cluster = Cluster("--config", str(config), *self.key_option, bind=bind, prefix=host.prefix)
+        arguments = "--config", str(config), *self.key_option, *options
+        cluster = Cluster(*arguments, bind=bind, prefix=host.prefix)
         return self.start_cluster(cluster, len(workers))
 
     def start_cluster(self, cluster, workers):
@@ -132,6 +136,8 @@ class Site:
 
     def stop_load(self):
         """Wait for the open requests, and return all results."""
+        if self._load is None:
+            return self.own_results
         self._load.stdin.close()
         self._load.wait(2 * PATIENCE_S)  # a request may take PATIENCE_S
         return self.results()

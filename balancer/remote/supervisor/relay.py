@@ -1,0 +1,103 @@
+"""Copy the bytes of one accepted connection between a peer and the worker."""
+
+import socket
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from time import monotonic
+
+from balancer.net.delivery import Delivery, unacknowledged_bytes
+from balancer.remote.supervisor.shared_worker import Peer
+
+READ_BYTES = 256 * 1024
+LINGER_S = 2.0
+"""Time that the peer gets to disconnect, once the worker has and its last reply is delivered."""
+UNACKNOWLEDGED_MAX_MS = 65_000
+"""How long sent data may stay unacknowledged before the kernel closes the connection. This limit is
+needed because TCP keepalive does not detect a vanished host while such data exists (tcp(7)). It
+also replaces the limit of keepalive. It is above the longest silence that a balancer allows a busy
+worker, so that this end never gives up first.
+"""
+
+
+class Relay:
+    """The two directions of one connection. ``run`` has a thread of its own, and the supervisor's
+    loop calls ``watch_end``."""
+
+    def __init__(self, peer: socket.socket, worker: socket.socket, activity: Peer) -> None:
+        self.activity = activity
+        self.delivery: Delivery | None = None
+        """The progress of the last reply, once the worker has begun to close this connection."""
+        self._peer = peer
+        self._worker = worker
+        self._read_bytes = self._sent_bytes = 0
+        """How many of the worker's bytes were read, and how many of those were passed on."""
+        self._has_worker_left = False
+
+    def run(self, last_bytes: Callable[[], bytes]) -> None:
+        """Copy bytes in both directions, until the peer disconnects or ``watch_end`` gives it up.
+        When the worker has sent its last byte, also send the peer the result of ``last_bytes()``.
+        """
+        peer, worker = self._peer, self._worker
+        peer.setblocking(True)
+        worker.setblocking(True)
+        if hasattr(socket, "TCP_USER_TIMEOUT"):
+            peer.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MAX_MS)
+        copying_to_worker = threading.Thread(target=self._copy_to_worker, daemon=True)
+        copying_to_worker.start()
+        self._copy_to_peer(last_bytes)
+        self._has_worker_left = True
+        self.begin_end()
+        copying_to_worker.join()
+
+    def begin_end(self) -> None:
+        """From now on, keep the peer only while the worker's last bytes move."""
+        self.delivery = self.delivery or Delivery(monotonic())
+
+    def watch_end(self) -> bool:
+        """Disconnect the peer if there is nothing more to wait for. Return True if it is given up
+        without its last reply."""
+        if (delivery := self.delivery) is None:
+            return False
+        sent_bytes = self._sent_bytes
+        left_bytes = self._read_bytes - sent_bytes + unacknowledged_bytes(self._peer)
+        delivery.look(monotonic(), left_bytes, sent_bytes)
+        is_over = self._has_worker_left and delivery.is_complete and delivery.still_s >= LINGER_S
+        if is_over or delivery.is_stalled:
+            shut_down(self._peer)
+            shut_down(self._worker)
+        return delivery.is_stalled
+
+    def _copy_to_worker(self) -> None:
+        buffer = memoryview(bytearray(READ_BYTES))
+        with suppress(OSError):
+            while size_bytes := self._peer.recv_into(buffer):
+                self.activity.heard_at = monotonic()
+                self._worker.sendall(buffer[:size_bytes])
+        _end_direction(self._peer, self._worker, buffer)
+
+    def _copy_to_peer(self, last_bytes: Callable[[], bytes]) -> None:
+        buffer = memoryview(bytearray(READ_BYTES))
+        with suppress(OSError):
+            while size_bytes := self._worker.recv_into(buffer):
+                self._read_bytes += size_bytes
+                self._peer.sendall(buffer[:size_bytes])
+                self._sent_bytes += size_bytes
+        with suppress(OSError):
+            self._peer.sendall(last_bytes())
+        _end_direction(self._worker, self._peer, buffer)
+
+
+def _end_direction(source: socket.socket, target: socket.socket, buffer: memoryview) -> None:
+    shut_down(target, socket.SHUT_WR)
+    # Read and drop what the source still sends. Closing a socket with unread data resets the
+    # connection, and the last reply could then be lost on its way.
+    with suppress(OSError):
+        while source.recv_into(buffer):
+            pass
+
+
+def shut_down(connection: socket.socket, how: int = socket.SHUT_RDWR) -> None:
+    """Shut the connection down, which also wakes the threads that are blocked on it."""
+    with suppress(OSError):
+        connection.shutdown(how)
