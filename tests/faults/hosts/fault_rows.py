@@ -147,9 +147,9 @@ def outlast_outage(site, away_s):
         calls = [client.submit({"number": number, "once": False}) for number in range(2)]
         wait_until(lambda: site.runs().total() == 2, what="both jobs")
         host.deaf()
-        host.mute()
         time.sleep(away_s)
         host.heal()
+        time.sleep(away_s + 3)  # an answer would bring its connection back before TCP's next resend
         for hold in holds:
             hold.unlink()
         for number, call in enumerate(calls):

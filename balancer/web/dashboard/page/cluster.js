@@ -3,7 +3,7 @@
 import { byId, make, setData, setPairs, setText } from "./dom.js";
 import { NOTHING, count, duration, longDuration, rate, size } from "./format.js";
 
-const CAUSES = {
+export const CAUSES = {
   signal: "killed",
   exit: "exited",
   hung: "hung",

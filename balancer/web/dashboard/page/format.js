@@ -12,6 +12,9 @@ export function count(number) {
   return number < 1e6 ? whole.format(number) : compact.format(number);
 }
 
+// Return a number with its noun, such as "1 error" or "2 errors".
+export const counted = (number, noun) => `${count(number)} ${noun}${number === 1 ? "" : "s"}`;
+
 export function rate(perSecond) {
   return perSecond < 10 ? tenths.format(perSecond) : whole.format(perSecond);
 }

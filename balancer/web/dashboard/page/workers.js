@@ -2,7 +2,7 @@
 // exists, so that the button keeps the keyboard focus.
 
 import { byId, make, setData, setText } from "./dom.js";
-import { count, duration, running, size, whyText } from "./format.js";
+import { count, counted, duration, running, size, whyText } from "./format.js";
 import { isInRotation, lookOf } from "./states.js";
 
 const CROWD = 48; // with more workers than this, tiles are small
@@ -103,8 +103,8 @@ function drawPool(part, workers, facts, onOpen) {
 // Return the texts that describe a pool's answers. They let a user compare pools, for example two
 // versions of a model.
 function answersOf(facts) {
-  const words = [`${count(facts.tries.answer)} answers`];
-  if (facts.errors) words.push(`${count(facts.errors)} errors`);
+  const words = [counted(facts.tries.answer, "answer")];
+  if (facts.errors) words.push(counted(facts.errors, "error"));
   if (facts.p99_ms !== null) words.push(`p99 ${duration(facts.p99_ms)}`);
   if (facts.weight !== null) words.push(`weight ${facts.weight}`);
   if (facts.routes.length) words.push(`routes ${facts.routes.join(", ")}`);
@@ -166,7 +166,7 @@ function drawTile(tile, worker) {
   // The tile has room for either the errors or the p99 latency, and errors matter more. The
   // worker's dialog shows both.
   const p99 = worker.p99_ms ? `p99 ${duration(worker.p99_ms)}` : "";
-  setText(second, worker.errors ? `${count(worker.errors)} errors` : p99);
+  setText(second, worker.errors ? counted(worker.errors, "error") : p99);
   setData(second, "kind", worker.errors ? "errors" : "");
   setText(restarts, worker.restarts ? `↻ ${count(worker.restarts)}` : "");
   const [own, shared] = tile.memory.children;

@@ -1,0 +1,24 @@
+"""Results that the HTTP gateway cannot send, and a request that kills its worker."""
+
+import math
+import signal
+
+from balancer import task
+
+
+class Jobs:
+    def nan(self, request):
+        return {"a private key": math.nan}
+
+    def chunks(self, request):
+        yield from [1] * request + [{"a private key": math.nan}]
+
+    @task(media_type="text/plain; charset=ascii")
+    def text(self, request):
+        return "a private é"
+
+    def crash(self, request):
+        signal.raise_signal(signal.SIGKILL)
+
+    def hang(self, request):
+        signal.pause()

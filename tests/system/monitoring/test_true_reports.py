@@ -1,0 +1,124 @@
+"""What the log, ``trace`` and an error say is what has happened."""
+
+import json
+import re
+import signal
+from contextlib import closing, contextmanager
+
+import pytest
+
+from balancer import Client
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.web.gateway import gateway
+
+JOBS = "tests.system.monitoring.report_jobs:Jobs"
+ENDLESS = "tests.system.monitoring.ending_jobs:work"
+LINES = {"Accept": "application/x-ndjson"}
+
+
+@pytest.mark.parametrize(
+    ("path", "value", "headers", "cause"),
+    [
+        ("/nan", 1, {}, "as JSON"),
+        ("/chunks", 0, LINES, "as JSON"),
+        ("/chunks", 2, LINES, "as JSON"),
+        ("/text", 1, {}, "charset"),
+    ],
+)
+def test_an_answer_that_the_gateway_cannot_send_is_counted_and_logged(path, value, headers, cause):
+    with gateway(JOBS, "-w1", workers=1) as http:
+        for _ in range(3):
+            assert (
+                "cannot be written" in http.post(path, value, X_Request_Id="id-7", **headers).text
+            )
+        wait_until(lambda: http.cluster.look()["http_errors"] == {"500": 3})
+        line = http.cluster.wait_for_log("became a 500")
+    assert all(part in line for part in (f"'{path}'", "Jobs-1", "'id-7'", cause))
+    assert http.cluster.log().count("became a 500") == 1
+    assert "private" not in http.cluster.log()
+
+
+def test_trace_has_the_route_of_a_refused_an_open_and_a_cancelled_request():
+    with (
+        Cluster(JOBS, "-w1", *LONG_TIMEOUTS) as cluster,
+        Client(cluster.address, timeout=NEVER_S) as client,
+    ):
+
+        def trace(*words):
+            printed = command_here("trace", *words, "--json", "--name", cluster.name).stdout
+            return [(one["state"], one["route"]) for one in json.loads(printed)]
+
+        assert trace(client.send(1, route="crash", once=True).request) == [("refused", "crash")]
+        assert trace(client.send(1, route="other").request) == [("refused", "other")]
+        call = client.submit(1, route="hang")
+        name = wait_until(lambda: cluster.look()["workers"][0]["request"])
+        assert trace(name) == [("open", "hang")]
+        call.cancel()
+        wait_until(lambda: trace(name) == [("cancelled", "hang")])
+
+
+def test_a_request_that_did_not_reach_its_worker_was_not_held_by_it():
+    with (
+        Cluster("workers.demo:echo", "-w1", "--no-req-rep-only", *LONG_TIMEOUTS) as cluster,
+        Client(cluster.address, timeout=NEVER_S) as client,
+    ):
+        cluster.kill("echo-1", signal.SIGSTOP)
+        call = client.submit(1)
+        cluster.wait_for_holder()
+        cluster.kill("echo-1")
+        assert call.result() == 1
+        cluster.wait_for_log("undelivered")
+        assert "held request" not in cluster.wait_for_log("killed by SIGKILL")
+
+
+@contextmanager
+def endless_template(folder, timeout):
+    (folder / "endless import").touch()
+    options = "-w1", "--preload", f"--startup-timeout={timeout}"
+    with closing(Cluster(ENDLESS, *options, env={"ENDING_FOLDER": str(folder)})) as cluster:
+        cluster.start()
+        yield cluster
+
+
+@pytest.mark.real_limits
+def test_a_cluster_that_fails_for_a_slow_template_shows_its_stack(tmp_path):
+    with endless_template(tmp_path, "2s") as cluster:
+        assert cluster.launcher.wait(PATIENCE_S) != 0
+        assert 'ending_jobs.py", line' in cluster.log()
+
+
+@pytest.mark.real_limits
+@pytest.mark.exhaustive
+def test_a_slow_template_shows_its_stack_and_the_pool_keeps_preload(tmp_path):
+    with endless_template(tmp_path, "30s") as cluster:
+        cluster.wait_for_log("was not forked by its template")
+        cluster.wait_for_log('ending_jobs.py", line')
+        (tmp_path / "endless import").unlink()
+        cluster.wait_for_log("has loaded")
+        assert "is not used" not in cluster.log()
+
+
+@pytest.mark.short_limit
+def test_a_504_says_that_no_worker_is_up(tmp_path):
+    with endless_template(tmp_path, "10m") as cluster, Client(cluster.address) as client:
+        wait_until(lambda: command_here("status", "--name", cluster.name).returncode == 0)
+        assert "no worker is up" in client.send(1, timeout=2).error
+
+
+@pytest.mark.short_limit
+def test_a_remote_worker_that_is_not_ready_in_time_shows_its_stack(tmp_path, monkeypatch):
+    monkeypatch.setenv("ENDING_FOLDER", str(tmp_path))
+    (tmp_path / "gate").touch()
+    with (
+        Worker(tmp_path, ENDLESS) as worker,
+        cluster_for(tmp_path, worker.address, "--startup-timeout=3s") as cluster,
+    ):
+        wait_for_links(cluster, 1)
+        assert cluster.client.call("nothing") == "done"
+        (tmp_path / "endless import").touch()
+        cluster.client.send("SIGKILL", once=True)
+        worker.wait_for_log("not ready within startup_timeout")
+        wait_until(lambda: re.search(r'ending_jobs.py", line \d+ in <module>', worker.log()))
+        assert "REP socket" not in cluster.log()
