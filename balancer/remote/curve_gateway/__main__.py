@@ -26,6 +26,8 @@ DESCRIPTORS_PER_CONNECTION = 8
 a margin, because libzmq closes the descriptors of an ended tunnel with a short delay.
 """
 MESSAGE_BYTES_MAX_LEAST = 64 * 1024 * 1024
+LAST_REFUSALS_S = 0.5
+"""Time to pass on the refusals that the balancer sends when the time of a stop is over."""
 
 
 class GatewayProgram:
@@ -55,7 +57,8 @@ class GatewayProgram:
             self._launcher.send(message)
         else:
             # A launcher up to 0.19.0 gives no time, and kills this process a little later.
-            self._loop.after(message.get("timeout_s", 0.0) + LINGER_S, self._give_up_clients)
+            timeout_s = message.get("timeout_s", LINGER_S)
+            self._loop.after(timeout_s + LAST_REFUSALS_S, self._give_up_clients)
             self._stop()
 
     def _open(self, settings: Message) -> Gateway:

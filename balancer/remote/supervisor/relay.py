@@ -1,12 +1,13 @@
 """Copy the bytes of one accepted connection between a peer and the worker."""
 
+import select
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from time import monotonic
 
-from balancer.net.delivery import Delivery, unacknowledged_bytes
+from balancer.net.delivery import LOOK_INTERVAL_S, Delivery, unacknowledged_bytes
 from balancer.remote.supervisor.shared_worker import Peer
 
 READ_BYTES = 256 * 1024
@@ -30,8 +31,8 @@ class Relay:
         """The progress of the last reply, once the worker has begun to close this connection."""
         self._peer = peer
         self._worker = worker
-        self._read_bytes = self._sent_bytes = 0
-        """How many of the worker's bytes were read, and how many of those were passed on."""
+        self._unsent_bytes = 0
+        """How many of the worker's bytes were read, but not passed on yet."""
         self._has_worker_left = False
 
     def run(self, last_bytes: Callable[[], bytes]) -> None:
@@ -59,9 +60,7 @@ class Relay:
         without its last reply."""
         if (delivery := self.delivery) is None:
             return False
-        sent_bytes = self._sent_bytes
-        left_bytes = self._read_bytes - sent_bytes + unacknowledged_bytes(self._peer)
-        delivery.look(monotonic(), left_bytes, sent_bytes)
+        delivery.look(monotonic(), self._unsent_bytes + unacknowledged_bytes(self._peer))
         is_over = self._has_worker_left and delivery.is_complete and delivery.still_s >= LINGER_S
         if is_over or delivery.is_stalled:
             shut_down(self._peer)
@@ -80,12 +79,33 @@ class Relay:
         buffer = memoryview(bytearray(READ_BYTES))
         with suppress(OSError):
             while size_bytes := self._worker.recv_into(buffer):
-                self._read_bytes += size_bytes
-                self._peer.sendall(buffer[:size_bytes])
-                self._sent_bytes += size_bytes
+                self._pass_on(buffer[:size_bytes])
         with suppress(OSError):
             self._peer.sendall(last_bytes())
         _end_direction(self._worker, self._peer, buffer)
+
+    def _pass_on(self, unsent: memoryview) -> None:
+        """Send the peer these bytes. If the peer is slow and the worker ends, take the worker's
+        other bytes at once, so that the worker still has the time for its own cleanup."""
+        while unsent:
+            try:
+                unsent = unsent[self._peer.send(unsent, socket.MSG_DONTWAIT) :]
+            except BlockingIOError:
+                if self.delivery is not None and (rest := [*self._read_rest()]):
+                    unsent = memoryview(b"".join((unsent, *rest)))
+                _gets_ready(self._peer, select.POLLOUT)
+            self._unsent_bytes = len(unsent)
+
+    def _read_rest(self) -> Iterator[bytes]:
+        while _gets_ready(self._worker, select.POLLIN) and (more := self._worker.recv(READ_BYTES)):
+            yield more
+
+
+def _gets_ready(connection: socket.socket, event: int) -> bool:
+    """Wait briefly for the event, and return True if it has come."""
+    poll = select.poll()
+    poll.register(connection, event)
+    return bool(poll.poll(LOOK_INTERVAL_S * 1000))
 
 
 def _end_direction(source: socket.socket, target: socket.socket, buffer: memoryview) -> None:

@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager
 import pytest
 
 from balancer import Client
+from balancer.process.process_state import is_frozen
 from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
@@ -64,13 +65,16 @@ def test_a_request_that_did_not_reach_its_worker_was_not_held_by_it():
         Cluster("workers.demo:echo", "-w1", "--no-req-rep-only", *LONG_TIMEOUTS) as cluster,
         Client(cluster.address, timeout=NEVER_S) as client,
     ):
-        cluster.kill("echo-1", signal.SIGSTOP)
+        pid = cluster.kill("echo-1", signal.SIGSTOP)
+        wait_until(lambda: is_frozen(pid))
         call = client.submit(1)
         cluster.wait_for_holder()
         cluster.kill("echo-1")
         assert call.result() == 1
-        cluster.wait_for_log("undelivered")
-        assert "held request" not in cluster.wait_for_log("killed by SIGKILL")
+        # If the heartbeat's socket reports the death first, the request may have been read.
+        cluster.wait_for_log("answered 200")
+        was_held = "held request" in cluster.wait_for_log("killed by SIGKILL")
+        assert was_held != ("undelivered" in cluster.log())
 
 
 @contextmanager

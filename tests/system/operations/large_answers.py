@@ -1,5 +1,6 @@
 """A handler whose answers are large, and begin when the test says so."""
 
+import atexit
 import os
 import time
 
@@ -9,6 +10,7 @@ from balancer import replace_worker
 def answer(request):
     with open(f"{request['gate']}.runs", "a") as runs:
         runs.write("x")
+    atexit.register(os.write, 2, b"atexit has run\n")
     while not os.path.exists(request["gate"]):
         time.sleep(0.01)
     if request.get("replace"):

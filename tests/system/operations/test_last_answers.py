@@ -179,11 +179,12 @@ def test_a_remote_worker_gives_up_a_balancer_that_takes_nothing(tmp_path, gate):
 
 
 def test_a_slow_balancer_gets_no_more_than_the_stop_grace(tmp_path, gate):
-    with remote_worker(tmp_path, "--stop-grace=1s", bytes_per_s=100_000) as (worker, _, client):
+    with remote_worker(tmp_path, "--stop-grace=8s", bytes_per_s=100_000) as (worker, _, client):
         call = begin(client, gate)
         worker.process.terminate()
         worker.wait_for_log("stops")
         gate.open()
         assert worker.process.wait(PATIENCE_S) == 0
         assert "--stop-grace allows more" in worker.log()
+        assert "atexit has run" in worker.log()
         call.cancel()
