@@ -35,7 +35,7 @@ def default_form(value: Any) -> Any:
     if isinstance(value, Enum):
         return value.value
     if isinstance(value, tuple):
-        return list(value)
+        return tuple(value) if registry.keeps_tuples else list(value)
     if isinstance(value, dict):
         # A dataclass that is also a dict is sent as its items, as msgpack itself would pack it.
         return dict(value)

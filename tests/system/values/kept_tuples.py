@@ -52,6 +52,8 @@ def check(cluster):
     assert [*cluster.function("echo", chunksize=2).map(VALUES)] == VALUES
     assert [*cluster.map.echo(VALUES, chunksize=2)] == VALUES
     assert [*cluster.function("each").stream(VALUES)] == VALUES
+    assert echo(Pair(1, 2)) == (1, 2)
+    assert echo([Pair(1, 2)] * 40) == [(1, 2)] * 40
     assert echo(Unregistered((1, 2))) == {"size": (1, 2)}
     assert cluster.function("clear")(numpy.ones((2, 2)), point=(0, 1)).sum() == 3
     assert cluster.call.both((1,), 2) == ((1,), 2)

@@ -28,7 +28,7 @@ import psutil
 from balancer import Cluster
 from tests.support.web.gateway import gateway
 from tests.support.web.servers import other_server
-from tests.tools.benchmarks.large_payloads.handlers import echo
+from tests.tools.benchmarks.large_payloads.handlers import State, echo
 
 HERE = "tests.tools.benchmarks.large_payloads"
 WORKERS = 2
@@ -120,8 +120,18 @@ def tables(rounds):
         {"id": number, "name": f"item {number}", "price": number / 7, "at": day + timedelta(number)}
         for number in range(5000)
     ]
+    orders = [
+        one | {"at": one["at"] if one["id"] % 5 else None, "state": State(one["id"] % 3 + 1)}
+        for one in records
+    ]
+    mixed = pandas.DataFrame(records[:1000]).assign(
+        gaps=np.where(numbers[:1000] < 0.05, np.nan, numbers[:1000]),
+        kind=pandas.Categorical(["a", "b"] * 500),
+    )
     values = {
         "5,000 records with a date": records,
+        "the same with None and an enum": orders,
+        "1,000 rows in 30 mixed columns": pandas.concat(map(mixed.add_suffix, "abcde"), axis=1),
         "a column of a million floats": pandas.DataFrame({"price": numbers}),
         "the same in 1,000 columns": pandas.DataFrame(numbers.reshape(1000, 1000)),
     }

@@ -3,6 +3,11 @@
 import logging
 import sys
 import warnings
+from enum import Enum
+
+from balancer import register_type
+
+State = register_type(Enum("State", "NEW PAID SENT"))
 
 
 def echo(value):
