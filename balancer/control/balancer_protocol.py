@@ -151,6 +151,7 @@ class Dial(AboutWorker):
     op: Literal["dial"]
     endpoint: str
     stream_path: str
+    """The path of the worker's own REP socket. Running launchers send it under this name."""
     """The path of the worker's own REP socket, which is faster than that of libzmq. It
     is empty if the worker has no such socket."""
     beside: bool

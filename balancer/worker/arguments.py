@@ -68,7 +68,7 @@ def parse_arguments(
     )
     parser.add_argument("--import-in-loop", metavar="MODULE", help=argparse.SUPPRESS)
     parser.add_argument("--describe", action="store_true", help=argparse.SUPPRESS)
-    parser.add_argument("--stream", metavar="PATH", help=argparse.SUPPRESS)
+    parser.add_argument("--stream", dest="own_socket", metavar="PATH", help=argparse.SUPPRESS)
     help = "with --key: have the cluster recycle the worker at this limit (default: its pool's)"
     parser.add_argument("--max-requests", type=int, metavar="N", help=help)
     parser.add_argument("--max-rss", type=_size_bytes, metavar="SIZE", help=help)

@@ -6,10 +6,6 @@ This is a plain class, because importing ``dataclasses`` would slow the start of
 import json
 from typing import Self
 
-ONLY_POOL_VARIABLE = "FAILOVER_CLUSTER_ONLY_POOL"
-"""The environment variable that tells a worker that its pool gets all requests of its cluster. It
-is no flag, because a worker of an earlier release would refuse to start with an unknown flag."""
-
 
 class WorkerOptions:
     """Each attribute is the value of the flag of that name, unless it says otherwise."""
@@ -42,7 +38,8 @@ class WorkerOptions:
     import_in_loop: str | None
     """The module of the event loop in which an application is to be imported."""
     describe: bool
-    stream: str | None
+    own_socket: str | None
+    """The flag ``--stream``, which running launchers send under that name."""
     """The path of our own REP socket, for the balancer of the same cluster."""
     strict_recycling: bool
     stop_signal: int

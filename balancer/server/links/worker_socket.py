@@ -63,8 +63,8 @@ class Target(NamedTuple):
     """True if the worker must answer a ping before it gets requests."""
     beside_older: bool = False
     """True if the worker replaces an older process, which keeps serving until this one is ready."""
-    stream_path: str = ""
-    """The path of the worker's own REP socket (``net/req_rep_stream.py``). Empty if libzmq is to
+    own_socket_path: str = ""
+    """The path of the worker's own REP socket (``net/own_sockets.py``). Empty if libzmq is to
     carry the requests."""
     capabilities: Capabilities = CURRENT
     """What the worker's ZeroMQ library and its supervisor support."""

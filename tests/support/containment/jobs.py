@@ -208,11 +208,6 @@ class Jobs:
             running = [*filter(is_running, pids.read_text().split())]
             Path(folder, "unwound").write_text(f"{len(running)} running")
 
-    def hang_in_stream(self, folder):
-        with working(folder):
-            yield "first"
-            hang("")
-
     def list_temp_dir(self, folder):
         before = os.listdir(current().temp_dir)
         write_temp_file(folder)

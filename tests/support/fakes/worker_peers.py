@@ -11,11 +11,11 @@ from dataclasses import dataclass
 
 import zmq
 
-from balancer.net.req_rep_stream import RepStream
+from balancer.net.own_sockets import OwnRep
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
 
-STREAM_BODY_BYTES_MAX = 1_000_000
+BODY_BYTES_MAX = 1_000_000
 _PROCESS = """
 import sys, zmq
 socket = zmq.Context().socket(zmq.REP)
@@ -53,7 +53,7 @@ class Peer:
         self._context.term()
 
 
-class StreamPeer:
+class OwnSocketPeer:
     """Listens for our own REQ socket, as a local worker does beside its socket of libzmq."""
 
     def __init__(self, path: str) -> None:
@@ -63,11 +63,11 @@ class StreamPeer:
         self._listener.listen()
         self._listener.settimeout(PATIENCE_S)
 
-    def accept(self) -> RepStream:
+    def accept(self) -> OwnRep:
         """The next that connects; it is the caller's to close."""
-        stream = RepStream(self._listener.accept()[0], STREAM_BODY_BYTES_MAX)
-        assert stream.receive() is None, "no message may come before our READY"
-        return stream
+        own = OwnRep(self._listener.accept()[0], BODY_BYTES_MAX)
+        assert own.receive() is None, "no message may come before our READY"
+        return own
 
     def close(self) -> None:
         self._listener.close()

@@ -215,10 +215,3 @@ def fail_if(path: Path):
 def write_first(array):
     array[0] += 1
     return float(array[0]), str(getattr(array, "filename", None))
-
-
-def make_local():
-    def local():
-        return 1
-
-    return local

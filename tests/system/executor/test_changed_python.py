@@ -1,7 +1,7 @@
 """On a Python whose private parts have changed, the product stops and names that Python.
 
 Each test imitates one change in a process of its own. The first tests are the Executor's. The last
-one covers the client, the gateway and the worker's stream.
+one covers the client, the gateway and the worker's own socket.
 """
 
 import platform
@@ -119,7 +119,7 @@ CHANGES_OUTSIDE = {
         "threading.RLock = type('Lock', (threading._PyRLock,), {'_is_owned': lambda self: False})",
         "RLock._is_owned does not tell",
     ),
-    "balancer.net.req_rep_stream": (
+    "balancer.net.own_sockets": (
         "import socket, sys; sys.modules['_socket'] = None",
         "no module _socket",
     ),

@@ -16,8 +16,8 @@ from tests.support.waiting import wait_until
 
 ECHO = ("workers.demo:echo", "-w", "2", *LONG_TIMEOUTS)
 SMALL_BUFFER = """
-import balancer.net.req_rep_stream as stream
-stream.BUFFER_BYTES = 8192
+import balancer.net.own_sockets as own_sockets
+own_sockets.BUFFER_BYTES = 8192
 """
 
 

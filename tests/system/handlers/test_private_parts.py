@@ -4,12 +4,14 @@ import asyncio
 import functools
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
+import threading
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 
 from balancer.worker.lanes.thread_jobs import ThreadJobs
+from balancer.worker.lanes.threads import LaneThread
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.newest_python
@@ -80,3 +82,10 @@ def test_only_a_default_executor_of_the_user_is_kept(before):
         except RuntimeError:  # the job went to the executor that was shut down
             is_kept = False
     assert is_kept == (before == "of the user")
+
+
+def test_a_thread_that_is_started_in_a_lane_is_no_daemon():
+    lane, is_daemon = LaneThread(on_idle=lambda thread: None), Future()
+    lane.jobs.put(lambda: is_daemon.set_result(threading.Thread().daemon))
+    lane.start()
+    assert is_daemon.result(PATIENCE_S) is False

@@ -23,7 +23,7 @@ def answer(request):
     return request
 
 
-@pytest.mark.parametrize(("is_only", "socket"), [(False, "RepStream"), (True, "RepSocket")])
+@pytest.mark.parametrize(("is_only", "socket"), [(False, "OwnRep"), (True, "RepSocket")])
 def test_the_option_decides_which_socket_carries_requests_of_every_size(is_only, socket):
     with Cluster(receiving_socket, workers=1, req_rep_only=is_only) as cluster:
         assert {cluster.call(bytes(size)) for size in (0, 100_000, 5_000_000)} == {socket}

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.style
 ON_THE_PATH_OF_A_REQUEST = (
     "server",
     "net.zmq_socket",
-    "net.req_rep_stream",
+    "net.own_sockets",
     "net.listener",
     "wire",
     "core",

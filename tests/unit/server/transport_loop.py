@@ -107,11 +107,13 @@ class Loop:
         worker: WorkerId = WORKER,
         *,
         is_ours: bool = False,
-        stream_path: str = "",
+        own_socket_path: str = "",
     ) -> None:
         """Open a link and wait until it is ready."""
         self.transport.links.dial(
-            Target(worker, address, is_ours or bool(stream_path), stream_path=stream_path)
+            Target(
+                worker, address, is_ours or bool(own_socket_path), own_socket_path=own_socket_path
+            )
         )
         assert [self.next(), self.next()] == [WorkerConnected(worker), WorkerReady(worker)]
 

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 import zmq
 
-from balancer.net.req_rep_stream import RepStream
+from balancer.net.own_sockets import OwnRep
 from balancer.server.links.link import Link
 from balancer.server.links.local_link import LocalLink
 from balancer.server.links.worker_socket import Target
-from tests.support.fakes.worker_peers import Peer, StreamPeer
+from tests.support.fakes.worker_peers import OwnSocketPeer, Peer
 from tests.unit.server.links.linking import MAX_BODY_BYTES, WORKER, Dial, ready
 
 
@@ -22,11 +22,11 @@ def dial() -> Iterator[Dial]:
     links: list[Link] = []
 
     def dial(
-        address: str, *, stream_path: str = "", is_ours: bool = False, must_ping: bool = False
+        address: str, *, own_socket_path: str = "", is_ours: bool = False, must_ping: bool = False
     ) -> Link:
-        is_ours = is_ours or bool(stream_path)
-        target = Target(WORKER, address, is_ours, must_ping, stream_path=stream_path)
-        links.append((LocalLink if stream_path else Link)(context, target, MAX_BODY_BYTES))
+        is_ours = is_ours or bool(own_socket_path)
+        target = Target(WORKER, address, is_ours, must_ping, own_socket_path=own_socket_path)
+        links.append((LocalLink if own_socket_path else Link)(context, target, MAX_BODY_BYTES))
         return links[-1]
 
     yield dial
@@ -36,18 +36,18 @@ def dial() -> Iterator[Dial]:
 
 
 @pytest.fixture
-def beside(tmp_path: Path) -> Iterator[StreamPeer]:
-    with closing(StreamPeer(str(tmp_path / "stream"))) as beside:
+def beside(tmp_path: Path) -> Iterator[OwnSocketPeer]:
+    with closing(OwnSocketPeer(str(tmp_path / "own"))) as beside:
         yield beside
 
 
 @pytest.fixture
-def streaming(
-    dial: Dial, worker: Peer, beside: StreamPeer
-) -> Iterator[tuple[LocalLink, Peer, StreamPeer, RepStream]]:
+def linked(
+    dial: Dial, worker: Peer, beside: OwnSocketPeer
+) -> Iterator[tuple[LocalLink, Peer, OwnSocketPeer, OwnRep]]:
     """A link that is ready, and the worker's ends of it."""
-    link = ready(dial(worker.address, stream_path=beside.path))
+    link = ready(dial(worker.address, own_socket_path=beside.path))
     assert isinstance(link, LocalLink)
-    with closing(beside.accept()) as stream:
+    with closing(beside.accept()) as own:
         assert list(link.read()) == []  # the handshake
-        yield link, worker, beside, stream
+        yield link, worker, beside, own

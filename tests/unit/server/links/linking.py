@@ -13,10 +13,10 @@ from balancer.core.events import (
     WorkerReady,
     WorkerReply,
 )
-from balancer.net.req_rep_stream import RepStream
+from balancer.net.own_sockets import OwnRep
 from balancer.server.links.link import Link
 from balancer.server.links.local_link import LocalLink
-from tests.support.fakes.worker_peers import Peer, StreamPeer
+from tests.support.fakes.worker_peers import OwnSocketPeer, Peer
 from tests.support.link_events import read_until
 
 WORKER = WorkerId("w-1", 1)
@@ -42,7 +42,7 @@ def lost(link: Link) -> WorkerLost:
 ANSWER = msgpack.packb("done")
 
 
-Streaming = tuple[LocalLink, Peer, StreamPeer, RepStream]
+Linked = tuple[LocalLink, Peer, OwnSocketPeer, OwnRep]
 
 
 def answered(link: Link) -> None:

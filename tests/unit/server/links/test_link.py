@@ -24,7 +24,7 @@ from balancer.server.links import worker_socket
 from balancer.server.links.local_link import LocalLink
 from balancer.server.links.worker_socket import Target
 from balancer.wire import size_limits, worker_messages
-from tests.support.fakes.worker_peers import Peer, StreamPeer, peer
+from tests.support.fakes.worker_peers import OwnSocketPeer, Peer, peer
 from tests.support.link_events import read_until
 from tests.support.ports import free_address
 from tests.support.processes import descriptors
@@ -35,7 +35,7 @@ from tests.unit.server.links.linking import (
     TASK,
     WORKER,
     Dial,
-    Streaming,
+    Linked,
     answered,
     lost,
     ready,
@@ -223,22 +223,22 @@ def test_a_reply_above_the_hard_limit_ends_the_link(dial: Dial, worker: Peer) ->
     assert lost(link) == WorkerLost(WORKER, "its connection closed")
 
 
-# --- the stream beside it -------------------------------------------------------------------------
+# --- our own socket beside it ---------------------------------------------------------------------
 
 
-def test_no_descriptor_of_a_link_stays_readable_when_all_was_read(streaming: Streaming) -> None:
-    link, _, _, stream = streaming
+def test_no_descriptor_of_a_link_stays_readable_when_all_was_read(linked: Linked) -> None:
+    link, _, _, own = linked
     link.send(TASK)
-    stream.receive()
+    own.receive()
     assert list(link.read()) == []
     assert select.select(link.filenos(), [], [], 0.02)[0] == []
-    stream.send([ANSWER])
+    own.send([ANSWER])
     answered(link)
     assert link.read_reply() is None
     assert select.select(link.filenos(), [], [], 0.02)[0] == []
 
 
-def test_links_that_come_and_go_leave_no_descriptor_behind(beside: StreamPeer) -> None:
+def test_links_that_come_and_go_leave_no_descriptor_behind(beside: OwnSocketPeer) -> None:
     """Ready ones, ones that nobody answers, and ones that are closed in the middle."""
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     with context, peer() as worker:
@@ -246,7 +246,7 @@ def test_links_that_come_and_go_leave_no_descriptor_behind(beside: StreamPeer) -
 
         def cycle(number: int) -> None:
             address = nobody if number % 3 == 1 else worker.address
-            target = Target(WORKER, address, is_ours=True, stream_path=beside.path)
+            target = Target(WORKER, address, is_ours=True, own_socket_path=beside.path)
             with closing(LocalLink(context, target, 1)) as link, closing(beside.accept()):
                 if number % 3 < 2:
                     read_until(link, WorkerLost if address == nobody else WorkerReady)

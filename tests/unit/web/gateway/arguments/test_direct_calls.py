@@ -14,6 +14,7 @@ import pytest
 from balancer.web.gateway.http_request import BINARY
 from tests.support.processes import PROJECT
 from tests.unit.web.gateway.arguments.drawn_calls import (
+    ANNOTATED_VALUES,
     Argument,
     Function,
     draw_arguments,
@@ -110,14 +111,26 @@ EXCEPTIONS = {
 }
 
 
+def annotated(argument):
+    fitting = (
+        name
+        for name, values in ANNOTATED_VALUES.items()
+        if repr(argument.value) in map(repr, values)
+    )
+    return argument._replace(annotation=argument.annotation or next(fitting, "object"))
+
+
 def answer_after_advice(function, way):
-    """Return the function, with ``unpack`` if a 400 has named that option, and its answer."""
+    """Return the function, with the options that a 400 has advised, and its answer."""
     answer = way.send(function.serve())
     if answer.startswith("400") and way.kind == "upload" and f"or {BINARY}" in answer:
         return answer_after_advice(function, way._replace(send=partial(way.send, kind=BINARY)))
     if answer.startswith("400") and "unpack=True" in answer:
         assert not function.unpack, answer
-        return answer_after_advice(function._replace(unpack=True), way)
+        assert "annotate each, write @task(unpack=True, validate=True)" in answer
+        return answer_after_advice(
+            Function([*map(annotated, function.parameters)], True, True), way
+        )
     return function, answer
 
 

@@ -17,7 +17,7 @@ from random import Random
 import pytest
 import zmq
 
-from balancer.net.req_rep_stream import BUFFER_BYTES, RepStream, ReqStream, Stream, connect
+from balancer.net.own_sockets import BUFFER_BYTES, OwnRep, OwnReq, OwnSocket, connect
 from balancer.wire.binary_task import pack_message, unpack_task
 from balancer.wire.encoding import LARGE_BYTES
 from balancer.wire.task import Task
@@ -29,36 +29,36 @@ TASK = [b"header", b"payload"]
 
 
 @pytest.fixture
-def pair() -> Iterator[tuple[Stream, Stream]]:
+def pair() -> Iterator[tuple[OwnSocket, OwnSocket]]:
     ours, theirs = ends()
     with closing(ours), closing(theirs):
         yield ours, theirs
 
 
-def ends() -> tuple[Stream, Stream]:
+def ends() -> tuple[OwnSocket, OwnSocket]:
     ours, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
-    req, rep = ReqStream(ours, MAX_BODY_BYTES), RepStream(theirs, MAX_BODY_BYTES)
+    req, rep = OwnReq(ours, MAX_BODY_BYTES), OwnRep(theirs, MAX_BODY_BYTES)
     assert req.receive() is rep.receive() is None  # the handshake
     return req, rep
 
 
-def send_all(stream: ReqStream, frames) -> None:
-    assert stream.offer(frames)
-    while stream.unsent:
-        assert select.select([], [stream], [], PATIENCE_S)[1]
-        stream.flush()
-        assert not stream.has_ended
+def send_all(own: OwnReq, frames) -> None:
+    assert own.offer(frames)
+    while own.unsent:
+        assert select.select([], [own], [], PATIENCE_S)[1]
+        own.flush()
+        assert not own.has_ended
 
 
-def receive(stream: Stream) -> list[bytes]:
+def receive(own: OwnSocket) -> list[bytes]:
     """The next message, however many chunks it comes in."""
-    while (frames := stream.receive()) is None:
-        assert not stream.has_ended
-        assert select.select([stream], [], [], PATIENCE_S)[0]
+    while (frames := own.receive()) is None:
+        assert not own.has_ended
+        assert select.select([own], [], [], PATIENCE_S)[0]
     return frames
 
 
-def test_a_task_goes_there_and_its_reply_comes_back(pair: tuple[Stream, Stream]) -> None:
+def test_a_task_goes_there_and_its_reply_comes_back(pair: tuple[OwnSocket, OwnSocket]) -> None:
     ours, theirs = pair
     for _ in range(3):
         assert theirs.receive() is None
@@ -71,10 +71,10 @@ def test_a_task_goes_there_and_its_reply_comes_back(pair: tuple[Stream, Stream])
     assert not theirs.has_ended
 
 
-def test_a_task_of_64_kib_is_taken_whole_without_waiting(pair: tuple[Stream, Stream]) -> None:
+def test_a_task_of_64_kib_is_taken_whole_without_waiting(pair: tuple[OwnSocket, OwnSocket]) -> None:
     ours, theirs = pair
-    for stream in pair:
-        with socket.socket(fileno=os.dup(stream.fileno())) as copy:
+    for own in pair:
+        with socket.socket(fileno=os.dup(own.fileno())) as copy:
             for side in (socket.SO_SNDBUF, socket.SO_RCVBUF):
                 assert copy.getsockopt(socket.SOL_SOCKET, side) >= BUFFER_BYTES
     for frames in ([bytes(LARGE_BYTES)], [bytes(64)] * (LARGE_BYTES // 64)):
@@ -82,7 +82,7 @@ def test_a_task_of_64_kib_is_taken_whole_without_waiting(pair: tuple[Stream, Str
         assert theirs.receive() == frames
 
 
-def test_a_large_reply_is_sent_while_it_is_read(pair: tuple[Stream, Stream]) -> None:
+def test_a_large_reply_is_sent_while_it_is_read(pair: tuple[OwnSocket, OwnSocket]) -> None:
     ours, theirs = pair
     reply = [b"header", bytes(range(256)) * 50_000, b"the end"]
     sender = threading.Thread(target=theirs.send, args=[reply])
@@ -126,9 +126,9 @@ def test_a_reply_sent_before_a_close_is_read_first() -> None:
             assert (ours.has_ended, ours.was_unread) == (True, False)
 
 
-def test_a_close_in_the_middle_of_a_reply_gives_no_reply(pair: tuple[Stream, Stream]) -> None:
+def test_a_close_in_the_middle_of_a_reply_gives_no_reply(pair: tuple[OwnSocket, OwnSocket]) -> None:
     raw, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
-    with closing(ReqStream(raw, MAX_BODY_BYTES)) as ours:
+    with closing(OwnReq(raw, MAX_BODY_BYTES)) as ours:
         theirs.send(encode_opening(REP) + encode([b"whole"])[:-1])
         theirs.close()
         assert ours.receive() is None
@@ -136,7 +136,7 @@ def test_a_close_in_the_middle_of_a_reply_gives_no_reply(pair: tuple[Stream, Str
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="its kernel tells")
-def test_a_closed_stream_shows_whether_the_task_was_read() -> None:
+def test_a_closed_socket_shows_whether_the_task_was_read() -> None:
     for has_read in (True, False):
         ours, theirs = ends()
         with closing(ours):
@@ -148,7 +148,7 @@ def test_a_closed_stream_shows_whether_the_task_was_read() -> None:
             assert (ours.has_ended, ours.was_unread) == (True, not has_read)
 
 
-def test_only_a_reset_says_that_a_task_was_not_read(pair: tuple[Stream, Stream]) -> None:
+def test_only_a_reset_says_that_a_task_was_not_read(pair: tuple[OwnSocket, OwnSocket]) -> None:
     """Of any other error it is not known, and what is marked once must not go on."""
     ours, _ = pair
     ours.offer(TASK)
@@ -157,7 +157,7 @@ def test_only_a_reset_says_that_a_task_was_not_read(pair: tuple[Stream, Stream])
     assert (ours.has_ended, ours.was_unread) == (True, False)
 
 
-def test_an_offer_to_a_closed_peer_fails(pair: tuple[Stream, Stream]) -> None:
+def test_an_offer_to_a_closed_peer_fails(pair: tuple[OwnSocket, OwnSocket]) -> None:
     ours, theirs = pair
     theirs.close()
     assert not ours.offer(TASK)
@@ -184,7 +184,7 @@ def messages_of_all_sizes():
 
 
 def test_libzmq_can_be_the_rep_end(listener):
-    with beside_libzmq(listener, ReqStream, zmq.REP) as (ours, theirs):
+    with beside_libzmq(listener, OwnReq, zmq.REP) as (ours, theirs):
         for frames in messages_of_all_sizes():
             send_all(ours, frames)
             assert theirs.recv_multipart() == frames
@@ -195,13 +195,13 @@ def test_libzmq_can_be_the_rep_end(listener):
 @pytest.mark.parametrize("route", [None, "short", "ü" * 200])
 def test_libzmq_reads_a_request_of_the_fast_path(listener, route):
     task = Task(b"payload", "r1", 1, 2.5, 1000.25, route=route)
-    with beside_libzmq(listener, ReqStream, zmq.REP) as (ours, theirs):
+    with beside_libzmq(listener, OwnReq, zmq.REP) as (ours, theirs):
         assert ours.offer_message(pack_message(task))
         assert unpack_task(theirs.recv_multipart()) == task
 
 
 def test_libzmq_can_be_the_req_end(listener):
-    with beside_libzmq(listener, RepStream, zmq.REQ) as (ours, theirs):
+    with beside_libzmq(listener, OwnRep, zmq.REQ) as (ours, theirs):
         for frames in messages_of_all_sizes():
             theirs.send_multipart(frames)
             assert receive(ours) == frames
@@ -236,8 +236,8 @@ def test_the_workers_end_reads_the_rest_of_a_large_frame_in_one_call(pair):
     assert theirs.receiver.take(chunk.result()) == [frame]
 
 
-def test_a_reply_to_a_closed_peer_ends_the_stream_without_an_exception(
-    pair: tuple[Stream, Stream],
+def test_a_reply_to_a_closed_peer_ends_the_own_socket_without_an_exception(
+    pair: tuple[OwnSocket, OwnSocket],
 ) -> None:
     ours, theirs = pair
     ours.close()
@@ -246,9 +246,9 @@ def test_a_reply_to_a_closed_peer_ends_the_stream_without_an_exception(
 
 
 @pytest.mark.parametrize("data", [b"HTTP/1.1 400 Bad Request\r\n\r\n", bytes(100)])
-def test_invalid_bytes_end_the_stream(data: bytes) -> None:
+def test_invalid_bytes_end_the_own_socket(data: bytes) -> None:
     raw, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
-    with closing(ReqStream(raw, MAX_BODY_BYTES)) as ours, closing(theirs):
+    with closing(OwnReq(raw, MAX_BODY_BYTES)) as ours, closing(theirs):
         theirs.send(data)
         assert ours.receive() is None
         assert (ours.has_ended, ours.was_unread) == (True, False)
@@ -256,7 +256,9 @@ def test_invalid_bytes_end_the_stream(data: bytes) -> None:
         assert ours.receive() is None, "what comes after it is not believed"
 
 
-def test_a_default_socket_timeout_of_user_code_does_not_apply(pair: tuple[Stream, Stream]) -> None:
+def test_a_default_socket_timeout_of_user_code_does_not_apply(
+    pair: tuple[OwnSocket, OwnSocket],
+) -> None:
     _socket.setdefaulttimeout(0.01)
     try:
         ours, theirs = ends()
@@ -275,14 +277,14 @@ def test_a_default_socket_timeout_of_user_code_does_not_apply(pair: tuple[Stream
 def test_a_broken_pipe_does_not_kill_a_process_with_the_default_sigpipe_action() -> None:
     code = """
 import _socket, signal
-from balancer.net.req_rep_stream import RepStream
+from balancer.net.own_sockets import OwnRep
 signal.signal(signal.SIGPIPE, signal.SIG_DFL)
 for size in (1, 1_000_000):
     ours, theirs = _socket.socketpair(_socket.AF_UNIX, _socket.SOCK_STREAM)
-    stream = RepStream(ours, 1000)
+    own = OwnRep(ours, 1000)
     theirs.close()
-    stream.send([bytes(size)])
-    assert stream.has_ended and RepStream(ours, 1000).has_ended
+    own.send([bytes(size)])
+    assert own.has_ended and OwnRep(ours, 1000).has_ended
 """
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, timeout=PATIENCE_S)
     assert done.returncode == 0, (done.returncode, -signal.SIGPIPE, done.stderr)
@@ -306,7 +308,7 @@ def test_a_task_waits_for_the_ready_of_a_worker_that_has_not_accepted_yet(listen
         assert ours.was_unread
         connection, _ = listener.accept()
         assert connection.recv(1000, socket.MSG_PEEK) == encode_opening(REQ)
-        with closing(RepStream(connection, MAX_BODY_BYTES)) as theirs:
+        with closing(OwnRep(connection, MAX_BODY_BYTES)) as theirs:
             assert ours.receive() is None
             ours.flush()
             assert theirs.receive() == TASK

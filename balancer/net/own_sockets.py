@@ -1,11 +1,11 @@
 """Our own REQ and REP sockets, between the balancer and a local worker.
 
-They speak ZeroMQ's protocol on a Unix socket, *the stream*. libzmq wakes two threads on each side
-for every message; the stream wakes only the receiver. A libzmq connection to the same worker stays
-open for the heartbeat, because only libzmq's thread can answer while the handler holds the GIL.
+They speak ZeroMQ's protocol on a Unix socket. libzmq wakes two threads on each side for every
+message; these sockets wake only the receiver. A libzmq connection to the same worker stays open for
+the heartbeat, because only libzmq's thread can answer while the handler holds the GIL.
 
 Only ``_socket`` is imported, not ``socket``. This saves each worker a third of a megabyte. It also
-keeps the stream independent of user code that replaces Python's socket class.
+keeps these sockets independent of user code that replaces Python's socket class.
 """
 
 import sys
@@ -46,7 +46,7 @@ _DONTWAIT: int = _socket.MSG_DONTWAIT
 _NOSIGNAL: int = getattr(_socket, "MSG_NOSIGNAL", 0)
 
 
-class Stream:
+class OwnSocket:
     """What both ends share: the handshake, and reading messages. The ends take turns."""
 
     _TYPE: bytes
@@ -60,7 +60,7 @@ class Stream:
             connection.setsockopt(_socket.SOL_SOCKET, side, BUFFER_BYTES)
         self.has_ended = False
         """True if the peer is gone or has sent invalid data. The owner must then close the
-        stream."""
+        socket."""
         self.receiver = Receiver(self._PEER_TYPE, worker_frame_bytes_max(max_body_bytes))
         self.unsent: list[bytes | memoryview] = []
         """What the kernel has not taken yet of the latest message."""
@@ -76,13 +76,13 @@ class Stream:
         return self._connection.fileno()
 
     def receive(self) -> list[bytes] | None:
-        """Return the next message if it is complete. Otherwise, or if the stream has ended, return
+        """Return the next message if it is complete. Otherwise, or if the socket has ended, return
         None."""
         chunk = self.receive_chunk()
         return self.assemble(chunk) if chunk is not None else None
 
     def receive_chunk(self) -> bytes | None:
-        """Return the bytes that have arrived, or None if there are none or the stream has ended.
+        """Return the bytes that have arrived, or None if there are none or the socket has ended.
 
         Pass the bytes to ``assemble``. A caller may skip that only if the receiver is between
         messages, and the caller has checked that the bytes are exactly one complete message.
@@ -115,11 +115,10 @@ class Stream:
             frames = self.receiver.take(chunk)
             # The number of reads is limited. If more data is left, the socket stays readable and
             # the caller comes back.
-            for _ in range(_READS_MAX):
-                next_chunk = self.receive_chunk() if frames is None else None
-                if next_chunk is None:
-                    break
-                frames = self.receiver.take(next_chunk)
+            reads = 0
+            while not frames and reads < _READS_MAX and (more := self.receive_chunk()) is not None:
+                frames = self.receiver.take(more)
+                reads += 1
         except WireError:
             self.has_ended = True
             return None
@@ -157,7 +156,7 @@ def _remove_sent(parts: list[bytes | memoryview], sent_bytes: int) -> None:
     parts[: at + 1] = [memoryview(parts[at])[sent_bytes:]]
 
 
-class ReqStream(Stream):
+class OwnReq(OwnSocket):
     """The balancer's end. It never blocks: while a request is ``unsent``, call ``flush`` after each
     read, and whenever the socket is writable."""
 
@@ -202,7 +201,7 @@ class ReqStream(Stream):
             self._was_sent_in_pieces = True
 
 
-class RepStream(Stream):
+class OwnRep(OwnSocket):
     """The worker's end. It blocks while it sends, and within a large frame that it receives."""
 
     _TYPE, _PEER_TYPE, _MAY_BLOCK = REP, REQ, True
@@ -210,22 +209,18 @@ class RepStream(Stream):
     def send(self, frames: Sequence[bytes]) -> None:
         """Send a reply, or drop it if the balancer is gone."""
         if sum(map(len, frames)) < JOINED_BYTES:
-            self.send_message(encode(frames))
+            try:
+                self._connection.sendall(encode(frames), _NOSIGNAL)
+            except OSError:
+                self.has_ended = True
             return
         self.unsent = [*encode_parts(frames)]
         while self.unsent and not self.has_ended:  # a signal ends a send early
             self._send_unsent()
 
-    def send_message(self, message: bytes) -> None:
-        """Like ``send``, for a reply that is encoded already."""
-        try:
-            self._connection.sendall(message, _NOSIGNAL)
-        except OSError:
-            self.has_ended = True
-
 
 def unless_outdated(path: str | None) -> str | None:
-    """Return the path of a stream, or None if it comes from a launcher up to 0.13.0.
+    """Return the path of a worker's own socket, or None if it comes from a launcher up to 0.13.0.
 
     Such a launcher may still run after an upgrade. Its older processes speak another protocol at
     that path, so libzmq must carry the requests.
@@ -233,7 +228,7 @@ def unless_outdated(path: str | None) -> str | None:
     return None if path is None or path.endswith(".stream") else path
 
 
-def connect(path: str, max_body_bytes: int) -> ReqStream:
+def connect(path: str, max_body_bytes: int) -> OwnReq:
     """Connect the balancer to a worker that listens at this path. Raise OSError if the worker does
     not listen or no descriptor is left."""
     connection = _Socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
@@ -241,7 +236,7 @@ def connect(path: str, max_body_bytes: int) -> ReqStream:
         # Do not block if a hung or frozen worker has a full backlog.
         connection.setblocking(False)
         connection.connect(path)
-        return ReqStream(connection, max_body_bytes)
+        return OwnReq(connection, max_body_bytes)
     except BaseException:
         connection.close()
         raise
