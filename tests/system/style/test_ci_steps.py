@@ -19,19 +19,6 @@ def ci(*words, env=None):
     return subprocess.run(command, env=env, capture_output=True, text=True)
 
 
-def test_the_list_of_steps_begins_with_style():
-    names = [line.split()[0] for line in ci("--list").stdout.splitlines()]
-    assert names[:3] == ["step", "style", "system_tier"]
-
-
-def test_the_gate_has_the_steps_that_have_found_bugs_of_the_product():
-    rows = map(str.split, ci("--list").stdout.splitlines())
-    assert {name for name, part, *_ in rows if part == "gate"} == {
-        *("style", "quick_tier", "quick_tier_on_newest_python", "system_tier"),
-        *("real_clusters_over_req_rep", "chaos", "simulations_and_planted_bugs"),
-    }
-
-
 def test_an_unknown_step_is_refused_before_any_runs():
     done = ci("style", "stile")
     assert (done.returncode, done.stdout) == (2, "")

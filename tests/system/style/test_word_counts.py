@@ -11,11 +11,10 @@ def test_the_readme_has_at_most_1000_words() -> None:
     assert len(README.text.split()) <= 1000
 
 
-def test_the_guides_have_at_most_22000_words() -> None:
+def test_the_guides_have_at_most_21000_words() -> None:
     guides = [one for one in MANUAL if one.path.parent.name == "guides"]
-    assert 0 < sum(len(one.text.split()) for one in guides) <= 22_000
+    assert 0 < sum(len(one.text.split()) for one in guides) <= 21_000
 
 
-def test_the_manual_has_at_most_45500_words_in_39_pages() -> None:
-    assert len(MANUAL) <= 39
+def test_the_manual_has_at_most_45500_words() -> None:
     assert sum(len(one.text.split()) for one in MANUAL) <= 45_500

@@ -30,20 +30,20 @@ class Echoes:
     def __init__(self, plan: Plan, tally: Tally) -> None:
         self._payloads = islice(cycle(plan.requests()), plan.requests_max)
         self._tally = tally
-        self._open: deque[tuple[int, Any, float]] = deque()
+        self._open: deque[tuple[Any, float]] = deque()
         tally.started_at = time.perf_counter()
         self._ends_at = tally.started_at + plan.seconds
 
     def __iter__(self) -> Iterator[Any]:
-        for kind, payload in self._payloads:
-            self._open.append((kind, payload, now := time.perf_counter()))
+        for payload in self._payloads:
+            self._open.append((payload, now := time.perf_counter()))
             yield payload
             if now >= self._ends_at:
                 return
 
     def note(self, result: Any) -> None:
-        kind, payload, sent_at = self._open.popleft()
-        self._tally.note(kind, sent_at, result == payload)
+        payload, sent_at = self._open.popleft()
+        self._tally.note(sent_at, result == payload)
 
     def note_all(self, results: Iterable[Any]) -> None:
         for result in results:

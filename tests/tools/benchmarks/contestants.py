@@ -1,7 +1,6 @@
 """Who is measured: each started fresh for a turn, with the load that fits it, and stopped after."""
 
 import json
-import subprocess
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
@@ -11,14 +10,13 @@ from pathlib import Path
 from typing import Any
 
 from balancer.net.keys.curve import new_secret
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import Cluster
 from tests.support.clusters.cluster_processes import children_of
 from tests.support.machines.key_files import write_keys
 from tests.support.measured_processes import Peer, PeerFailed, deadline, peer
-from tests.support.ports import free_address, free_port
-from tests.support.processes import PROJECT, process_tree
+from tests.support.ports import free_address
+from tests.support.processes import process_tree
 from tests.support.waiting import PATIENCE_S
-from tests.tools.benchmarks.onlookers import onlookers
 from tests.tools.benchmarks.plans import Outcome, Plan
 
 PLAN_SPARE_S = 60.0
@@ -49,15 +47,14 @@ class Running:
     balancer_pid: int | None = None
     worker_pids: list[int] = field(default_factory=list)
 
-    def run(self, plan: Plan, *, may_refuse: bool = False) -> Outcome:
-        """PeerFailed if not every request was answered, and with its echo; with ``may_refuse`` if
-        none was."""
+    def run(self, plan: Plan) -> Outcome:
+        """PeerFailed if not every request was answered, and with its echo."""
         with deadline(plan.seconds + PLAN_SPARE_S, "the load"):
             self.load.tell({"plan": plan.to_words(), "pids": self.pids})
             outcome = Outcome.from_words(self.load.hear())
         if outcome.ended:
             raise PeerFailed(f"{outcome.ended} of its processes ended under the load")
-        if not outcome.answered or (not may_refuse and outcome.wrong + outcome.unanswered):
+        if not outcome.answered or outcome.wrong or outcome.unanswered:
             sent = outcome.answered + outcome.wrong + outcome.unanswered
             raise PeerFailed(
                 f"of {sent} requests {outcome.wrong} were not answered with their echo, "
@@ -122,16 +119,6 @@ def ours(*options: str, through_client: bool = False) -> Open:
             yield running
 
     return open_cluster
-
-
-@contextmanager
-def open_watched(setting: Setting) -> Iterator[Running]:
-    """Our own with everybody looking on; of those only its dashboard is counted."""
-    port = free_port()
-    with started_cluster(setting, "--dashboard", f"127.0.0.1:{port}") as cluster:
-        cluster.wait_for_log("dashboard   on")
-        with onlookers(cluster, port), _loaded(cluster) as running:
-            yield running
 
 
 @contextmanager
@@ -206,21 +193,10 @@ def within(kind: str) -> Open:
 
 def usable() -> tuple[list[str], list[str]]:
     """The contestants that can be had here, and in words why the others cannot."""
-    missing = []
-    if not _takes(*BATCH_OPTIONS):
-        missing.append(f"batch: run_cluster.py does not know {BATCH_OPTIONS[0]}")
-    if find_spec("pebble") is None:
-        missing.append("pebble: not installed, pip install -e '.[bench]' does it")
-    out = {line.partition(":")[0] for line in missing}
-    return [name for name in CONTESTANTS if name not in out], missing
-
-
-def _takes(*options: str) -> bool:
-    command = run_cluster_command(ECHO, *options, "--print-config")
-    return (
-        subprocess.run(command, cwd=PROJECT, capture_output=True, timeout=PATIENCE_S).returncode
-        == 0
-    )
+    if find_spec("pebble") is not None:
+        return [*CONTESTANTS], []
+    advice = "pebble: not installed, pip install -e '.[bench]' does it"
+    return [name for name in CONTESTANTS if name != "pebble"], [advice]
 
 
 BATCH_OPTIONS = ("--batch-max", "32")
@@ -243,7 +219,6 @@ CONTESTANTS: dict[str, Open] = {
     "client": ours(through_client=True),
     "client+batch": ours(*BATCH_OPTIONS, through_client=True),
     "req-rep": ours("--req-rep-only"),
-    "watched": open_watched,
     "key": open_with_key,
     "tcp": with_endpoints(has_key=False),
     "tcp+key": with_endpoints(has_key=True),

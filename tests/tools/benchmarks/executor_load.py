@@ -54,7 +54,6 @@ class ExecutorLoad:
         self._submit = submit
 
     def play(self, plan: Plan, tally: Tally) -> None:
-        assert plan.rate_per_s is None, "a pool has no open loop here"
         round_trip = _RoundTrips(self._submit, plan, tally)
         for _ in range(plan.outstanding):
             round_trip.send_next()
@@ -84,18 +83,18 @@ class _RoundTrips:
             number = self._sent
             self._sent += 1
             self.open += 1
-        kind, request = self._requests[number % len(self._requests)]
+        request = self._requests[number % len(self._requests)]
         sent_at = time.perf_counter()
         try:
-            self._submit(request, lambda answer: self._take(kind, request, sent_at, answer))
+            self._submit(request, lambda answer: self._take(request, sent_at, answer))
         # Each pool has its own words for being broken.
         except Exception as error:
-            self._take(kind, request, sent_at, error)
+            self._take(request, sent_at, error)
 
-    def _take(self, kind: int, request: Any, sent_at: float, answer: Any) -> None:
+    def _take(self, request: Any, sent_at: float, answer: Any) -> None:
         is_right = answer == request
         with self._lock:
-            now = self._tally.note(kind, sent_at, is_right)
+            now = self._tally.note(sent_at, is_right)
         # A pool that is broken refuses at once, and would be asked without end.
         if is_right and now < self._ends_at:
             self.send_next()

@@ -9,17 +9,8 @@ def echo(request: Any) -> Any:
 
 
 def work(request: Any) -> Any:
-    """Burn and then sleep for as long as the request says: ``[number, cpu_s, sleep_s]``."""
-    _, cpu_s, sleep_s = request
-    if cpu_s:
-        burn(cpu_s)
-    if sleep_s:
-        time.sleep(sleep_s)
-    return request
-
-
-def burn(cpu_s: float) -> None:
-    """Use up processor time, however long it takes to get it: wall time would be work for free."""
-    until = time.thread_time() + cpu_s
+    """Use up the processor time of ``[number, cpu_s]``, however long it takes to get it."""
+    until = time.thread_time() + request[1]
     while time.thread_time() < until:
         pass
+    return request

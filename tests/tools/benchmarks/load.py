@@ -16,17 +16,17 @@ WARM_UP_MAX_S = 15.0
 class Tally:
     """What is noted while a load runs."""
 
-    latencies_s: list[list[float]]
+    latencies_s: list[float] = field(default_factory=list)
     wrong: int = 0
     unanswered: int = 0
     started_at: float = field(default_factory=time.perf_counter)
     last_at: float = 0.0
 
-    def note(self, kind: int, sent_at: float, is_right: bool) -> float:
+    def note(self, sent_at: float, is_right: bool) -> float:
         """Note an answer; returns the time."""
         now = self.last_at = time.perf_counter()
         if is_right:
-            self.latencies_s[kind].append(now - sent_at)
+            self.latencies_s.append(now - sent_at)
         else:
             self.wrong += 1
         return now
@@ -45,17 +45,15 @@ def serve_plans(play: Play, own_pids: Callable[[], Iterable[int]]) -> None:
 
 def _play_warm_up(play: Play, plan: Plan) -> None:
     if plan.warm_up:
-        warm_up = replace(
-            plan, seconds=WARM_UP_MAX_S, requests_max=plan.warm_up, rate_per_s=None, warm_up=0
-        )
-        play(warm_up, new_tally(warm_up))
+        warm_up = replace(plan, seconds=WARM_UP_MAX_S, requests_max=plan.warm_up, warm_up=0)
+        play(warm_up, Tally())
 
 
 def _measure(play: Play, plan: Plan, pids: Iterable[int]) -> Outcome:
     """The clocks are read here and not by who asks: packing the answer must not count."""
     everybody = {*pids, os.getpid()}
     before = cpu_s_of(everybody)
-    tally = new_tally(plan)
+    tally = Tally()
     play(plan, tally)
     after = cpu_s_of(before)
     return Outcome(
@@ -66,7 +64,3 @@ def _measure(play: Play, plan: Plan, pids: Iterable[int]) -> Outcome:
         cpu_s={str(pid): after[pid] - before[pid] for pid in before.keys() & after.keys()},
         ended=len(everybody - after.keys()),
     )
-
-
-def new_tally(plan: Plan) -> Tally:
-    return Tally([[] for _ in plan.kinds])

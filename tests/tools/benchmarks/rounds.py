@@ -72,8 +72,6 @@ class Row:
     settings: tuple[Setting, ...] = (Setting(),)
     rounds: int = 3
     """Unless somebody wants more or fewer; one for rows that take long."""
-    keeps_order: bool = False
-    """Some need what others have found in the same round; else the turns go round, too."""
     is_default: bool = True
 
 
@@ -114,7 +112,7 @@ def play(row: Row, contestants: Sequence[str], rounds: int | None, scale: Scale)
     for round_number in range(results.rounds):
         notes: Figures = {}
         for setting in (s for s in row.settings if s.workers <= scale.workers_max):
-            for contestant in _turns(row, taking_part, round_number):
+            for contestant in _turns(taking_part, round_number):
                 turn = Turn(contestant, setting, scale, notes)
                 try:
                     results.note(round_number, contestant, row.measure(turn))
@@ -127,9 +125,9 @@ def play(row: Row, contestants: Sequence[str], rounds: int | None, scale: Scale)
     return results
 
 
-def _turns(row: Row, contestants: Sequence[str], round_number: int) -> list[str]:
+def _turns(contestants: Sequence[str], round_number: int) -> list[str]:
     """Another one begins in each round: who comes first or last may be better off."""
-    first = 0 if row.keeps_order or not contestants else round_number % len(contestants)
+    first = round_number % len(contestants) if contestants else 0
     return [*contestants[first:], *contestants[:first]]
 
 

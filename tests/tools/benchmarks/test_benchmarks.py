@@ -1,6 +1,5 @@
 """The arithmetic of the benchmarks, their plans, and their check of each answer."""
 
-import json
 import os
 import time
 from dataclasses import replace
@@ -12,7 +11,7 @@ from tests.support.measured_processes import PeerFailed, cpu_s, deadline
 from tests.support.statistics_of_rounds import median_of_ratios, median_or_none, percentile
 from tests.support.waiting import NEVER_S
 from tests.tools.benchmarks.dealer_load import is_echo
-from tests.tools.benchmarks.plans import Kind, Outcome, Plan
+from tests.tools.benchmarks.plans import Plan
 from tests.tools.benchmarks.rounds import Results, Scale, Turn, play
 from tests.tools.benchmarks.rows.rows_of_echo import ROWS
 
@@ -46,13 +45,7 @@ def test_ratios_are_taken_within_a_round() -> None:
     assert median_of_ratios([None], [1.0]) is None
 
 
-@pytest.mark.parametrize(
-    ("keeps_order", "expected"),
-    [(False, ["a", "b", "c", "b", "c", "a", "c", "a", "b"]), (True, ["a", "b", "c"] * 3)],
-)
-def test_another_contestant_begins_each_round_unless_the_row_keeps_the_order(
-    keeps_order: bool, expected: list[str]
-) -> None:
+def test_another_contestant_begins_each_round() -> None:
     turns = []
 
     def measure(turn: Turn) -> dict[str, dict[str, float]]:
@@ -60,9 +53,9 @@ def test_another_contestant_begins_each_round_unless_the_row_keeps_the_order(
         return {}
 
     contestants = ("a", "b", "c", "left out")
-    row = replace(ECHO, measure=measure, contestants=contestants, keeps_order=keeps_order)
+    row = replace(ECHO, measure=measure, contestants=contestants)
     play(row, ["c", "b", "a"], 3, FEW)
-    assert turns == expected
+    assert turns == [*"abc", *"bca", *"cab"]
 
 
 def test_results_are_medians_of_their_rounds() -> None:
@@ -94,22 +87,9 @@ def test_only_a_reply_with_the_value_of_its_request_counts_as_an_echo() -> None:
     assert not is_echo(msgpack.packb({"status": 200}), b""), "an answer to nothing"
 
 
-def test_requests_take_turns_and_keep_their_shares() -> None:
+def test_the_requests_that_take_turns_differ() -> None:
     requests = Plan(1, 1.0).requests()
-    assert len({request for _, request in requests}) == len(requests) > 100
-    kinds = (Kind(95, cpu_s=0.1), Kind(5, sleep_s=0.2))
-    mixed = Plan(1, 1.0, None, kinds).requests()
-    assert sorted(number for number, _ in mixed) == [0] * 95 + [1] * 5
-    assert all(request[1:] == [0.1, 0.0] for number, request in mixed if number == 0)
-    assert len({request[0] for _, request in mixed}) == 100
-
-
-def test_plans_and_outcomes_survive_a_round_trip_through_json() -> None:
-    plan = Plan(8, 0.5, None, (Kind(95), Kind(5, 0.0, 0.05)), rate_per_s=10.0)
-    assert Plan.from_words(json.loads(json.dumps(plan.to_words()))) == plan
-    outcome = Outcome([[0.1, 0.2], []], 1, 2, 3.0, {"1": 0.5})
-    assert Outcome.from_words(json.loads(json.dumps(outcome.to_words()))) == outcome
-    assert (outcome.answered, outcome.all_latencies_s) == (2, [0.1, 0.2])
+    assert len(set(requests)) == len(requests) > 100
 
 
 def test_a_wait_beyond_its_deadline_raises_peer_failed() -> None:

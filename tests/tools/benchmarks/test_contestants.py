@@ -13,7 +13,7 @@ from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import wait_until
 from tests.tools.benchmarks import clients, picture, report, table
 from tests.tools.benchmarks.contestants import CONTESTANTS, Setting
-from tests.tools.benchmarks.plans import Kind, Plan
+from tests.tools.benchmarks.plans import Plan
 from tests.tools.benchmarks.rounds import Scale, Turn, play
 from tests.tools.benchmarks.rows.rows_of_echo import OUTSTANDING, ROWS, section_of
 
@@ -47,14 +47,6 @@ def test_the_echo_row_also_measures_process_pools() -> None:
     assert list(results.values[section_of(8)]) == ["executor", "pool"]
 
 
-def test_requests_at_their_times_are_all_answered() -> None:
-    turn = Turn("direct", Setting(workers=1), FEW, {})
-    with turn.opened() as running:
-        outcome = running.run(turn.plan(Plan(1, 0.2, rate_per_s=200.0)))
-    assert (outcome.answered, outcome.wrong, outcome.unanswered) == (40, 0, 0)
-    assert outcome.elapsed_s > 0.19
-
-
 @pytest.mark.parametrize("contestant", ["direct", "executor", "client"])
 def test_a_contestant_that_answers_wrongly_fails_the_run(contestant: str) -> None:
     turn = Turn(contestant, Setting(workers=1, job="builtins:len"), FEW, {})
@@ -80,7 +72,7 @@ def _good(turn: Turn) -> Setting:
 def test_a_contestant_whose_process_has_died_fails_the_run() -> None:
     turn = Turn("executor", Setting(workers=1, job="tests.tools.benchmarks.jobs:work"), Scale(), {})
     with turn.opened() as running:
-        plan = Plan(1, 30.0, None, (Kind(sleep_s=0.01),), warm_up=1)
+        plan = Plan(1, 30.0, cpu_s=0.01, warm_up=1)
         running.run(replace(plan, requests_max=1))
         [worker] = process_tree(running.load.pid) - {running.load.pid}
         os.kill(worker, signal.SIGKILL)

@@ -15,7 +15,7 @@ LATENCIES = (Column("p50 ms", 2), Column("p99 ms", 2), Column("p99.9 ms", 2))
 
 def figures_of(outcome: Outcome) -> Figures:
     """Rate, cost and latencies of a load."""
-    latencies_s = outcome.all_latencies_s
+    latencies_s = outcome.latencies_s
     return {
         "req/s": outcome.answered / outcome.elapsed_s,
         "CPU s/1000": sum(outcome.cpu_s.values()) / outcome.answered * 1000,
@@ -54,12 +54,6 @@ def _payload(turn: Turn, running: Running, size_bytes: int) -> Figures:
     return figures
 
 
-def measure_watched(turn: Turn) -> Sections:
-    """Long enough for what comes once a second to come several times."""
-    with turn.opened() as running:
-        return {section_of(64): figures_of(running.run(turn.plan(Plan(64, 5.0))))}
-
-
 ROWS = [
     Row(
         "echo",
@@ -91,15 +85,6 @@ ROWS = [
         measure_echo,
         ("strict", "key", "tcp", "tcp+key"),
         rounds=7,
-        is_default=False,
-    ),
-    Row(
-        "watched",
-        "echo of 100 bytes, 4 workers, with page, scrapes, top and events",
-        (RATE, *LATENCIES, CPU),
-        measure_watched,
-        ("strict", "watched"),
-        rounds=5,
         is_default=False,
     ),
 ]
