@@ -14,7 +14,6 @@ import pytest
 from balancer.web.gateway.http_request import BINARY
 from tests.support.processes import PROJECT
 from tests.unit.web.gateway.arguments.drawn_calls import (
-    ANNOTATED_VALUES,
     Argument,
     Function,
     draw_arguments,
@@ -112,12 +111,9 @@ EXCEPTIONS = {
 
 
 def annotated(argument):
-    fitting = (
-        name
-        for name, values in ANNOTATED_VALUES.items()
-        if repr(argument.value) in map(repr, values)
-    )
-    return argument._replace(annotation=argument.annotation or next(fitting, "object"))
+    kind = type(argument.value)
+    name = "numpy.ndarray" if kind is numpy.ndarray else kind.__name__
+    return argument._replace(annotation=argument.annotation or name)
 
 
 def answer_after_advice(function, way):
