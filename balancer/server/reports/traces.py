@@ -8,6 +8,7 @@ not displace them. Times are from the balancer's monotonic clock. To convert the
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
+from functools import reduce
 from heapq import nlargest
 from typing import Any, NamedTuple
 
@@ -89,6 +90,13 @@ class TraceHistory:
             self._troubled.append(named)
         else:
             self._good.append(trace)
+
+    def add_attempts(self, request: RequestId, attempts: Iterable[AttemptTrace]) -> None:
+        """Add to the trace of a request with failures the attempts that have ended after it."""
+        for at, trace in enumerate([*self._troubled]):
+            if trace.request == request:
+                all_attempts = reduce(continued, attempts, trace.attempts)
+                self._troubled[at] = trace._replace(attempts=all_attempts)
 
     def keep_answers(self, answers: Iterable[Answered]) -> None:
         """Store the traces of requests that succeeded at the first attempt."""

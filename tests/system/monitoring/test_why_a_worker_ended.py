@@ -49,6 +49,12 @@ def crash_in_overtime(site):
     return call.exception()
 
 
+def crash_after_its_504(site):
+    error = submit(site, "SIGKILL", timeout=2).exception()
+    (site.folder / "gate").touch()
+    return error
+
+
 def hang(site):
     return submit(site, "hang", timeout=5).exception()
 
@@ -66,6 +72,7 @@ def import_endlessly(site):
 PLAYS = {
     "crash": ("a crash", at_once("SIGKILL"), LONG_TIMEOUTS),
     "crash in overtime": ("a crash", crash_in_overtime, OVERTIME),
+    "crash after its 504": ("a crash", crash_after_its_504, (*OVERTIME, "--hang-kill-after=10m")),
     "hang": ("a hang", hang, HARD),
     "hang in overtime": ("a hang", hang, OVERTIME),
     "freeze": ("a freeze", at_once("SIGSTOP"), LONG_TIMEOUTS),

@@ -27,7 +27,7 @@ def test_a_busy_process_is_not_replaced_while_the_cluster_stops(loop: Loop, log:
     slot.replace_busy(busy, "r-1")
     supervisor.stop()
     slot.replace_busy(busy, "r-2")
-    assert replaced == ["7 is still busy with request r-1"]
+    assert replaced == ["7 was busy for long with request r-1"]
 
 
 def test_without_a_successor_the_current_process_is_connected_again(loop: Loop, log: Log) -> None:
