@@ -30,3 +30,8 @@ def median_of_ratios(
         if above is not None and below
     ]
     return median(ratios) if ratios else None
+
+
+def with_range(ratios: Sequence[float]) -> str:
+    """Return the median of the rounds' ratios, and their range."""
+    return f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"

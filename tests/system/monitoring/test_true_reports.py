@@ -9,8 +9,9 @@ import pytest
 
 from balancer import Client
 from balancer.process.process_state import is_frozen
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
+from tests.support.processes import running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.support.web.gateway import gateway
 
@@ -125,4 +126,16 @@ def test_a_remote_worker_that_is_not_ready_in_time_shows_its_stack(tmp_path, mon
         cluster.client.send("SIGKILL", once=True)
         worker.wait_for_log("not ready within startup_timeout")
         wait_until(lambda: re.search(r'ending_jobs.py", line \d+ in <module>', worker.log()))
-        assert "REP socket" not in cluster.log()
+
+
+def test_a_worker_that_dies_in_a_drain_has_not_finished_its_request(tmp_path):
+    with (
+        Cluster(ENDLESS, "-w1", *LONG_TIMEOUTS, env={"ENDING_FOLDER": str(tmp_path)}) as cluster,
+        Client(cluster.address, timeout=NEVER_S) as client,
+    ):
+        client.submit("SIGKILL", once=True)
+        name = cluster.wait_for_holder()["name"]
+        with running(run_cluster_command("drain", name, "--name", cluster.name)):
+            wait_until(lambda: cluster.worker(name)["state"] == "draining")
+            (tmp_path / "gate").touch()
+            assert "finished" not in cluster.wait_for_log("drained:")

@@ -4,9 +4,9 @@ The contestants take turns, and another one begins each round. A figure is the m
 A ratio is the median of the rounds' ratios, so it can differ from the quotient of two medians.
 
 In the row echo, one client sends requests of 100 bytes, which 4 workers return. It keeps a fixed
-number in flight for 0.8 s. The pools of processes get their load inside their own process, and
-multiprocessing.Pool hands out many requests at once. CPU is the processor time of all processes,
-the client included.
+number in flight for 0.8 s. The pools of processes get their load inside their own process. With one
+in flight, their caller waits for each answer. multiprocessing.Pool hands out many requests at once.
+CPU is the processor time of all processes, the client included.
 
 The row key compares a cluster with and without CURVE to its client (key, strict), and with and
 without CURVE to workers on tcp (tcp+key, tcp). A client with a key passes through a gateway. For a

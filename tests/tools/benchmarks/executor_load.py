@@ -8,6 +8,8 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, ProcessPoolExecutor
 from importlib import import_module
+from itertools import cycle, islice
+from queue import SimpleQueue
 from typing import Any
 
 from tests.support.measured_processes import die_with
@@ -48,17 +50,34 @@ KINDS = {"executor": executor, "pool": pool, "pebble": pebble}
 
 
 class ExecutorLoad:
-    """The next request is submitted from the callback of the one before, the leanest way."""
+    """With one request in flight, the caller waits for each answer, as in ``Pool.apply``. With
+    more, the next request is submitted from the callback of the one before, the leanest way."""
 
     def __init__(self, submit: Submit) -> None:
         self._submit = submit
 
     def play(self, plan: Plan, tally: Tally) -> None:
+        if plan.outstanding == 1:
+            self._call_in_turn(plan, tally)
+            return
         round_trip = _RoundTrips(self._submit, plan, tally)
         for _ in range(plan.outstanding):
             round_trip.send_next()
         round_trip.is_over.wait(plan.seconds + ANSWER_TIMEOUT_S)
         tally.unanswered = round_trip.open
+
+    def _call_in_turn(self, plan: Plan, tally: Tally) -> None:
+        requests, answers = islice(cycle(plan.requests()), plan.requests_max), SimpleQueue[Any]()
+        now = tally.started_at = time.perf_counter()
+        for request in requests:
+            try:
+                self._submit(request, answers.put)
+                is_right = answers.get(timeout=ANSWER_TIMEOUT_S) == request
+            except Exception:  # each pool has its own words for being broken
+                is_right = False
+            now = tally.note(now, is_right)
+            if not is_right or now >= tally.started_at + plan.seconds:
+                return
 
 
 class _RoundTrips:

@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 
 from balancer import Cluster
+from tests.support.statistics_of_rounds import with_range
 
 HERE = "tests.tools.benchmarks.many_calls"
 WORKERS = 2
@@ -47,8 +48,8 @@ def compare(title, ours, theirs, count, rounds):
     turns = [(seconds_of(ours, count), seconds_of(theirs, count)) for _ in range(2 + rounds)]
     del turns[:2]  # they warm up
     here_ms, there_ms = (1000 * median(column) for column in zip(*turns, strict=True))
-    ratio = median(here / there for here, there in turns)
-    print(f"{title}: {here_ms:.1f} ms here, {there_ms:.1f} ms there, ratio {ratio:.2f}", flush=True)
+    ratio = with_range([here / there for here, there in turns])
+    print(f"{title}: {here_ms:.1f} ms here, {there_ms:.1f} ms there, ratio {ratio}", flush=True)
 
 
 def maps(rounds):

@@ -26,6 +26,7 @@ import numpy as np
 import psutil
 
 from balancer import Cluster
+from tests.support.statistics_of_rounds import with_range
 from tests.support.web.gateway import gateway
 from tests.support.web.servers import other_server
 from tests.tools.benchmarks.large_payloads.handlers import State, echo
@@ -74,9 +75,9 @@ def compare(title, contestants, size_bytes, rounds):
         cells = []
         for place, name in enumerate(contestants):
             ms = 1000 * median(turn[place][kind] for turn in turns)
-            ratio = median(turn[0][kind] / turn[place][kind] for turn in turns)
-            cells.append(f"{name} {ms:.1f} ms" + (f" (ratio {ratio:.2f})" if place else ""))
-        print(f"  {label:16}{', '.join(cells)}", flush=True)
+            ratio = with_range([turn[0][kind] / turn[place][kind] for turn in turns])
+            cells.append(f"{name} {ms:.1f} ms" + (f", ratio {ratio}" if place else ""))
+        print(f"  {label:16}{'; '.join(cells)}", flush=True)
 
 
 @contextmanager

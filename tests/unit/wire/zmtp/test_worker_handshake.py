@@ -58,3 +58,11 @@ def test_the_capabilities_of_a_worker_are_found(data, has_key, capabilities):
 def test_a_peer_that_cannot_be_a_worker_is_described(data, has_key, cause):
     with pytest.raises(WireError, match=cause):
         examined(data, has_key)
+
+
+@pytest.mark.parametrize("has_key", [False, True])
+def test_only_a_peer_without_a_key_is_blamed_for_its_socket_type_if_it_closes(has_key):
+    next(steps := examine(has_key))
+    with pytest.raises(WireError) as refused:
+        steps.throw(EOFError())
+    assert ("REP socket" in str(refused.value)) != has_key
