@@ -30,7 +30,7 @@ class Experiment(NamedTuple):
 
     def row_of_table(self):
         if self.signal == "TERM":
-            return "any workers, with a plain `kill`"
+            return "any workers while it runs, with a plain `kill`"
         if self.order == "at once":
             return "all workers at once"
         if self.order == "only one":
