@@ -53,7 +53,7 @@ def test_a_remote_run_does_not_unwind_at_the_limit_of_its_supervisor(tmp_path, e
             (tmp_path / name).mkdir()
             addresses.append(stack.enter_context(Worker(tmp_path / name, HANDLER)).address)
         options = *LIMITS, "--hang-kill-after", "600s"
-        cluster = stack.enter_context(cluster_for(tmp_path, '", "'.join(addresses), *options))
+        cluster = stack.enter_context(cluster_for(tmp_path, [*addresses], *options))
         wait_for_links(cluster, 2)
         assert cluster.client.call(str(tmp_path), route="hang_at_first", timeout=3) == "done"
         if end:

@@ -23,8 +23,9 @@ def test_each_kind_of_call_reaches_only_the_handler_that_it_names(workers: int) 
         assert cluster.call("a") == cluster.call("a", route="other") == "deleted a"
         with pytest.raises(Unavailable):
             cluster.call.preview("secret")
-        with pytest.raises(AttributeError, match="no function 'pictures'"):
-            cluster.call.pictures("a")
+        assert cluster.call.pictures("a") == "preview of a"
+        with pytest.raises(AttributeError, match="no function 'picture'"):
+            cluster.call.picture("a")
 
 
 def test_a_misspelt_name_gets_a_404_in_each_kind_of_call() -> None:

@@ -158,7 +158,7 @@ def test_the_page_shows_a_pool_without_workers_and_keeps_its_deaths(gate, tmp_pa
         browser.wait_for_text(".pool", "1 of 0..3 workers · 1 of 1 in rotation · 1 busy")
         gate.open()
         assert client.reply(held).status == 200
-        browser.wait_for_text(".pool", "starts a worker on demand · 1 answers")
+        browser.wait_for_text(".pool", "starts a worker on demand · 1 answer")
         assert "1 died" in browser.text(".pool")
         assert browser.count(".tile") == 0
         assert browser.complaints() == []

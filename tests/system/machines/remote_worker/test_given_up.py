@@ -62,7 +62,7 @@ def test_a_hung_remote_worker_is_replaced_when_another_has_answered(tmp_path):
     with (
         Worker(tmp_path / "a") as one,
         Worker(tmp_path / "b") as other,
-        cluster_for(tmp_path, f'{one.address}", "{other.address}', *OVERTIME) as cluster,
+        cluster_for(tmp_path, [one.address, other.address], *OVERTIME) as cluster,
     ):
         wait_for_links(cluster, 2)
         reply = cluster.client.send(str(tmp_path / "begun"), route="spin_once", timeout=NEVER_S)

@@ -94,7 +94,7 @@ def test_workers_start_together_and_a_stop_lets_all_finish(tmp_path):
         command.wait_for_log(f"box-2       | number 2 has {max(1, usable_cpus() // 2)} threads\n")
         assert command.states() == []
         (tmp_path / "hold-2").unlink()
-        both = f'tcp://127.0.0.1:{first}", "tcp://127.0.0.1:{first + 1}'
+        both = [f"tcp://127.0.0.1:{port}" for port in (first, first + 1)]
         with cluster_for(tmp_path, both, *LONG_LIMITS) as cluster:
             wait_for_links(cluster, 2)
             calls = [cluster.client.submit(0, once=True) for _ in range(2)]
