@@ -29,14 +29,15 @@ def test_a_cluster_with_another_tmp_is_found_or_explained(folder, monkeypatch):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists its sockets")
 def test_another_users_cluster_is_named_in_any_directory(folder, monkeypatch):
+    other_user = os.getuid() + 54321
     with monkeypatch.context() as patch:
-        patch.setattr(os, "getuid", lambda: 54321)
+        patch.setattr(os, "getuid", lambda: other_user)
         path_of(NAME, folder).mkdir(parents=True)
         with listen(NAME, folder):
             with pytest.raises(NotRunning):  # the directory only has that user's number
                 connect(NAME)
             patch.undo()
-            assert "sudo -u '#54321'" in not_running(NAME)
+            assert f"sudo -u '#{other_user}'" in not_running(NAME)
 
 
 @pytest.mark.parametrize(("step", "code"), [("chmod", errno.EROFS), ("write_text", errno.ENOSPC)])
