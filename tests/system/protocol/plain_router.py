@@ -35,19 +35,21 @@ def serve(address, folder, secret=None):
     router.bind(address)
     running, handshakes = [], 0
     while True:
-        while monitor.poll(0):
-            monitor.recv_multipart()
-            handshakes += 1
-        if router.poll(20):
-            *envelope, payload = router.recv_multipart()
-            running.append((envelope, job := msgpack.unpackb(payload)))
-            _write(folder, "open", len(running))
-            _begin(job)
+        has_request = router.poll(20)
         for envelope, job in [one for one in running if _may_end(one[1])]:
             router.send_multipart([*envelope, msgpack.packb({"body": job["name"]})])
             running.remove((envelope, job))
-        _write(folder, "open", len(running))
+        # A connection is counted before its job begins, or a test could take it for a later one.
+        while monitor.poll(0):
+            monitor.recv_multipart()
+            handshakes += 1
         _write(folder, "handshakes", handshakes)
+        if has_request:
+            *envelope, payload = router.recv_multipart()
+            running.append((envelope, job := msgpack.unpackb(payload)))
+        _write(folder, "open", len(running))
+        if has_request:
+            _begin(job)
 
 
 def _write(folder, name, number):
