@@ -28,7 +28,7 @@ OVERFLOW: dict[str, Slips] = {
             "if False and not",
         ),
         "no request overflows after a timeout": (
-            "if not timers.is_due_next(ev.AttemptTimedOut, now):",
+            "if not timers.is_due_next(ev.AttemptTimedOut, due_by):",
             "if type(event) is not ev.AttemptTimedOut:",
         ),
     },

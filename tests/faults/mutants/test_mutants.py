@@ -14,7 +14,7 @@ NOTHING = Mutant("nothing", "scheduling/suspects.py", "\nSHARE = 4\n", "\nSHARE 
 
 
 def in_each_expiry(statement):
-    old = "        while (event := timers.pop_due(now))"
+    old = "        while (event := timers.pop_due(due_by))"
     return Mutant(statement, "dispatcher.py", old, f"        {statement}\n{old}")
 
 

@@ -1,20 +1,31 @@
-"""What the balancer process asks of the system for its pool."""
+"""The balancer's main loop, and what its process asks of the system."""
 
+import gc
+import json
 import resource
+import socket
 import subprocess
 import sys
-from contextlib import closing
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
 
+import msgpack
 import pytest
 
+from balancer.config.cluster import Config
+from balancer.config.pools import PoolConfig
 from balancer.core.default_limits import Limits
-from balancer.core.events import WorkerId
+from balancer.core.events import Forward, WorkerId
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.server.links.worker_socket import Target
-from balancer.server.loop import SOCKETS_MAX
-from balancer.server.transport import Transport
+from balancer.server.loop import SOCKETS_MAX, Server
+from balancer.server.transport import STALL_S, Transport
+from tests.support.clients import asker
+from tests.support.fakes.worker_peers import OwnSocketPeer
+from tests.support.ports import free_address
 from tests.support.processes import PROJECT
-from tests.support.waiting import PATIENCE_S
+from tests.support.waiting import PATIENCE_S, wait_until
 
 LATE_LINK = """
 import json, socket, threading
@@ -104,3 +115,40 @@ def test_there_are_sockets_for_more_workers_than_libzmq_allows_by_itself(low_lim
 
 def test_a_link_that_connects_after_a_newer_one_is_released():
     subprocess.run([sys.executable, "-c", LATE_LINK], cwd=PROJECT, check=True, timeout=PATIENCE_S)
+
+
+@pytest.fixture
+def served(worker, low_limit, tmp_path, monkeypatch):
+    """Yield a running balancer, and the socket of its one local worker."""
+    monkeypatch.setattr(gc, "freeze", lambda: None)
+    pool = PoolConfig(name="w", handler="jobs:handle", workers=1)
+    with ExitStack() as stack:
+        launcher, theirs = map(stack.enter_context, socket.socketpair())
+        server = Server(Config(bind=free_address(), pools=(pool,)), theirs)
+        stack.callback(server._transport.close)
+        stack.enter_context(ThreadPoolExecutor(1)).submit(server.run)
+        stack.callback(launcher.close)
+        beside = stack.enter_context(closing(OwnSocketPeer(str(tmp_path / "own"))))
+        order = {"op": "dial", "slot": "w-1", "incarnation": 1, "endpoint": worker.address}
+        order |= {"stream_path": beside.path, "beside": False}
+        launcher.sendall(json.dumps(order).encode() + b"\n")
+        own = stack.enter_context(closing(beside.accept()))
+        wait_until(own.receive, what="the first ping")
+        own.send([b"here"])
+        yield server, own
+
+
+def test_a_pause_right_after_a_forward_does_not_time_out_a_reply_that_is_there(served):
+    """From the second request on, the pause comes while the balancer still reads what has arrived
+    during the pause before."""
+    server, own = served
+
+    def reply_during_a_pause(_forward):
+        wait_until(own.receive)
+        own.send([msgpack.packb("done")])
+        time.sleep(5 * STALL_S)
+
+    server._transport.add_action_listener(Forward, reply_during_a_pause)
+    with asker(server._config.bind) as client:
+        replies = [client.ask("work", try_timeout_ms=10) for _ in range(3)]
+    assert [(reply.status, reply.tried) for reply in replies] == [(200, [])] * 3
