@@ -1,6 +1,7 @@
 """Arguments, results and exceptions travel between an Executor and its workers."""
 
 import copy
+import copyreg
 import json
 import sys
 import threading
@@ -36,7 +37,10 @@ def test_an_exception_comes_with_its_traceback(executor: Executor) -> None:
     ],
     ids=lambda create: create.func.__name__,
 )
-def test_an_exception_keeps_its_class_text_and_attributes(executor: Executor, create) -> None:
+def test_an_exception_keeps_its_class_text_and_attributes(executor, create, monkeypatch) -> None:
+    # If another test has imported Dask, every exception has a reducer of tblib, which comes first.
+    monkeypatch.delitem(copyreg.dispatch_table, create.func, raising=False)
+
     def facts(error):
         names = ("code", "item", "filename", "errno", "name", "start", "pos", "is_rebuilt")
         return type(error), str(error), [getattr(error, name, None) for name in names]
