@@ -11,6 +11,7 @@ from time import monotonic
 from balancer.cli.bench.results import RunStats
 from balancer.cli.bench.schedule import BenchPlan, schedule_of
 from balancer.client.call import Call, PackedRequest
+from balancer.client.connection.addresses import Target
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.several_addresses import SeveralAddresses, connect
 
@@ -30,7 +31,7 @@ class LoadGenerator:
         # The connection keeps a value of our choice with each call, as ``call.owner``. Here that is
         # the time at which the request was due, from which its latency is measured.
         self._connection: Connection[float] | SeveralAddresses[float] = connect(
-            address, started_at, key, may_be_plain=False
+            Target(address, key), started_at, may_be_plain=False
         )
         self._next_tick_s = 0.0
         self.is_interrupted = False

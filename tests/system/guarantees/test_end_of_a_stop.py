@@ -9,6 +9,7 @@ import zmq
 
 from balancer import AsyncClient
 from balancer.client.call import hello_frames
+from balancer.client.connection.addresses import Target
 from balancer.client.connection.asyncio_connection import LoopConnection
 from balancer.web.gateway.connection_pool import GatewayRequest
 from tests.support.clients import Record, plain_client
@@ -92,7 +93,7 @@ def test_the_gateway_knows_that_an_exclusive_request_has_not_run():
         return GatewayRequest(msgpack.packb(payload), NEVER_S, exclusive=True)
 
     async def main(cluster, proxy):
-        connection = LoopConnection(proxy.address, may_be_plain=True)
+        connection = LoopConnection(Target(proxy.address), may_be_plain=True)
         await connection.submit(request({})).owner
         proxy.is_losing = True
         call = connection.submit(request({"record": ""}))

@@ -10,6 +10,7 @@ import pytest
 
 import balancer
 from balancer.client import AsyncClient, Client
+from balancer.client.connection.addresses import Target
 from balancer.client.connection.several_addresses import connect
 from balancer.errors import KeyRefused
 from balancer.net.keys.curve import new_secret
@@ -83,7 +84,7 @@ def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, capl
 
 def test_a_call_waits_for_an_address_that_has_not_refused(keyed, caplog):
     addresses = [keyed.address, free_address()]
-    with closing(connect(addresses, monotonic(), None, may_be_plain=False)) as connection:
+    with closing(connect(Target(addresses), monotonic(), may_be_plain=False)) as connection:
         call = submit(connection)
         advance_until(connection, lambda: "needs a key" in caplog.text)
         reply = reply_at_the_deadline(connection, call)

@@ -8,6 +8,7 @@ import pytest
 
 from balancer.client import AsyncClient, Client
 from balancer.client.call import DEFAULT_TIMEOUT_S, PackedRequest
+from balancer.client.connection.addresses import Target
 from balancer.client.connection.call_queue import HELLO_INTERVAL_S
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.several_addresses import connect
@@ -111,7 +112,7 @@ def test_a_call_that_is_sent_again_keeps_its_end():
     with (
         with_deadline(7_200_000, silence) as first,
         with_deadline(7_200_000, silence) as second,
-        closing(connect([first.address, second.address], now, None, may_be_plain=False)) as link,
+        closing(connect(Target([first.address, second.address]), now, may_be_plain=False)) as link,
     ):
         call = send_default(link, now)
         first.stop()

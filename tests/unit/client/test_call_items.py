@@ -11,6 +11,7 @@ import pytest
 from balancer.client import AsyncClient, Client
 from balancer.client.call import DefaultTimeout, PackedRequest
 from balancer.client.connection import asyncio_connection
+from balancer.client.connection.addresses import Target
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.several_addresses import connect
 from balancer.core.events import Reason
@@ -217,7 +218,7 @@ def test_an_item_that_a_stop_refuses_goes_to_a_cluster_that_had_no_workers_earli
     with (
         balancing(refusing_first(Reason.NO_WORKERS)) as first,
         balancing(stopping_later) as second,
-        closing(connect([first.address, second.address], 0.0, None, may_be_plain=False)) as both,
+        closing(connect(Target([first.address, second.address]), 0.0, may_be_plain=False)) as both,
     ):
         call = both.submit(item(once), None, 0.0)
         wait_until(lambda: second.asked, step=lambda: both.advance(0.0))

@@ -20,7 +20,7 @@ def stream_of(*replies):
 
     connection = SimpleNamespace(streams=set(), submit=submit, wait=id, forget=id)
     steps = ClientStreamSteps(PackedRequest.pack("x", timeout_s=1, once=False))
-    return chunks_of(connection, steps, client=None), asked
+    return chunks_of(connection, steps), asked
 
 
 def test_the_next_chunk_is_asked_for_before_the_caller_gets_the_current_one():

@@ -13,6 +13,7 @@ import pytest
 from balancer.client import AsyncClient, Client
 from balancer.client.call import PackedRequest
 from balancer.client.connection import several_addresses
+from balancer.client.connection.addresses import Target
 from balancer.core.events import Reason
 from balancer.net.keys.curve import new_secret
 from tests.support.cluster import Cluster, run_cluster_command
@@ -191,7 +192,7 @@ def test_an_idle_client_tries_an_address_that_was_gone_before_it_gives_up():
     port, now = free_port(), monotonic()
     with refusing(Reason.QUEUE_FULL) as full:
         addresses = [f"tcp://127.0.0.1:{port}", full.address]
-        with closing(several_addresses.connect(addresses, now, None, may_be_plain=False)) as link:
+        with closing(several_addresses.connect(Target(addresses), now, may_be_plain=False)) as link:
 
             def status_after(idle_s):
                 call = link.submit(PackedRequest(b"\x01", NEVER_S), None, monotonic() + idle_s)
@@ -201,3 +202,14 @@ def test_an_idle_client_tries_an_address_that_was_gone_before_it_gives_up():
             assert status_after(0) == 503
             with named("back", port):
                 assert status_after(2 * several_addresses.IDLE_S) == 200
+
+
+def test_another_event_loop_takes_a_repeated_id_to_the_address_that_got_it():
+    port = free_port()
+    with named("b") as second:
+        client = AsyncClient([f"tcp://127.0.0.1:{port}", second.address], timeout=NEVER_S)
+        assert asyncio.run(client.call(1, once=True, id="old")) == "b"
+        with named("a", port):
+            assert asyncio.run(client.call(1, once=True, id="new")) == "a"
+            assert asyncio.run(client.call(1, once=True, id="old")) == "b"
+        asyncio.run(client.close())

@@ -1,0 +1,58 @@
+"""A ``Client`` under gevent. Give pytest the path of this file to run it."""
+
+import subprocess
+import sys
+
+import pytest
+
+from balancer import Cluster
+from tests.support.waiting import NEVER_S, PATIENCE_S
+
+pytestmark = pytest.mark.green_threads
+
+STEPS = [
+    "from balancer import Client, DeadlineExceeded",
+    f"client = Client(sys.argv[1], timeout={NEVER_S})",
+    "assert client.call(0) == 0",
+]
+JOBS = """
+import os, time
+from balancer import current
+
+def work(request):
+    if request == "crash" and current().attempt == 1:
+        os._exit(9)
+    while request == "hang" or (request == "wait" and not os.path.exists("go")):
+        time.sleep(0.01)
+    return request
+"""
+CALLS = """
+def ask(one):
+    return client.call(one), client.submit(one).result(), *client.map([one]), *client.stream(one)
+
+waiting = gevent.spawn(client.call, "wait")
+greenlets = [gevent.spawn(ask, n) for n in range(8)]
+assert [one.get() for one in greenlets] == [(n,) * 4 for n in range(8)]
+open("go", "w").close()
+assert waiting.get() == "wait"
+assert gevent.spawn(client.call, "crash").get() == "crash"
+try:
+    client.call("hang", timeout=0.2)
+except DeadlineExceeded:
+    print(client.call("done"))
+"""
+
+
+@pytest.mark.parametrize("steps_before_patch", range(len(STEPS) + 1))
+def test_greenlets_share_a_client_whenever_gevent_patches(
+    tmp_path, monkeypatch, steps_before_patch
+):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "green_jobs.py").write_text(JOBS)
+    steps = STEPS.copy()
+    steps.insert(steps_before_patch, "gevent.monkey.patch_all()")
+    code = "\n".join(["import sys, gevent.monkey", *steps, CALLS])
+    with Cluster("green_jobs:work", workers=3, try_timeout=NEVER_S, drain_timeout=0.1) as cluster:
+        command = [sys.executable, "-c", code, cluster.address]
+        run = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert (run.returncode, run.stdout) == (0, "done\n"), run.stderr
