@@ -6,6 +6,8 @@ import pytest
 
 from tests.system.executor.scripts import output_of
 
+pytestmark = pytest.mark.newest_python
+
 PROGRAM = """
 import sys
 
