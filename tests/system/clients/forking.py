@@ -99,7 +99,11 @@ def open_work_stays_with_the_parent():
     results = cluster.map.wait_for([".", "go"])
     chunks, unread = cluster.stream.count(3), cluster.stream.count(2)
     assert (next(results), next(chunks)) == (True, 0)
-    start_child(in_child)()
+    with ThreadPoolExecutor(1) as other_thread:  # it holds a future's lock during the fork
+        other_thread.submit(futures[0]._condition.acquire).result()
+        join = start_child(in_child)
+        other_thread.submit(futures[0]._condition.release)
+    join()
     Path("go").touch()
     assert [*(one.result() for one in futures), *results, *chunks] == [True, True, True, 1, 2]
 
@@ -144,6 +148,16 @@ def cluster_is_killed():
     wait_until(Path("began").exists)
     os.kill(cluster.status()["cluster"]["launcher_pid"], signal.SIGKILL)
     join()
+
+
+def child_changes_its_user():
+    def in_child():
+        os.setuid(54321)
+        with raising(Unavailable, "belongs to another user"):
+            cluster.call.echo(1)
+
+    assert cluster.call.echo(1) == 1
+    start_child(in_child)()
 
 
 def closed_stays_closed():

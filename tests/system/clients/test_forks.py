@@ -21,6 +21,9 @@ pytestmark = pytest.mark.newest_python
         "daemon_closes_its_descriptors",
         "cluster_is_killed",
         "closed_stays_closed",
+        pytest.param(
+            "child_changes_its_user", marks=pytest.mark.skipif(os.geteuid(), reason="needs root")
+        ),
     ],
 )
 def test_a_program_that_forks(tmp_path, program):

@@ -10,6 +10,9 @@ import pytest
 
 from balancer import AsyncClient, Unavailable
 from balancer.client.connection import loop_finalizer
+from balancer.client.connection.addresses import Target
+from balancer.client.connection.all_connections import AllConnections
+from balancer.client.connection.asyncio_connection import LoopConnection
 from tests.support.fakes.fake_balancer import balancing, held, silence
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
@@ -74,6 +77,23 @@ def test_closing_ends_the_calls_of_other_loops_and_refuses_new_loops():
         assert isinstance(waiting.exception(PATIENCE_S), Unavailable)
         with pytest.raises(RuntimeError, match="closed"):
             asyncio.run(client.call(2))
+
+
+def test_a_connection_that_is_opened_during_close_is_closed_too():
+    def open_and_close_all(target):
+        if connections:
+            connections.close()
+        return LoopConnection(target)
+
+    async def check_open():
+        connections.of_loop(asyncio.get_running_loop()).check_open()
+
+    connections = None
+    with balancing() as up:
+        connections = AllConnections(open_and_close_all, Target(up.address))
+        asyncio.run(check_open())
+        with pytest.raises(RuntimeError, match="closed"):
+            asyncio.run(check_open())
 
 
 def test_a_map_stays_in_the_loop_that_read_it_first():

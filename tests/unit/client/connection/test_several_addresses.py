@@ -6,7 +6,7 @@ import socket
 import subprocess
 import threading
 from contextlib import ExitStack, closing
-from time import monotonic
+from time import monotonic, sleep
 
 import pytest
 
@@ -204,10 +204,18 @@ def test_an_idle_client_tries_an_address_that_was_gone_before_it_gives_up():
                 assert status_after(2 * several_addresses.IDLE_S) == 200
 
 
-def test_another_event_loop_takes_a_repeated_id_to_the_address_that_got_it():
+@pytest.mark.parametrize("host", ["127.0.0.1", "second.test"])
+def test_another_event_loop_takes_a_repeated_id_to_the_address_that_got_it(monkeypatch, host):
+    def look_up_slowly(*_, **__):
+        sleep(0.2)  # the first address is connected sooner
+        return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", 0))]
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up_slowly)
     port = free_port()
     with named("b") as second:
-        client = AsyncClient([f"tcp://127.0.0.1:{port}", second.address], timeout=NEVER_S)
+        client = AsyncClient(
+            [f"tcp://127.0.0.1:{port}", f"tcp://{host}:{second.port}"], timeout=NEVER_S
+        )
         assert asyncio.run(client.call(1, once=True, id="old")) == "b"
         with named("a", port):
             assert asyncio.run(client.call(1, once=True, id="new")) == "a"
