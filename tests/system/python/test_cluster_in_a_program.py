@@ -109,4 +109,4 @@ def test_a_script_without_a_guard_is_told_so() -> None:
 def test_a_function_defined_below_the_main_guard_gets_a_hint() -> None:
     with program("tests/system/python/late_function.py") as script:
         _, errors = script.communicate(timeout=PATIENCE_S)
-    assert errors.rstrip().endswith("so define functions and classes above that line")
+    assert errors.rstrip().endswith("above that line, or in an importable module")
