@@ -93,9 +93,16 @@ def test_a_client_serves_the_forked_children_of_celery(redis_url, record, gate):
         server(f"celery --app {__package__}.celery_app {worker}"),
         Celery(broker=redis_url, backend=redis_url) as app,
     ):
-        check_calls_through_a_crash(
-            lambda job: app.send_task("forward", [job]).get(PATIENCE_S), record, gate
-        )
+
+        def call(job):
+            result = app.send_task("forward", [job])
+            try:
+                return result.get(PATIENCE_S)
+            finally:
+                # After a timeout, the result's finalizer would wait for a Redis that has ended.
+                result.backend = None
+
+        check_calls_through_a_crash(call, record, gate)
 
 
 @pytest.mark.parametrize(
