@@ -1,6 +1,7 @@
 """One connection and its pauses, with a clock that the test sets."""
 
 from contextlib import closing
+from select import select
 from time import monotonic
 
 import pytest
@@ -10,7 +11,7 @@ from balancer.client.connection.connection import Connection
 from balancer.core.events import Reason
 from tests.support.client.connection import advance_until, reply_at_the_deadline, submit
 from tests.support.fakes.fake_balancer import balancing, refused, silence
-from tests.support.waiting import NEVER_S
+from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 
 def drains(asked):
@@ -25,6 +26,23 @@ def test_a_silent_balancer_costs_the_timeout_and_no_more():
         assert connection.next_deadline() == now + NEVER_S + GRACE_S
         assert not connection.ended
         assert reply_at_the_deadline(connection, call).reason == "deadline"
+
+
+def test_a_cancellation_is_sent_although_its_socket_is_retired_first():
+    def answer(asked):
+        return drains(asked) if asked.payload == 2 else None
+
+    with (
+        balancing(answer) as up,
+        closing(Connection(up.address, 0.0, may_be_plain=True)) as connection,
+    ):
+        accepted = connection.submit(PackedRequest(b"\1", NEVER_S), None, 0.0)
+        wait_until(lambda: connection.advance(0.0) or up.asked)
+        connection.submit(PackedRequest(b"\2", NEVER_S), None, 0.0)
+        connection.advance(0.0)
+        assert select(connection.filenos(), [], [], PATIENCE_S)[0]  # the refusal is still unread
+        connection.cancel(accepted)
+        assert wait_until(lambda: connection.advance(0.0) or up.cancelled) == [1]
 
 
 def test_once_that_waits_for_its_cluster_ends_with_its_time():
