@@ -8,7 +8,7 @@ from collections.abc import Iterable
 
 from balancer.config.pools import PoolConfig
 from balancer.launcher.context import LauncherContext
-from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
+from balancer.launcher.workers.scaling_log import ScalingLog
 
 
 class DaskSpares:
@@ -18,11 +18,11 @@ class DaskSpares:
     process reports that this worker has ended. A new worker starts only in a free slot.
     """
 
-    def __init__(self, context: LauncherContext, supervisor: WorkerSupervisor) -> None:
+    def __init__(self, context: LauncherContext, scaling_log: ScalingLog) -> None:
         self._context = context
-        self._supervisor = supervisor
-        self.names = supervisor.spare_on_engine
-        self.starting = supervisor.starting_on_engine
+        self._scaling_log = scaling_log
+        self.names: set[str] = set()
+        self.starting: set[str] = set()
         """The slots that have just stopped being spare. A slot stays here until the balancer uses
         its new worker, or that worker has failed.
         """
@@ -88,7 +88,7 @@ class DaskSpares:
         """Count a start on demand (+1) or a stop for idleness (-1) for the log."""
         pool = self._pools[slot]
         if pool.workers_min is not None:
-            self._supervisor.scaling_log.record(pool.name, step, self._number_now(pool))
+            self._scaling_log.record(pool.name, step, self._number_now(pool))
 
     def _tell_slot_state(self, slot: str) -> None:
         pool = self._pools.get(slot)

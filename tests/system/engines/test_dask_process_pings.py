@@ -18,6 +18,6 @@ def test_pings_are_answered_while_the_dask_scheduler_is_silent(tmp_path, monkeyp
     with closing(Loop()) as loop, socket.create_server(("127.0.0.1", 0)) as scheduler:
         config = Config(on=f"dask://127.0.0.1:{scheduler.getsockname()[1]}")
         context = Mock(loop=loop, config=config, worker_key="key", project_path=".")
-        process = DaskProcess(context, Mock(spare_on_engine=set()))
+        process = DaskProcess(context, Mock(), Mock())
         process._had_workers = True  # else a silent scheduler ends the cluster
         assert_that_it_answers_pings(process, loop, lambda: select([scheduler], [], [], 0)[0])
