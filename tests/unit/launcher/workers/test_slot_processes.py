@@ -1,73 +1,70 @@
-"""Which process of a slot the balancer connects to, and which ones leave."""
+"""Which process of a slot the balancer connects to, and which ones leave, on a made-up machine."""
 
-from types import SimpleNamespace
-from typing import Any
-
-from balancer.launcher.workers.slot_processes import SlotIdentity, SlotProcesses
-from balancer.launcher.workers.worker_process import BalancerLink, Ending, WorkerProcess
-
-
-class Recorded:
-    """A process that records what it is told."""
-
-    def __init__(self, *, is_booted: bool = True, is_linked: bool = False) -> None:
-        self.is_booted = is_booted
-        self.link = BalancerLink(is_open=is_linked)
-        self.end = Ending()
-        self.told: list[Any] = []
-
-    release = WorkerProcess.release
-
-    def dial(self, incarnation: int, *, keeps_old_link: bool) -> None:
-        self.link.is_open = True
-        self.told.append((incarnation, "beside" if keeps_old_link else "alone"))
-
-    def limit_start(self) -> None:
-        self.told.append("expected")
-
-    def stop(self) -> None:
-        self.told.append("stop")
+from balancer.config.value_types import WorkerCount
+from balancer.core.events import Answer
+from tests.support.launcher.cluster import config_of, simulated
+from tests.unit.launcher.workers.transcripts import lines_with
 
 
-def slot(current: Recorded | None, successor: Recorded | None = None) -> SlotProcesses:
-    processes = SlotProcesses(SlotIdentity("a-1", "a", 1, 0), SimpleNamespace(), SimpleNamespace())
-    processes.current, processes.successor = current, successor
-    return processes
+def test_the_current_process_gets_no_link_while_its_successor_has_one():
+    with simulated(config_of(a=1)) as cluster:
+        cluster.commands.restart(None)
+        current, successor = cluster.machine.children
+        successor.busy_until = cluster.machine.now + 100  # it does not answer the first ping
+        cluster.wait(0.5)
+        current.on_disconnect.pop()()
+        cluster.wait(0.5)
+        assert len(lines_with(cluster, "-> dial")) == 2
+        successor.exit(1)
+        cluster.balancer.request(job_s=0.1)
+        cluster.wait(1)
+        assert lines_with(cluster, f"linked again (pid {current.pid})")
+        assert [type(one) for one in cluster.ended_requests] == [Answer]
 
 
-def test_the_current_process_gets_no_link_while_its_successor_has_one() -> None:
-    current, successor = Recorded(), Recorded()
-    processes = slot(current, successor)
-    processes.connect(successor)
-    processes.connect(current)
-    assert (successor.told, current.told) == ([(1, "beside"), "expected"], [])
-    processes.successor = None
-    processes.connect(current)
-    assert current.told == [(2, "alone")]
+def test_a_failed_replacement_leaves_the_link_of_the_current_process_alone():
+    with simulated(config_of(a=1)) as cluster:
+        cluster.deploy(is_broken=True)
+        cluster.commands.restart(None)
+        cluster.wait(10)
+        assert len(lines_with(cluster, "-> dial")) == 1
 
 
-def test_a_process_that_is_linked_or_not_ready_is_not_connected() -> None:
-    linked, booting = Recorded(is_linked=True), Recorded(is_booted=False)
-    slot(linked).connect(linked)
-    slot(booting).connect(booting)
-    assert linked.told == booting.told == []
+def test_a_drain_stops_the_successor_and_lets_the_current_process_finish():
+    with simulated(config_of(a=1)) as cluster:
+        cluster.balancer.request(job_s=2)
+        cluster.deploy()
+        cluster.commands.restart(None)
+        cluster.commands.drain("a-1")
+        cluster.wait(1)
+        assert cluster.versions() == [("a-1", 0)]
+        cluster.wait(2)
+        assert [type(one) for one in cluster.ended_requests] == [Answer]
+        assert lines_with(cluster, "drained: finished its last request")
+        assert (cluster.versions(), cluster.supervisor.restarts) == ([], {})
 
 
-def test_on_release_a_successor_is_stopped_and_the_current_process_may_finish() -> None:
-    """The balancer releases the link of a current process, but forgets that of a successor."""
-    current, successor = Recorded(is_linked=True), Recorded(is_linked=True)
-    processes = slot(current, successor)
-    processes.release_all()
-    assert (current.told, successor.told) == ([], ["stop"])
-    assert processes.leaving == [successor, current]
-    assert processes.current is processes.successor is None
+def test_a_new_balancer_gets_only_the_processes_that_have_booted_and_stay():
+    with simulated(config_of(a=1)) as cluster:
+        cluster.balancer.request(job_s=3)
+        cluster.deploy()
+        cluster.commands.restart(None)
+        cluster.wait(1)
+        cluster.deploy(load_s=20)
+        cluster.commands.scale("a", WorkerCount(2, 2))
+        cluster.transcript.clear()
+        cluster.kill_balancer()
+        cluster.wait(5)
+        assert len(lines_with(cluster, "-> dial")) == len(lines_with(cluster, "linked again")) == 1
+        assert cluster.versions() == [("a-1", 1), ("a-2", 2)]
 
 
-def test_a_new_balancer_gets_the_processes_that_stay() -> None:
-    current, successor, old = Recorded(), Recorded(is_booted=False), Recorded(is_linked=True)
-    processes = slot(current, successor)
-    processes.leaving.append(old)
-    processes.connect_new_balancer()
-    assert current.told == [(1, "alone")]
-    assert successor.told == []
-    assert old.told == ["stop"]
+def test_a_late_report_of_an_exit_does_not_close_the_link_of_a_new_worker_of_that_name():
+    with simulated(config_of(a=2)) as cluster:
+        for count in (1, 2):
+            cluster.commands.scale("a", WorkerCount(count, count))
+            cluster.wait(1)
+        cluster.balancer.on_command({"op": "exited", "slot": "a-2", "incarnation": 1, "cause": ""})
+        cluster.wait(20)
+        assert [line.split()[3] for line in lines_with(cluster, "-> dial a-2")] == ["1", "2"]
+        assert not lines_with(cluster, "<- lost")

@@ -5,13 +5,33 @@ from unittest.mock import Mock
 import pytest
 
 from balancer.launcher.workers import worker_log
+from balancer.launcher.workers.process_end import Ending, Kill, explain_end
 from balancer.launcher.workers.worker_log import WorkerLog
-from balancer.launcher.workers.worker_process import Boot, Ending
+from balancer.launcher.workers.worker_process import Boot
+from balancer.process.restart_policy import RestartCause
+
+
+class Log:
+    """Keeps the text of each line."""
+
+    def __init__(self):
+        self.lines = []
+
+    def write(self, source, text, level, **fields):
+        self.lines.append(text)
+
+
+@pytest.fixture
+def log():
+    return Log()
 
 
 def process(**ending):
     end = Ending(died_at=12.0, **ending)
-    return Mock(pid=7, started_at=10.0, cause="killed by SIGKILL", boot=Boot(), end=end)
+    why = explain_end(end, -9, has_booted=True)
+    return Mock(
+        pid=7, started_at=10.0, cause="killed by SIGKILL", boot=Boot(), end=end, explanation=why
+    )
 
 
 def test_a_ready_process_is_told_from_a_restarted_and_a_replacing_one(log, monkeypatch):
@@ -34,7 +54,7 @@ def test_a_ready_process_is_told_from_a_restarted_and_a_replacing_one(log, monke
     [
         ({}, ""),
         ({"held_request": "7f-1"}, " while it held request 7f-1"),
-        ({"held_request": "7f-1", "kill_reason": "hung"}, ": hung"),
+        ({"held_request": "7f-1", "order": Kill(RestartCause.MEMORY, "too large")}, ": too large"),
     ],
 )
 def test_a_death_names_its_cause_and_the_next_step(log, ending, detail):

@@ -1,107 +1,124 @@
-"""What a worker slot does when its process cannot be started again, and what the log says then."""
+"""When a slot starts a process and when it must not, on a made-up machine."""
 
-from types import SimpleNamespace
-from typing import Any, cast
-from unittest.mock import Mock
+import signal
+from dataclasses import replace
 
 import pytest
 
-from balancer.config.cluster import Config
-from balancer.config.pools import PoolConfig
-from balancer.launcher.workers.local_worker_supervisor import WorkerSupervisor
+from balancer.config.value_types import WorkerCount
+from balancer.core.default_limits import Limits
 from balancer.launcher.workers.slot_states import SlotState
-from balancer.process.event_loop import Loop
-from tests.unit.launcher.workers.slots import Log, new_context, new_slot
+from balancer.process.restart_policy import FAILED_STARTS_MAX
+from tests.support.launcher.cluster import config_of, simulated
+from tests.unit.launcher.workers.transcripts import lines_with
 
 
-def with_workers(number: int) -> Config:
-    return Config(pools=(PoolConfig(name="a", handler="m:a", workers=number),))
+def crash_on_a_full_machine(cluster):
+    cluster.machine.is_full = True
+    cluster.child("a-1").exit(-signal.SIGSEGV)
+    cluster.wait(0.05)
 
 
-def test_a_busy_process_is_not_replaced_while_the_cluster_stops(loop: Loop, log: Log) -> None:
-    supervisor = WorkerSupervisor(new_context(loop, log, with_workers(1)))
-    (slot,) = supervisor
-    busy = slot.processes.current = cast(Any, Mock(pid=7))
-    replaced: list[str] = []
-    slot.replace = lambda handler, why: replaced.append(why)  # type: ignore[method-assign]
-    slot.replace_busy(busy, "r-1")
-    supervisor.stop()
-    slot.replace_busy(busy, "r-2")
-    assert replaced == ["7 was busy for long with request r-1"]
+def test_a_failed_start_is_repeated_until_it_works_and_does_not_flood_the_log():
+    with simulated(config_of(a=1)) as cluster:
+        crash_on_a_full_machine(cluster)
+        cluster.wait(50)
+        lines = lines_with(cluster, "Cannot allocate memory")
+        assert "restarting in 0.1 s" in lines[0]
+        assert len(lines) <= FAILED_STARTS_MAX < cluster.supervisor.restarts["startup"]
+        cluster.machine.is_full = False
+        cluster.wait(60)
+        assert cluster.versions() == [("a-1", 0)]
 
 
-def test_without_a_successor_the_current_process_is_connected_again(loop: Loop, log: Log) -> None:
-    slot = new_slot(loop, log, Config())
-    current = slot.processes.current = cast(Any, SimpleNamespace())
-    connected: list[object] = []
-    slot.processes.connect = connected.append  # type: ignore[method-assign]
-    slot.replace("m:a", "asked for")
-    loop.turn()
-    assert connected == [current]
+def test_a_replacement_cancels_the_restart_that_would_start_a_second_process():
+    with simulated(config_of(a=1)) as cluster:
+        crash_on_a_full_machine(cluster)
+        cluster.machine.is_full = False
+        cluster.deploy(load_s=0.001)
+        cluster.commands.restart(None)
+        cluster.wait(10)
+        assert cluster.versions() == [("a-1", 1)]
 
 
-@pytest.mark.parametrize(
-    "ending", [{"is_alive": False}, {"end.is_stopping": True}, {"end.kill_reason": "hung"}], ids=str
-)
-def test_a_late_report_does_not_put_an_ending_process_into_rotation(
-    loop: Loop, log: Log, ending: dict[str, Any]
-) -> None:
-    slot = new_slot(loop, log, Config())
-    state = {"is_alive": True, "end.is_stopping": False, "end.kill_reason": ""} | ending
-    process = slot.processes.current = Mock(**state, **{"end.exits_for_replacement": False})
-    slot.on_ready(process)
-    process.on_in_rotation.assert_not_called()
-    assert (slot.status_note, log.lines) == ("starting", [])
+def test_no_process_is_started_after_everything_was_killed():
+    with simulated(config_of(a=2)) as cluster:
+        crash_on_a_full_machine(cluster)
+        cluster.machine.is_full = False
+        cluster.supervisor.kill()
+        cluster.wait(10)
+        assert cluster.versions() == []
 
 
-def test_no_process_is_started_after_everything_was_killed(loop: Loop, log: Log) -> None:
-    slot = new_slot(loop, log, Config())
-    slot.start()
-    slot.kill()
-    assert slot.restart_at is None
+def test_the_log_names_the_option_that_forbids_a_restart():
+    with simulated(config_of({"restart": False}, a=1)) as cluster:
+        cluster.child("a-1").exit(1)
+        cluster.wait(10)
+        assert (cluster.versions(), cluster.supervisor.restarts) == ([], {})
+        assert lines_with(cluster, "not restarted (--no-restart): 'ready a-1' starts a new process")
 
 
-def test_a_drained_and_retired_worker_returns_if_a_reload_lists_it_again(
-    loop: Loop, log: Log
-) -> None:
-    context = new_context(loop, log, with_workers(2))
-    supervisor = WorkerSupervisor(context)
-    _, old = supervisor
-    old.drain()
-    old.retire()
-    supervisor.rolling_restart.reload(is_new_config=True)
-    loop.turn()
-    assert supervisor.find("a-2") not in (None, old)
+def test_a_busy_process_is_not_replaced_while_the_cluster_stops():
+    options = {"limits": Limits(overtime=True), "stop_grace_s": 60}
+    with simulated(config_of(options, a=1)) as cluster:
+        cluster.balancer.request(job_s=14)
+        cluster.supervisor.stop()
+        cluster.wait(20)
+        assert lines_with(cluster, "<- replace a-1")
+        assert cluster.versions() == []
+
+
+@pytest.mark.parametrize("command", ["kill", "drain"])
+def test_a_late_report_does_not_put_an_ending_process_into_rotation(command):
+    with simulated(config_of({"stop_first": True}, a=1)) as cluster:
+        cluster.commands.restart(None)
+        cluster.wait(0.2)
+        slot = cluster.supervisor.find("a-1")
+        successor = slot.processes.successor
+        getattr(cluster.commands, command)("a-1")
+        slot.on_ready(successor)
+        assert not successor.link.was_ever_in_rotation
+        assert not lines_with(cluster, "replaced after")
+
+
+def test_a_drained_and_retired_worker_returns_if_a_reload_lists_it_again():
+    with simulated(config_of(a=2)) as cluster:
+        cluster.commands.drain("a-2")
+        cluster.commands.scale("a", WorkerCount(1, 1))
+        cluster.deploy()
+        cluster.supervisor.reload(config_of(a=2))
+        cluster.wait(10)
+        assert cluster.versions() == [("a-1", 1), ("a-2", 1)]
 
 
 @pytest.mark.parametrize("was_drained", [False, True])
-def test_a_new_balancer_is_told_to_remove_a_retired_worker_only_if_it_was_empty(
-    loop: Loop, log: Log, was_drained: bool
-) -> None:
-    context = new_context(loop, log, with_workers(1))
-    (slot,) = WorkerSupervisor(context)
-    if was_drained:
-        slot.drain()
-    slot.retire()
-    sent: list[Any] = []
-    context.send_to_balancer = sent.append
-    slot.on_balancer_started()
-    assert sent == (
-        [{"op": "removed", "slot": "a-1", "keeps_trying": False}] if was_drained else []
-    )
+def test_a_new_balancer_is_told_to_remove_a_retired_worker_only_if_it_was_empty(was_drained):
+    with simulated(config_of(a=2)) as cluster:
+        for _ in range(2):
+            cluster.balancer.request(job_s=3)
+        if was_drained:
+            cluster.commands.drain("a-2")
+        cluster.commands.scale("a", WorkerCount(1, 1))
+        cluster.kill_balancer()
+        cluster.wait(1)
+        assert bool(lines_with(cluster, "-> removed a-2")) == was_drained
 
 
-def test_the_state_cannot_be_assigned(loop: Loop, log: Log) -> None:
-    slot = new_slot(loop, log, Config())
-    with pytest.raises(AttributeError):
-        slot.state = SlotState.FAILED  # type: ignore[misc]
+def test_an_order_that_the_state_does_not_allow_raises_and_changes_nothing():
+    with simulated(config_of(a=1)) as cluster:
+        (slot,) = cluster.supervisor
+        slot.retire()
+        with pytest.raises(KeyError):
+            slot.drain()
+        assert (slot.state, slot.status_note) == (SlotState.RETIRED, "")
 
 
-def test_an_order_that_the_state_does_not_allow_raises_and_changes_nothing(
-    loop: Loop, log: Log
-) -> None:
-    slot = new_slot(loop, log, Config())
-    slot.retire()
-    with pytest.raises(KeyError):
-        slot.drain()
-    assert (slot.state, slot.status_note) == (SlotState.RETIRED, "starting")
+def test_a_pool_that_a_reload_removes_keeps_its_own_stop_first():
+    a, b = config_of(a=1, b=1).pools
+    pools = (a, replace(b, overrides=(("stop_first", True),)))
+    with simulated(replace(config_of(), pools=pools)) as cluster:
+        cluster.deploy(load_s=5)
+        cluster.supervisor.reload(config_of(a=1))
+        cluster.child("b-1").ask_for_replacement("worn")
+        cluster.wait(1)
+        assert [version for name, version in cluster.versions() if name == "b-1"] == [1]
