@@ -19,6 +19,7 @@ from prometheus_client.registry import Collector
 
 from balancer.control.histogram import LIMITS_S, from_json
 from balancer.core.events import STATUS, AttemptFailure
+from balancer.process.restart_policy import RestartCause
 
 BUCKETS = tuple(
     number
@@ -42,7 +43,7 @@ STATES = (
     *("stopping", "down", "failed", "unknown"),
 )
 OUTCOMES = ("answer", *(why.value for why in AttemptFailure))
-CAUSES = ("signal", "exit", "hung", "memory", "unresponsive", "startup", "by_hand", "recycled")
+CAUSES = tuple(cause.value for cause in RestartCause)
 REASONS = {
     "malformed": 400,
     "handler_error": 500,
