@@ -9,6 +9,7 @@ keys of its request.
 request                                       reply
 ============================================  =====================================================
 ``status``                                    ``cluster``, ``workers``, ``pools``, ``queue``, …
+``routes``                                    ``routes`` of all pools, even without a balancer
 ``stop``                                      ``drain_timeout_s``: limit until the cluster ends
 ``drain``, ``ready``, ``kill``: ``worker``    ``did``: what was done; ``changed``: false if nothing
 ``restart``: ``worker``, or all without       the same
