@@ -4,6 +4,8 @@ The cluster becomes ready when each pool has had a ready worker, or can start on
 that, one usable worker in any pool is enough. The HTTP check ``/readyz`` has the same rule
 (``control/readiness.py``), but applies it to the cluster's full status. Clients ask too often to
 build a status each time, so this module reads the pools directly.
+
+Beside a web application, clients need a worker of the functions, and HTTP one of the application.
 """
 
 from balancer.core.pools.pool import Pool, Pools
@@ -30,7 +32,8 @@ class Readiness:
     def is_ready(self) -> bool:
         if not self._has_started and self._is_starting():
             return False
-        return any(pool.serving or _starts_on_demand(pool) for pool in self._pools)
+        behind_app = [pool for pool in self._pools if pool.settings.is_behind_app]
+        return any(pool.serving or _starts_on_demand(pool) for pool in behind_app or self._pools)
 
     def _is_starting(self) -> bool:
         """Return True if some pool still waits for its first ready worker. Pools without slots, and
