@@ -25,7 +25,7 @@ def test_the_last_of_two_switches_counts(capsys: pytest.CaptureFixture[str]) -> 
         ),
         (["jobs.py"], "; write jobs:FUNCTION, with the name of a function in that file"),
         (["./shop/jobs.py"], "; write shop.jobs:FUNCTION"),
-        (["my-jobs.py"], "(module:attribute), for example"),
+        (["my-jobs.py"], "; write my-jobs:FUNCTION"),
         (["/srv/jobs.py"], "(module:attribute), for example"),
         (
             ["--try-timeout=12m", "--deadline=1m", "--deadline-max=5m"],
