@@ -11,7 +11,7 @@ from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExport
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, SimpleSpanProcessor
 
-from balancer import Decline, current
+from balancer import Client, Decline, current
 
 provider = TracerProvider()
 processor = BatchSpanProcessor if os.environ.get("BUFFERS_SPANS") else SimpleSpanProcessor
@@ -77,6 +77,13 @@ def fastapi():
 
 def wsgi(environ, start_response):
     body = act(environ["PATH_INFO"].split("/")[1:]).encode()
+    start_response("200 OK", [])
+    return [body]
+
+
+def calling_wsgi(environ, start_response):
+    with Client(os.environ["CLUSTER_BIND"], otel=True, timeout=300) as client:
+        body = client.call.plain(environ["PATH_INFO"].split("/")[1:]).encode()
     start_response("200 OK", [])
     return [body]
 

@@ -268,6 +268,15 @@ def test_the_span_of_a_request_has_its_attributes_and_ends_with_the_response(col
     assert "secret" not in str(found)
 
 
+def test_a_request_and_its_calls_are_one_trace(collector):
+    options = f"{JOBS}:Jobs", "--app", f"{JOBS}:calling_wsgi", "--otel", "-w", "1"
+    with serving(collector, *options) as cluster:
+        trace_id, parent = new_traceparent()
+        assert cluster.http.post("/die/answer", 1, traceparent=parent).text == "done"
+        attempts = "    lost attempt plain 1 died !", "    attempt plain 2 answer", "      own"
+        collector.expect(trace_id, "attempt POST 1 answer", "  call plain", *attempts)
+
+
 def test_the_spans_of_fastapi_are_below_the_attempt(collector):
     good_id, good = new_traceparent()
     bad_id, bad = new_traceparent()

@@ -6,6 +6,7 @@ from contextlib import closing
 
 import pytest
 
+import balancer
 from balancer import Client
 from balancer.control.queries import ask
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
@@ -14,6 +15,7 @@ from tests.support.ports import free_port
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import wait_until
 from tests.support.web.steady_callers import steady_callers
+from tests.system.web_apps.with_pools.model import shout
 
 APP, MODEL = f"{__package__}.django_site:app", f"{__package__}.model:shout"
 READY = "/.well-known/failover-cluster/readyz"
@@ -112,3 +114,10 @@ def test_a_reload_adds_and_removes_a_pool(service, http, tmp_path):
         reload(cluster)
         wait_until(lambda: [one["name"] for one in cluster.look()["workers"]] == ["app-1"])
         assert http.get("/no/view").status == 404
+
+
+def test_an_embedded_cluster_serves_both_sides(http, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with balancer.Cluster(shout, app=APP, http=http.host, workers=1) as cluster:
+        assert http.get("/a").text == "A"
+        assert (cluster.call("b"), cluster.call.shout("c")) == ("B", "C")
