@@ -14,13 +14,26 @@ _VARIABLES = ("TMPDIR", "TEMP", "TMP")
 _USUAL_PARENTS = ("/tmp", "/var/tmp")
 
 
-def new_prefix(environment: Mapping[str, str]) -> str:
-    """Return a new random path prefix inside the temporary directory that this environment names.
-    If it names no usable one, the prefix is in /tmp or /var/tmp."""
+def usable_parent(environment: Mapping[str, str]) -> str:
+    """Return the temporary directory that this environment names. If it names none that is usable
+    now, return /tmp or /var/tmp."""
     parents = [*(environment.get(name, "") for name in _VARIABLES), *_USUAL_PARENTS]
     usable = (one for one in parents if os.path.isdir(one) and os.access(one, os.W_OK | os.X_OK))
-    parent = os.path.abspath(next(usable, _USUAL_PARENTS[0]))
-    return os.path.join(parent, f"failover-{os.urandom(6).hex()}-")
+    return os.path.abspath(next(usable, _USUAL_PARENTS[0]))
+
+
+def new_prefix(environment: Mapping[str, str]) -> str:
+    """Return a new random path prefix inside the ``usable_parent`` of this environment."""
+    return os.path.join(usable_parent(environment), f"failover-{os.urandom(6).hex()}-")
+
+
+def make_directory(prefix: str) -> str:
+    """Make a directory with this prefix. If the prefix's parent has been removed, make it in /tmp
+    or /var/tmp, where ``remove_in_steps`` also looks."""
+    import tempfile  # tempfile is slow to import, and most workers never need it
+
+    parent, beginning = os.path.split(prefix)
+    return tempfile.mkdtemp(prefix=beginning, dir=usable_parent({"TMPDIR": parent}))
 
 
 def is_prefix(text: str) -> bool:
@@ -30,9 +43,14 @@ def is_prefix(text: str) -> bool:
 
 
 def remove_in_steps(prefix: str) -> Iterator[None]:
-    """Remove every directory whose path begins with the prefix. Yield after each file, so that the
+    """Remove every directory that was made with the prefix. Yield after each file, so that the
     caller can pause: 100,000 files take seconds."""
-    parent, beginning = os.path.split(prefix)
+    preferred, beginning = os.path.split(prefix)
+    for parent in dict.fromkeys((preferred, usable_parent({}))):
+        yield from _remove_from(parent, beginning)
+
+
+def _remove_from(parent: str, beginning: str) -> Iterator[None]:
     with suppress(OSError):
         for name in os.listdir(parent):
             if name.startswith(beginning) and os.path.isdir(path := os.path.join(parent, name)):

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+import msgpack
 import pytest
 
 from balancer.core.events import Outcome, WorkerReply
@@ -83,3 +84,12 @@ def test_a_key_that_is_nested_deeply_is_read_or_refused() -> None:
 def test_large_bytes_are_packed_as_msgpack_would(size_bytes: int) -> None:
     value = bytes(range(256)) * (size_bytes // 256 + 1)
     assert worker_messages.encode_value(value[:size_bytes]) == [pack(value[:size_bytes])]
+
+
+def test_undefined_is_not_set_in_a_header_but_stays_in_a_payload():
+    undefined = msgpack.ExtType(0, b"\0")
+    sent = {"took_us": undefined, "id": None, "batch": [undefined, {"error": undefined}]}
+    assert encoding.decode_map(pack(sent)) == {"id": None, "batch": [None, {}]}
+    assert encoding.decode_payload(pack(sent)) == sent
+    with pytest.raises(WireError):
+        encoding.decode_map(pack({"id": msgpack.ExtType(0, b"a")}))

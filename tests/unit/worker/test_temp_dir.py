@@ -5,6 +5,7 @@ import os
 import pytest
 
 from balancer import Cluster, current
+from balancer.containment.temp_dirs import new_prefix, remove_in_steps
 from balancer.worker.temp_dir import TempDirOwner
 
 
@@ -27,3 +28,15 @@ def test_each_attempt_has_one_directory_until_it_ends(monkeypatch, tmp_path):
     assert [*tmp_path.iterdir()] == [second.make_temp_dir()]
     with pytest.raises(RuntimeError, match="until its attempt has ended"):
         first.make_temp_dir()
+
+
+def test_after_tmpdir_is_removed_the_supervisor_still_finds_the_directory(monkeypatch, tmp_path):
+    prefix = new_prefix({"TMPDIR": str(tmp_path)})
+    monkeypatch.setattr("balancer.worker.temp_dir.supervised_prefix", prefix)
+    monkeypatch.setattr("balancer.worker.lifetime.handler_forks.is_forked_child", lambda: False)
+    tmp_path.rmdir()
+    made = TempDirOwner().make_temp_dir()
+    (made / "file").touch()
+    tmp_path.mkdir()
+    list(remove_in_steps(prefix))
+    assert not made.exists()

@@ -83,3 +83,11 @@ def test_the_files_have_a_common_limit(tmp_path, max_body_bytes, limit_gib):
             assert await second.read(0, 1) == b"y"
 
     asyncio.run(fill())
+
+
+def test_a_body_is_stored_after_tmpdir_is_removed(monkeypatch, tmp_path):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    with closing(BodyFile(TemporaryFiles(str(tmp_path), Limits()))) as body:
+        tmp_path.rmdir()
+        asyncio.run(body.append(b"text"))
+        assert asyncio.run(body.read(0, 4)) == b"text"
