@@ -3,6 +3,7 @@
 import signal
 import subprocess
 import sys
+import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -164,6 +165,29 @@ def test_a_remote_worker_delivers_its_last_answer(tmp_path, gate, end):
             worker.wait_for_log("stops")
         gate.open()
         assert len(call.result(PATIENCE_S)) == SIZE_BYTES
+
+
+def test_a_remote_worker_delivers_six_answers_while_further_calls_arrive(tmp_path, gate):
+    arguments = "--concurrency=500", f"--stop-grace={NEVER_S}s"
+    large, small = ({"gate": gate.path, "size_bytes": size} for size in (8_000_000, 1))
+    with remote_worker(tmp_path, *arguments, bytes_per_s=12_500_000) as (worker, line, client):
+        calls, further = [client.submit(large, once=True) for _ in range(6)], []
+        wait_until(lambda: runs(gate) == 6)
+        gate.open()
+        # The notice of the stop queues behind the answers, so the balancer keeps sending calls.
+        wait_until(lambda: line.copied_bytes > 2_000_000)
+        worker.process.terminate()
+
+        def call_again():
+            further.append(client.submit(small))
+            time.sleep(0.005)
+
+        wait_until(lambda: "atexit has run" in worker.log(), step=call_again)
+        sizes = [call.exception(PATIENCE_S) or len(call.result()) for call in calls]
+        for call in further:
+            call.cancel()
+        assert sizes == [large["size_bytes"]] * 6
+        assert worker.process.wait(PATIENCE_S) == 0
 
 
 def test_a_remote_worker_gives_up_a_balancer_that_takes_nothing(tmp_path, gate):
