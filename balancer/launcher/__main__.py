@@ -1,7 +1,8 @@
 """Run the launcher for a ``Cluster`` object in a Python program.
 
-That program, the *owner*, sends the configuration over a socket. The cluster ends when the owner's
-end of the socket is closed, so it never outlives its owner.
+That program, the *owner*, sends the configuration over a socket. Any further byte asks for an
+orderly stop. The cluster is killed when the owner's end of the socket is closed, so it never
+outlives its owner.
 """
 
 import json

@@ -129,3 +129,11 @@ def test_the_death_of_the_balancer_during_a_stop_is_logged_and_is_exit_code_1(re
         os.kill(balancer_pid(cluster), signal.SIGKILL)
         gate.open()
     assert "the requests that it held are lost" in cluster.log()
+
+
+def test_two_signals_at_once_name_uv_run_as_a_possible_cause():
+    with ending_cluster() as (cluster, _):
+        for number in (signal.SIGSTOP, signal.SIGTERM, signal.SIGINT, signal.SIGCONT):
+            cluster.launcher.send_signal(number)
+    assert "uv run" in cluster.log()
+    assert "KillMode=mixed" in cluster.log()

@@ -1,0 +1,24 @@
+"""Notice a stop signal that may have been sent once, but has arrived twice."""
+
+import math
+
+DOUBLED_WITHIN_S = 0.5
+DOUBLED_ADVICE = (
+    f"a second signal came within {DOUBLED_WITHIN_S:g} s and hurries the stop. If you sent only "
+    "one, a parent such as `uv run` may have repeated a signal to the process group: start the "
+    "command directly, or under systemd set KillMode=mixed"
+)
+
+
+class DoubledSignal:
+    """Compares the times of the first two stop signals of a process."""
+
+    def __init__(self) -> None:
+        self._signals = 0
+        self._last_at = -math.inf
+
+    def record(self, now: float) -> bool:
+        """Count a signal. Return True if it is the second, and came right after the first."""
+        self._signals += 1
+        gap_s, self._last_at = now - self._last_at, now
+        return self._signals == 2 and gap_s <= DOUBLED_WITHIN_S
