@@ -28,7 +28,8 @@ JOINED_BYTES = 112 * 1024
 
 EMPTY_FRAME = FRAMING.write(MORE, 0)
 ALONE = EMPTY_FRAME + bytes([LONG])
-_WITH_HEADER = EMPTY_FRAME + bytes([MORE]) + b"%c%b%b%b"
+_BEFORE_HEADER = EMPTY_FRAME + bytes([MORE])
+_WITH_HEADER = _BEFORE_HEADER + b"%c%b%b%b"
 _LONG_AND_MORE = LONG | MORE
 _LONG_HEAD, _ALONE = Struct(">BQ"), Struct(">3sQ")
 pack_long_head, _unpack_long_head = _LONG_HEAD.pack, _LONG_HEAD.unpack_from
@@ -72,14 +73,15 @@ def frame_of(data: bytes) -> bytes | None:
 def frames_of(data: bytes) -> list[bytes] | None:
     """Return the frames if the bytes are exactly one message as we write it, otherwise None. This
     is a fast path for ``Decoder``, and takes most reads."""
-    if not data.startswith(EMPTY_FRAME):
-        return None
-    frames, at, flags = [], len(EMPTY_FRAME), _LONG_AND_MORE
     try:
-        if data[at] == MORE:  # a small header
-            start = at + 2
-            at = start + data[at + 1]
-            frames.append(data[start:at])
+        if data[:3] == _BEFORE_HEADER:  # a small header, whose size is one byte
+            at = 4 + data[3]
+            frames = [data[4:at]]
+        elif data.startswith(EMPTY_FRAME):
+            frames, at = [], len(EMPTY_FRAME)
+        else:
+            return None
+        flags = _LONG_AND_MORE
         while flags == _LONG_AND_MORE:
             flags, size_bytes = _unpack_long_head(data, at)
             start = at + LONG_HEAD_BYTES
@@ -106,8 +108,6 @@ class Receiver:
     def take(self, data: bytes) -> list[bytes] | None:
         """Add received bytes. Return a message's frames once it is complete, else None. Raise
         WireError if the peer is unsuitable or the bytes are invalid; then close the connection."""
-        if self.is_between_messages and (frames := frames_of(data)):
-            return frames
         if self.is_ready:
             self.decoder.feed(data)
         else:
