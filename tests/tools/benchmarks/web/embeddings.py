@@ -81,7 +81,9 @@ def both_servers(folder):
         "OMP_NUM_THREADS": str(max(1, len(os.sched_getaffinity(0)) // COPIES)),
         "TOKENIZERS_PARALLELISM": "false",
         "HF_HUB_DISABLE_PROGRESS_BARS": "1",
-        "UVICORN_TIMEOUT_WORKER_HEALTHCHECK": "60",  # or it may kill a worker during the import
+        # With less, uvicorn may kill a worker during the import. It may also take this long to
+        # replace a dead one.
+        "UVICORN_TIMEOUT_WORKER_HEALTHCHECK": "15",
     }
     options = {"cwd": folder, "env": env, "bind": f"ipc://{folder}/socket"}
     with (
