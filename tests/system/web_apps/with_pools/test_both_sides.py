@@ -3,22 +3,24 @@
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 
 import pytest
 
 import balancer
 from balancer import Client
-from balancer.control.queries import ask
+from balancer.control import queries
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, python_path
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.steady_callers import steady_callers
 from tests.system.web_apps.with_pools.model import shout
 
 APP, MODEL = f"{__package__}.django_site:app", f"{__package__}.model:shout"
 READY = "/.well-known/failover-cluster/readyz"
+ask = partial(queries.ask, timeout_s=PATIENCE_S)
 
 
 @pytest.fixture
