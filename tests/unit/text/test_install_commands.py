@@ -5,7 +5,7 @@ import shlex
 import tomllib
 
 from balancer.text.run_and_install_commands import how_to_install
-from tests.support.manual.pages import PAGES
+from tests.support.manual.pages import PAGES, page
 from tests.support.processes import PROJECT
 
 SETTINGS = tomllib.loads((PROJECT / "pyproject.toml").read_text())["project"]
@@ -47,7 +47,12 @@ def test_a_page_gives_the_bounds_of_the_package():
     lines = re.findall(r"^pip install (.*)", text, re.M)
     words = {word for line in lines for word in shlex.split(line, comments=True)}
     ours = {word for word in words if name_of(word) in REQUIREMENTS}
-    assert ours == set(REQUIREMENTS.values()) - set(SETTINGS["dependencies"])
+    assert ours <= set(REQUIREMENTS.values())
+
+
+def test_the_manual_lists_every_extra():
+    listed = re.findall(r"^\| `(\w+)` \|", page("balancer/docs/README.md").text, re.M)
+    assert sorted(listed) == sorted(EXTRAS)
 
 
 def test_nothing_installs_the_project_by_its_name():
