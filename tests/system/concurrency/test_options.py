@@ -213,4 +213,4 @@ def test_an_endless_stream_keeps_an_old_process_only_for_one_deadline(order):
             wait_until(lambda: next(chunks) != old)
         cluster.wait_for_log("an old process of ticks-1 is to stop, so its streams are ended")
         wait_until(lambda: not is_alive(old))
-        assert "it was leaving" not in cluster.log()  # it was not killed
+        assert "this process was already out of service" not in cluster.log()  # it was not killed
