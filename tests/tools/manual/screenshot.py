@@ -15,7 +15,7 @@ from tests.support.web.browser import Browser, chromium
 PICTURE = PROJECT / "balancer/docs/pictures/dashboard.png"
 START = "workers.demo:slow -w 3"
 BENCH = "bench --request 0.05 --kill-every 15s --duration 1h"
-WIDTH, HEIGHT = 1280, 880
+WIDTH, HEIGHT = 1280, 930
 
 
 def screenshot(kills: int) -> bytes:
@@ -46,7 +46,7 @@ def wait_for_replacements(browser: Browser, count: int) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--kills", type=int, default=19, help="how many deaths to wait for")
+    parser.add_argument("--kills", type=int, default=7, help="how many deaths to wait for")
     parser.add_argument("--output", type=Path, default=PICTURE, help="the file to write")
     options = parser.parse_args()
     options.output.write_bytes(screenshot(options.kills))

@@ -47,6 +47,25 @@ const [url, token, done] = arguments;
   done(found);
 })();
 """
+DRAW_SPARSE_CHARTS = """
+const done = arguments[0];
+const script = document.querySelector("script[type=module]").src;
+import(new URL("charts.js", script)).then(({ Charts }) => {
+  for (const figure of document.querySelectorAll(".chart")) figure.replaceChildren();
+  const points = [[200, 1], [201, 30000], [202, 1]].map(([at, ms]) => (
+    {at, p50_ms: ms, p99_ms: ms, answers_per_s: 1, failovers_per_s: 0, by_status_per_s: {}}
+  ));
+  const charts = new Charts();
+  charts.begin(points, [{event: "died", time: 201000}]);
+  charts.add(null, 450);
+  const all = (selector) => [...document.querySelectorAll(selector)];
+  done({
+    ticks: all("#latency .tick").map((tick) => tick.getBBox().x),
+    dots: all("#latency .dot").map((path) => path.getAttribute("d")),
+    edges: all(".chart svg").map((svg) => svg.getBoundingClientRect().left),
+  });
+});
+"""
 
 
 @pytest.fixture(scope="module")
@@ -99,6 +118,16 @@ def test_the_cluster_is_drawn(page: Browser, cluster: FakeCluster) -> None:
     page.wait_for_text(tile("slow-1"), "idle")
     assert "of at most 1,024" in page.text("#queue-limit")
     assert page.text("#frontend-address") == "tcp://127.0.0.1:5555"
+
+
+@pytest.mark.parametrize("width", [400, 1366])
+def test_the_charts_of_a_few_requests_are_readable(page: Browser, width: int) -> None:
+    with page.at_width(width):
+        found = page.run_and_wait(DRAW_SPARSE_CHARTS)
+    assert [path.count("M") for path in found["dots"]] == [3, 3], "the dots are joined"
+    assert min(found["ticks"]) >= 0, "a label is cut off"
+    assert len(set(found["edges"])) == 1
+    assert "a process died" in page.text("#latency")
 
 
 def test_a_change_of_state_is_seen(page: Browser, set_state: Callable[..., None]) -> None:
