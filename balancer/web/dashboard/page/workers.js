@@ -182,7 +182,7 @@ function activityOf(worker) {
 
 function recentDeath(worker) {
   const isRecent = worker.last_death && worker.last_death_age_s < RECENT_DEATH_S;
-  return isRecent ? `${worker.last_death} ${duration(worker.last_death_age_s * 1000)} ago` : "";
+  return isRecent ? `${worker.last_death}, ${duration(worker.last_death_age_s * 1000)} ago` : "";
 }
 
 function drawAge({ age, worker }) {
