@@ -38,7 +38,8 @@ def test_json_may_have_a_wrong_type(kind):
         (form(), FORM, "no file"),
         (form((FILE, b"a"))[:-6], FORM, "closing boundary is missing"),
         (form((FILE, b"a")), "multipart/form-data", "no valid boundary"),
-        (form((FILE, b"a")), "multipart/form-data; boundary*=b; boundary*0=b", "no valid boundary"),
+        # Python 3.11 cannot parse this header. Python 3.15 finds a boundary that the body lacks.
+        (form((FILE, b"a")), "multipart/form-data; boundary*=b; boundary*0=b", "valid multipart"),
         (form((FILE * 200, b"a")), FORM, "no headers that end within"),
         (form((FILE + b"Content-Transfer-Encoding: base64\r\n", b"YQ==")), FORM, "as they are"),
         (b"size=640", "application/x-www-form-urlencoded", "not valid JSON: .*unpack=True"),
