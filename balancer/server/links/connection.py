@@ -35,6 +35,8 @@ class Connection:
         """True if the worker has connected, but ``read`` has not yielded WorkerConnected yet."""
         self.loss_cause: LossCause | None = None
         """Why the link is lost, or None while it can be used."""
+        self._awaits_last_replies = False
+        """True while libzmq may still hold replies that arrived before the link was lost."""
         self.is_over_memory = False
         """True if the worker is being killed because it has passed its memory limit."""
         self._exit_cause: str | None = None
@@ -65,6 +67,21 @@ class Connection:
                 if (event, value) == _STOP_NOTICE and self.is_accepted and self.target.secret:
                     self._lose(LossCause.STOPPED)
                 self._on_monitor_event(event)
+                self._track_last_replies(event)
+
+    def _track_last_replies(self, event: int) -> None:
+        """Record whether all replies that came before a supervisor's notice can be read.
+
+        libzmq's I/O thread reports the notice and the disconnect first. Only then does it pass on
+        the replies that it has read together with the notice, and no event tells when. So the
+        socket asks for a connection that must fail. The balancer has only one I/O thread, which
+        reports that failure after it has passed on the replies.
+        """
+        if event == zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL and self.is_accepted:
+            self._awaits_last_replies = True
+            self._socket.connect("ipc:///dev/null")
+        elif event == zmq.EVENT_CONNECT_RETRIED:
+            self._awaits_last_replies = False
 
     @property
     def has_missed_heartbeat(self) -> bool:

@@ -1,5 +1,6 @@
 """A stop delivers finished answers over a slow line, and gives up a peer that takes nothing."""
 
+import os
 import signal
 import subprocess
 import sys
@@ -11,9 +12,10 @@ import pytest
 
 from balancer import Client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.clusters.steps import balancer_pid
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, wait_for_links
-from tests.support.processes import running
+from tests.support.processes import is_stopped, running
 from tests.support.proxy import Proxy
 from tests.support.waiting import NEVER_S, PATIENCE_S, Gate, wait_until
 
@@ -188,6 +190,37 @@ def test_a_remote_worker_delivers_six_answers_while_further_calls_arrive(tmp_pat
             call.cancel()
         assert sizes == [large["size_bytes"]] * 6
         assert worker.process.wait(PATIENCE_S) == 0
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs the scheduler of Linux")
+@pytest.mark.parametrize("concurrency", [1, 2])
+def test_an_answer_counts_if_it_arrives_with_the_notice_of_the_stop(tmp_path, gate, concurrency):
+    with (
+        Worker(tmp_path, HANDLER, arguments=[f"--concurrency={concurrency}"]) as worker,
+        cluster_for(tmp_path, worker.address, *LONG_TIMEOUTS) as cluster,
+    ):
+        wait_for_links(cluster, 1)
+        call = begin(cluster.client, gate, size_bytes=1)
+        balancer = balancer_pid(cluster)
+        os.kill(balancer, signal.SIGSTOP)
+        wait_until(lambda: is_stopped(balancer))
+        worker.process.terminate()
+        worker.wait_for_log("stops")
+        gate.open()
+        assert worker.process.wait(PATIENCE_S) == 0
+        let_main_thread_interrupt_others(balancer)
+        os.kill(balancer, signal.SIGCONT)
+        assert call.result(PATIENCE_S) == bytes(1)
+        cluster.wait_for_log("has stopped in order")
+
+
+def let_main_thread_interrupt_others(pid):
+    """Make libzmq's I/O thread wait as soon as it wakes the main thread, as on a busy machine."""
+    core = min(os.sched_getaffinity(pid))
+    for thread in map(int, os.listdir(f"/proc/{pid}/task")):
+        os.sched_setaffinity(thread, {core})
+        if thread != pid:
+            os.sched_setscheduler(thread, os.SCHED_IDLE, os.sched_param(0))
 
 
 def test_a_remote_worker_gives_up_a_balancer_that_takes_nothing(tmp_path, gate):
