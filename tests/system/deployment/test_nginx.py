@@ -20,11 +20,12 @@ from tests.support.waiting import PATIENCE_S, wait_until
 pytestmark = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
 
 PAGE = page("balancer/docs/guides/deployment.md")
+REFERENCE = page("balancer/docs/reference/gateway.md")
 [SITE] = re.findall(r"^server \{.*?^\}", PAGE.text, re.M | re.S)
 [APP] = re.findall(r"^failover-cluster systemd (--app .*) >", PAGE.text, re.M)
 [FUNCTIONS] = re.findall(r"`(jobs:resize --http .*?)`", PAGE.text)
-[SOCKET] = re.findall(r"`(--http unix:.*?)`", PAGE.text)
-[SOCKET_PASS] = re.findall(r"`(proxy_pass http://unix:.*?)`", PAGE.text)
+[SOCKET] = re.findall(r"`(--http unix:.*?)`", REFERENCE.text)
+[SOCKET_PASS] = re.findall(r"`(proxy_pass http://unix:.*?)`", REFERENCE.text)
 NGINX = """daemon off; master_process off; pid nginx.pid; events {}
 http {
     access_log off; client_body_temp_path t; proxy_temp_path t;
