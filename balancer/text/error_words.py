@@ -6,6 +6,8 @@ reworded. They are not in ``wire/``, because the core writes some and must not i
 
 NO_WORKER_IS_UP = "no worker is up"
 """In a 504: the request did not wait behind others, so the gateway advises no further workers."""
+IN_THE_QUEUE = "in the queue"
+"""In a 504: the request spent its time waiting, so a client advises a timeout that begins later."""
 DRAIN_TIMEOUT = "drain_timeout"
 """In a refusal at a stop: the error has advice, which the gateway passes on."""
 MAX_BODY = "max_body"
