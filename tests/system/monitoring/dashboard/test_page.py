@@ -56,10 +56,16 @@ import(new URL("charts.js", script)).then(({ Charts }) => {
     {at, p50_ms: ms, p99_ms: ms, answers_per_s: 1, failovers_per_s: 0, by_status_per_s: {}}
   ));
   const charts = new Charts();
+  const all = (selector) => [...document.querySelectorAll(selector)];
+  charts.begin(points, []);
+  charts.add(null, 230);
+  const earlyTicks = all("#latency .tick").map((tick) => tick.textContent);
+  const earlyLegends = all(".death-legend").filter((legend) => !legend.hidden).length;
   charts.begin(points, [{event: "died", time: 201000}]);
   charts.add(null, 450);
-  const all = (selector) => [...document.querySelectorAll(selector)];
   done({
+    earlyTicks,
+    earlyLegends,
     ticks: all("#latency .tick").map((tick) => tick.getBBox().x),
     dots: all("#latency .dot").map((path) => path.getAttribute("d")),
     edges: all(".chart svg").map((svg) => svg.getBoundingClientRect().left),
@@ -127,6 +133,8 @@ def test_the_charts_of_a_few_requests_are_readable(page: Browser, width: int) ->
     assert [path.count("M") for path in found["dots"]] == [3, 3], "the dots are joined"
     assert min(found["ticks"]) >= 0, "a label is cut off"
     assert len(set(found["edges"])) == 1
+    assert "\N{MINUS SIGN}1 min" in found["earlyTicks"], "30 s of points get a longer axis"
+    assert found["earlyLegends"] == 0, "there is a legend without a triangle"
     assert "a process died" in page.text("#latency")
 
 
