@@ -81,7 +81,7 @@ def may_reuse_an_address(name, later):
     )
 
 
-@pytest.mark.gate_takes_each_value
+@pytest.mark.gate_takes_every(3)
 @pytest.mark.parametrize(
     ("has_guard", "method"), [(True, "spawn"), (False, "spawn"), (True, "fork")]
 )
