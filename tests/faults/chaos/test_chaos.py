@@ -1,4 +1,4 @@
-"""A few seconds of chaos with the options that the two runs of ``.ci/run`` do not have."""
+"""A few seconds of chaos with the options that the two runs of ``.ci/run all`` do not have."""
 
 import asyncio
 from pathlib import Path
