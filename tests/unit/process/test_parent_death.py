@@ -27,7 +27,7 @@ LAUNCHER = """
     import os, socket, subprocess, sys, time
     ours, theirs = socket.socketpair()
     fd, pid = theirs.fileno(), os.getpid()
-    code = sys.argv[1].replace("FD", str(fd)).replace("PID", str(pid))
+    code = sys.argv[1].replace("LAUNCHER_FD", str(fd)).replace("LAUNCHER_PID", str(pid))
     child = subprocess.Popen(
         [sys.executable, "-c", code], pass_fds=[fd], start_new_session=True, stdout=sys.stdout
     )
@@ -69,7 +69,7 @@ def test_the_kernel_kills_a_child_that_holds_the_gil(pids: list[int]) -> None:
         """
         import itertools, os
         from balancer.process import parent_death
-        parent_death.die_with_parent(PID)
+        parent_death.die_with_parent(LAUNCHER_PID)
         print(os.getpid(), flush=True)
         all(itertools.repeat(True))
         """,
@@ -86,7 +86,7 @@ def test_the_kernel_kills_a_child_that_is_frozen(pids: list[int]) -> None:
         """
         import os, time
         from balancer.process import parent_death
-        parent_death.die_with_parent(PID)
+        parent_death.die_with_parent(LAUNCHER_PID)
         print(os.getpid(), flush=True)
         time.sleep(1000)
         """,
@@ -109,7 +109,7 @@ def test_the_watcher_thread_kills_the_process_group_that_its_process_leads(pids:
         """
         import os, subprocess, time
         from balancer.process import parent_death
-        parent_death.watch(FD)
+        parent_death.watch(LAUNCHER_FD)
         print(os.getpid(), subprocess.Popen(["sleep", "1000"]).pid, flush=True)
         time.sleep(1000)
         """,
@@ -150,9 +150,9 @@ def test_the_death_of_the_launcher_kills_a_process_and_its_children(pids: list[i
         """
         import itertools, os, subprocess
         from balancer.process import parent_death
-        parent_death.kill_group_on_hangup(FD)
-        parent_death.watch(FD)
-        parent_death.die_with_parent(PID)
+        parent_death.kill_group_on_hangup(LAUNCHER_FD)
+        parent_death.watch(LAUNCHER_FD)
+        parent_death.die_with_parent(LAUNCHER_PID)
         print(os.getpid(), subprocess.Popen(["sleep", "1000"]).pid, flush=True)
         all(itertools.repeat(True))
         """,
@@ -187,8 +187,8 @@ def test_what_a_handler_started_does_not_hide_the_end_of_its_worker() -> None:
         assert worker.launcher.recv(1) == b""
 
 
-WITH_SOCKET = ["--launcher-fd", "FD", "--launcher-pid", "PID"]
-WITHOUT_SOCKET = ["--launcher-pid", "PID"]
+WITH_SOCKET = ["--launcher-fd", "LAUNCHER_FD", "--launcher-pid", "LAUNCHER_PID"]
+WITHOUT_SOCKET = ["--launcher-pid", "LAUNCHER_PID"]
 
 
 @pytest.mark.parametrize("options", [WITH_SOCKET, pytest.param(WITHOUT_SOCKET, marks=LINUX_ONLY)])
