@@ -18,7 +18,7 @@ def stream_of(*replies):
         asked.extend(request.extra.keys() & {"stream", "next", "close"})
         return SimpleNamespace(reply=lambda: next(left))
 
-    connection = SimpleNamespace(streams=set(), submit=submit, wait=id, forget=id)
+    connection = SimpleNamespace(streams=set(), submit=submit, wait=id, forget=id, check_open=int)
     steps = ClientStreamSteps(PackedRequest.pack("x", timeout_s=1, once=False))
     return chunks_of(connection, steps), asked
 
