@@ -4,11 +4,14 @@ Importing this module wraps ``StreamHandler.emit``. All that ``logging`` prints 
 method, whenever and however it is configured. A log handler of our own on the root logger would not
 do: it would make ``basicConfig`` do nothing, and ``dictConfig`` would remove it.
 
-Only log handlers that write to stdout or stderr behave differently:
+Log handlers that write to stdout or stderr behave differently:
 
 - They skip the worker's errors, which the worker has printed itself.
 - If the log is in JSON, they write their text as a record for the worker's parent process, with its
   level, its request and its fields.
+
+A worker imports the script that has started its ``Cluster``, and so may open the same log files. If
+that script logs the worker's errors to a file, the worker's handler of that file skips them, too.
 """
 
 import logging
@@ -53,6 +56,8 @@ def _emit(self: "logging.StreamHandler[Any]", record: logging.LogRecord) -> None
     if hasattr(record, "_is_printed"):
         is_standard = self.stream in (sys.stdout, sys.stderr)
         if is_standard or _writes_to(self.stream, 1) or _writes_to(self.stream, 2):
+            return
+        if getattr(self, "baseFilename", None) in records_to_parent.files_of_program:
             return
     elif records_to_parent.is_on and _writes_to(self.stream, records_to_parent.STDERR):
         # If writing the record fails, go on to the original ``emit``. That either prints the text

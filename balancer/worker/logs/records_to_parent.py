@@ -2,12 +2,13 @@
 log."""
 
 import io
+import json
 import os
 import sys
 import threading
 from collections.abc import Callable
 
-from balancer.process.output_records import OutputRecord, encode_record
+from balancer.process.output_records import LOG_FILES_VARIABLE, OutputRecord, encode_record
 from balancer.worker.logs.exception_text import format_traceback
 
 STDERR = 2
@@ -15,6 +16,9 @@ is_on = False
 current_id: Callable[[], str] = str
 """A function that returns the id of the running request, and raises RuntimeError if none is
 running."""
+files_of_program: list[str] = []
+"""The log files to which the program that has started the ``Cluster`` writes this worker's
+errors."""
 _lock = threading.RLock()
 """Held while a record is written. If the pipe is full, a long record takes several writes, and the
 records of two threads could otherwise get mixed."""
@@ -24,6 +28,7 @@ def switch_on(find_id: Callable[[], str]) -> None:
     """Write errors and uncaught exceptions as records from now on."""
     global is_on, current_id
     is_on, current_id = True, find_id
+    files_of_program[:] = json.loads(os.environ.pop(LOG_FILES_VARIABLE, "[]"))
     os.register_at_fork(after_in_child=_renew_lock)
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)
@@ -44,7 +49,7 @@ def _renew_lock() -> None:
 
 
 def _write_uncaught(who: str, error: BaseException) -> None:
-    write(OutputRecord(f"{who} raised: {format_traceback(error)}", "error"))
+    write(OutputRecord(f"{who} raised: {format_traceback(error)}", "error", is_diagnostic=True))
 
 
 def _write_uncaught_in_thread(found: threading.ExceptHookArgs) -> None:

@@ -55,7 +55,7 @@ def test_a_large_record_is_shortened_and_keeps_its_level_and_request():
     line = encode_record(OutputRecord("\0" * 10**6, "error", "r1", {"a": "x" * 10**6}))
     assert len(line) <= RECORD_BYTES_MAX
     (record,) = read_records(line.decode().rstrip("\n"))
-    assert record[1:] == ("error", "r1", None)
+    assert record[1:4] == ("error", "r1", None)
 
 
 def test_a_record_of_loguru_keeps_its_level():
