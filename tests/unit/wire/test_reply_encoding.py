@@ -93,7 +93,8 @@ TEXTS = {
     Reason.MALFORMED: "Error 400: Bad Request. The message cannot be read.",
     Reason.NO_ROUTE: "Error 404: Not Found. No pool serves this request.",
     Reason.TOO_LARGE: "Error 413: Too Large. The payload is above the limit max_body.",
-    Reason.CLIENT_LIMIT: "Error 429: Too Many Requests. This client has too many open requests.",
+    Reason.CLIENT_LIMIT: "Error 429: Too Many Requests. This client has too many open requests. "
+    "Send fewer at once, or raise client_limit.",
     Reason.DUPLICATE: "Error 409: Conflict. A once request with this id was already accepted.",
     Reason.POISONED: "Error 500: Poisoned. This request killed or hung one worker after another.",
     Reason.EXHAUSTED: f"{UNAVAILABLE} No downstream server could process this frame.",
