@@ -15,7 +15,7 @@ Read in this order:
 - ``simulator.py`` has the main loop, which connects a world, the core and the checks.
 - ``tape.py`` makes and records every random decision.
 - ``worlds/`` has the clients, workers, launcher and faults. Begin with ``scenario.py``. The worlds
-  of ``items.py`` need no model: they judge a batch by what its user sees.
+  of ``items.py`` and ``views.py`` need no model: they judge by what a user sees.
 - ``records/`` has the model of what the core should know. Begin with ``records.py``.
 - ``checks/`` has the rules. Begin with ``checkers.py``.
 - ``situations/`` names rare situations, to show that the seeds reach them.

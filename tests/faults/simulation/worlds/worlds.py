@@ -1,5 +1,5 @@
-"""Choose the kind of world for a seed: a batch of items, or requests with or without lanes, and
-with or without ranges."""
+"""Choose the kind of world for a seed: a batch of items, views that call a model, or requests with
+or without lanes, and with or without ranges."""
 
 from collections.abc import Set
 from random import Random
@@ -10,8 +10,10 @@ from tests.faults.simulation.tape import Recording, Tape
 from tests.faults.simulation.worlds.items import ItemSimulation
 from tests.faults.simulation.worlds.lanes import LaneSimulation
 from tests.faults.simulation.worlds.ranges import simulation_with_ranges
+from tests.faults.simulation.worlds.views import ViewSimulation
 
 _SHARE_WITH_ITEMS = 0.15
+_SHARE_WITH_VIEWS = 0.05
 _SHARE_WITH_LANES = 0.25
 _SHARE_WITH_RANGES = 0.25
 
@@ -28,11 +30,13 @@ def replay(recording: Recording, core: type[Dispatcher] = Dispatcher) -> Result:
 
 def _simulation(
     tape: Tape, core: type[Dispatcher], ignored: Set[str]
-) -> Simulation | ItemSimulation:
-    # These draws have their own random generators. So a seed without items, lanes and ranges gives
-    # the same world as in ``simulator.play``.
+) -> Simulation | ItemSimulation | ViewSimulation:
+    # These draws have their own random generators. So a seed without items, views, lanes and ranges
+    # gives the same world as in ``simulator.play``.
     if tape.track("items", is_apart=True, salt="items").chance(_SHARE_WITH_ITEMS):
         return ItemSimulation(tape, core)
+    if tape.track("views", is_apart=True, salt="views").chance(_SHARE_WITH_VIEWS):
+        return ViewSimulation(tape, core)
     has_lanes = tape.track("world", is_apart=True).chance(_SHARE_WITH_LANES)
     if tape.track("ranges", is_apart=True, salt="ranges").chance(_SHARE_WITH_RANGES):
         return simulation_with_ranges(tape, core, has_lanes=has_lanes, ignored=ignored)

@@ -178,3 +178,15 @@ def test_the_end_of_a_stream_has_until_the_deadline(last: tuple, expected: list[
     assert story.actions == [CloseStream(worker_id("a"), 30.0)]
     assert story.at(1081.9, *last) == []
     assert story.at(1082.0) == expected
+
+
+def test_long_work_before_a_call_keeps_the_longer_limit_of_later_views() -> None:
+    """The pool would forget its first job of 12 s at 4612."""
+    story = app_story("a", "b", deadline_s=100.0)
+    assert story.at(1000.0, request(1)) == ["1 -> a (attempt 1)"]
+    story.at(1012.0, answer("a"), answer("b"))
+    assert story.at(4000.0, request(2)) == ["2 -> b (attempt 1)"]
+    story.at(4012.0, request(3, outer=2), answer("a"), answer("b"))
+    assert story.at(5000.0, request(4)) == ["4 -> b (attempt 1)"]
+    assert story.at(5023.0) == []
+    assert story.at(5025.0) == ["4 -> a (attempt 2)"]
