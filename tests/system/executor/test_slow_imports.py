@@ -23,7 +23,7 @@ def test_the_imports_that_load_a_call_do_not_count_and_leave_no_time_over(tmp_pa
     """The modules are named by a function, by a global of a lambda, and by an argument."""
     code = """
     import importlib, time
-    import first, second
+    import first, second, small
     from balancer import Executor
 
     class Third:
@@ -38,10 +38,47 @@ def test_the_imports_that_load_a_call_do_not_count_and_leave_no_time_over(tmp_pa
         ]
         for future in futures:
             print(future.exception() or future.result())
-        print(type(executor.submit(time.sleep, 1.9).exception()).__name__)
+        print(type(executor.submit(small.sleep).exception()).__name__)
     """
     files = {"main.py": code} | dict.fromkeys(["first.py", "second.py", "third.py"], SLOW)
+    files["small.py"] = "import time\ndef sleep(): time.sleep(1.9)"
     assert output_of(tmp_path, files, "main.py") == REAL_LOADERS * 3 + "CallTimedOut\n"
+
+
+def test_a_native_library_and_a_module_that_forks_or_starts_a_thread_do_not_count(tmp_path):
+    """A native library is loaded in ``create_module``. The thread imports a small module while the
+    slow one is imported, and must not end the pause of the timeout."""
+    library = """
+    import importlib, importlib.util, os, sys, threading, time
+
+    class Native:
+        def find_spec(self, name, path, target=None):
+            return importlib.util.spec_from_loader(name, self) if name == "native" else None
+
+        def create_module(self, spec):
+            threading.Thread(target=importlib.import_module, args=["colorsys"]).start()
+            time.sleep(2)
+
+        def exec_module(self, module):
+            if child := os.fork():
+                module.status = os.waitpid(child, 0)[1]
+
+    def install():
+        sys.meta_path.append(Native())
+
+    class Module:
+        def __reduce__(self):
+            return importlib.import_module, ("native",)
+    """
+    code = """
+    import library
+    from balancer import Executor
+
+    with Executor(1, initializer=library.install, timeout=1) as executor:
+        print(executor.submit(getattr, library.Module(), "status", None).result())
+    """
+    files = {"main.py": code, "library.py": library}
+    assert output_of(tmp_path, files, "-Wignore::DeprecationWarning", "main.py") == "0\n"
 
 
 def test_the_import_of_a_script_for_a_global_that_cannot_be_pickled_does_not_count(tmp_path):

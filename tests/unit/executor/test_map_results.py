@@ -56,6 +56,19 @@ def test_unordered_results_pass_a_slow_call(executor, tmp_path):
     assert [job for job, _ in pairs] == jobs[:1]
 
 
+@both_orders
+def test_closing_a_map_cancels_the_calls_that_have_not_begun(executor, tmp_path, ordered):
+    gate, late = tmp_path / "gate", tmp_path / "late"
+    results = executor.map(
+        call, [int, *[partial(wait_until, gate.exists)] * 2, late.touch], ordered=ordered
+    )
+    next(results)
+    results.close()
+    gate.touch()
+    wait_until(lambda: not executor._manager.open)
+    assert not late.exists()
+
+
 @pytest.mark.parametrize("chunksize", [1, 2])
 def test_the_item_is_the_argument_or_the_tuple_of_several(executor, chunksize):
     options = {"ordered": False, "chunksize": chunksize}
