@@ -22,6 +22,8 @@ def view(request, text):
     if text == "wait":
         atexit.register(lambda: Path("last-call").write_text(client.call("bye")))
         wait_until(Path("go").exists)
+    if text == "slow":
+        return HttpResponse(client.call(text))
     # A call from another thread does not show that it belongs to an accepted request.
     with ThreadPoolExecutor(1) as thread:
         return HttpResponse(str(thread.submit(client.call, text).result()))

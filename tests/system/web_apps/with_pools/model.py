@@ -16,4 +16,6 @@ def shout(text):
         os.kill(os.getpid(), signal.SIGSEGV)
     if text == "hang" and current().attempt == 1:
         time.sleep(NEVER_S)
+    if text == "slow":
+        time.sleep(11)  # above the default limit of a view
     return [404, [], b""] if text == "response" else text.upper()

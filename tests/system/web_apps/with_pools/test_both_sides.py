@@ -72,6 +72,14 @@ def test_a_hang_fails_over_inside_a_post(service, http, tmp_path):
     assert (tmp_path / "POSTs").read_text() == "hang\n"
 
 
+@pytest.mark.short_limit
+def test_a_get_that_waits_for_a_slow_model_runs_once(service, http, tmp_path):
+    with service(MODEL, "-w", "2") as cluster:
+        cluster.wait_for_workers(4)
+        assert http.get("/slow").text == "SLOW"
+    assert (tmp_path / "GETs").read_text() == "slow\n"
+
+
 def test_a_stop_answers_the_last_calls_of_the_application(service, http, tmp_path):
     with service(MODEL, "-w", "1") as cluster, ThreadPoolExecutor() as threads:
         waiting = threads.submit(http.post, "/wait", b"")
