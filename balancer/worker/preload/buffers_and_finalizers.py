@@ -8,7 +8,7 @@ import ctypes
 from contextlib import suppress
 from typing import Any
 
-from balancer.worker.preload.fork_safe import instances_of
+from balancer.worker.preload.fork_safe import instances_of, is_among
 
 
 def flush_buffers() -> None:
@@ -29,9 +29,14 @@ def flush_buffers() -> None:
 
 def disarm_finalizers() -> None:
     """Keep the template's ``weakref.finalize`` callbacks from running when a worker exits. One may
-    remove something that other workers still use, such as a temporary directory of PyTorch."""
+    remove something that other workers still use, such as a temporary directory of PyTorch.
+
+    The finalizer of a client stays, because it closes the worker's own connections.
+    """
     for finalizer in instances_of("weakref", "finalize"):
-        finalizer.atexit = False
+        function = call[1] if (call := finalizer.peek()) else None
+        if not is_among(str(getattr(function, "__module__", None)), {"balancer.client"}):
+            finalizer.atexit = False
 
 
 def _descriptor_of(file: Any) -> int | None:

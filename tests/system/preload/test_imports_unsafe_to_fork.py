@@ -147,9 +147,13 @@ HAZARDS = {
         gc.freeze()""",
     ),
     "Executor": ("balancer.executor", "import balancer; executor = balancer.Executor(1)"),
-    "Client": (
-        "holds an event loop or a pipe",
-        "import balancer; client = balancer.Client('ipc://nobody')",
+    "open call": (
+        "its Client has an open call",
+        "import balancer; future = balancer.Client('ipc://nobody').submit(1, timeout=600)",
+    ),
+    "ZeroMQ context beside a client": (
+        "; move that into",
+        "import balancer, zmq; both = balancer.AsyncClient('ipc://nobody'), zmq.Context()",
     ),
 }
 HARMLESS = {
