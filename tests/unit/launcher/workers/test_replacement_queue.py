@@ -1,6 +1,6 @@
 """Whose turn it is to be replaced."""
 
-from balancer.launcher.workers.rolling_restart import ReplacementQueue
+from balancer.launcher.workers.replacement_queue import ReplacementQueue
 
 
 def shown(queue: ReplacementQueue) -> str:
