@@ -240,6 +240,7 @@ def test_a_stop_waits_for_a_download_unless_it_is_hurried(app, is_hurried):
             time.sleep(HTTP_STOP_GRACE_S + 0.5)
             assert len(got.read()) == 15_000_000
         assert server.cluster.launcher.wait(PATIENCE_S / 2) == 0
+    assert server.cluster.log().count("cut off the open downloads") == is_hurried
 
 
 @pytest.mark.gate_takes_every(2)

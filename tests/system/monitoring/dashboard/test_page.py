@@ -126,6 +126,28 @@ def test_the_cluster_is_drawn(page: Browser, cluster: FakeCluster) -> None:
     assert page.text("#frontend-address") == "tcp://127.0.0.1:5555"
 
 
+DRAW_SERVICE = """
+const done = arguments[arguments.length - 1];
+Promise.all([import("./page/cluster.js"), fetch("status.json").then((one) => one.json())]).then(
+  ([{ drawCluster }, status]) => {
+    status.cluster.app_url = "http://127.0.0.1:8000";
+    status.http_errors = { 413: 2 };
+    status.totals.by_status = { 200: 30, 503: 4 };
+    status.totals.calls = { by_status: { 200: 20, 503: 4 } };
+    drawCluster({ status, answers: true }, null);
+    done(document.getElementById("frontend-title").parentElement.innerText);
+  },
+);
+"""
+
+
+def test_an_application_is_drawn_with_its_url_and_without_its_calls(page: Browser) -> None:
+    assert " ".join(page.run_and_wait(DRAW_SERVICE).split()).split("answers/s ") == [
+        "Frontend http://127.0.0.1:8000 \N{EN DASH}",
+        "200 10 413 from the gateway 2 calls to functions 24 calls that failed 4",
+    ]
+
+
 @pytest.mark.parametrize("width", [400, 1366])
 def test_the_charts_of_a_few_requests_are_readable(page: Browser, width: int) -> None:
     with page.at_width(width):
