@@ -1,13 +1,17 @@
 """A deploy that changes a view and its model fails no request, even if the model cannot start."""
 
+from functools import partial
+
 import pytest
 
+from balancer.control import queries
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.steady_callers import steady_callers
-from tests.system.web_apps.with_pools.test_both_sides import ask
+
+ask = partial(queries.ask, timeout_s=PATIENCE_S)
 
 MODEL = """
 import os, time
