@@ -79,3 +79,23 @@ def test_a_call_lost_with_a_balancer_may_have_run_although_the_next_one_drains()
             advance_until(connection, lambda: call.refusal and not call.is_sent)
             reply = reply_at_the_deadline(connection, call)
     assert (reply.reason, reply.may_have_run) == ("draining", True)
+
+
+def test_one_stop_costs_a_call_only_one_of_its_three_losses():
+    """The stop cuts the call off, and then ends the client's next connection without reading it."""
+
+    def cuts_off_and_reads_no_more(asked):
+        return refused(Reason.DRAINING, may_have_run=True) if len(stopping.asked) == 1 else None
+
+    with (
+        balancing(silence) as killed,
+        closing(Connection(killed.address, monotonic())) as connection,
+    ):
+        call = submit(connection)
+        advance_until(connection, lambda: killed.asked)
+        killed.stop()
+        with balancing(cuts_off_and_reads_no_more, killed.port, hello=False) as stopping:
+            advance_until(connection, lambda: len(stopping.asked) + stopping.hellos == 2)
+        with balancing(port=killed.port):
+            advance_until(connection, lambda: call.answer is not None)
+    assert call.reply().status == 200
