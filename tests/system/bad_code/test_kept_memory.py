@@ -1,4 +1,4 @@
-"""A worker keeps the freed memory of a large payload, unless it counts towards a limit."""
+"""A worker keeps the freed memory of a large payload, unless it has a limit or several threads."""
 
 import pytest
 
@@ -24,6 +24,7 @@ def kept_mib(size_bytes):
     ("options", "keeps"),
     [
         ({}, True),
+        ({"concurrency": 2}, False),
         ({"max_rss": "1GiB"}, False),
         ({"memory_limit": "1GiB"}, False),
         ({"memory_limit": "1GiB", "preload": True}, False),
