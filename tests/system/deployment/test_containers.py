@@ -134,7 +134,7 @@ def test_the_steps_of_the_image_install_the_requirements_and_the_manual(tmp_path
         options = {"cwd": tmp_path, "env": env, "timeout": NEVER_S}
         return subprocess.run(command, shell=True, capture_output=True, text=True, **options)
 
-    [install] = re.findall(r"^RUN (.+)", IMAGE, re.M)
+    [install] = re.findall(r"^RUN (.*pip install.+)", IMAGE, re.M)
     installed = run(install.replace("/source", str(source)))
     assert installed.returncode == 0, installed.stderr
     shutil.rmtree(source)
