@@ -4,6 +4,7 @@ import pytest
 
 from balancer.config.value_types import WorkerCount
 from balancer.core.default_limits import Limits
+from balancer.core.pool_settings import APP_ROUTE
 from balancer.launcher.workers.renewals import Renewal, SlotOrders, Trigger, held_slots
 from balancer.launcher.workers.slot_states import SlotState
 from tests.support.launcher.cluster import config_of, simulated
@@ -28,6 +29,7 @@ SERVICE = {"app": "m:a", "preload": True}
         ([MODEL, BLOCKED], set()),
         ([MODEL, BLOCKED._replace(pool="other")], {"app-1"}),
         ([MODEL, APP._replace(name="app-2", ordered=ORDER._replace(is_named=True))], {"app-1"}),
+        ([MODEL, APP._replace(name="app-2", ordered=None)], {"app-1"}),
     ],
 )
 def test_which_slots_are_held(others, held):
@@ -88,6 +90,26 @@ def test_a_named_worker_does_not_wait(waits):
             assert cluster.commands.restart("a-2").is_change
         cluster.wait(10)
         assert cluster.versions() == [("a-1", 0), ("a-2", 2), ("b-1", 0)]
+
+
+def test_a_cluster_that_reloads_on_save_does_not_wait():
+    with simulated(config_of(SERVICE | {"reload": True}, a=1, b=1)) as cluster:
+        deploy(cluster, "reload", load_s=10)
+        cluster.wait(15)
+        assert cluster.versions() == [("a-1", 1), ("b-1", 1)]
+
+
+def test_a_long_job_of_the_application_lets_no_idle_worker_pass_the_wait():
+    options = {"limits": Limits(try_timeout_s=300, deadline_s=300), "preload": False}
+    with simulated(config_of(SERVICE | options, a=2, b=1)) as cluster:
+        cluster.balancer.request(1e6, APP_ROUTE)
+        cluster.wait(1)
+        [busy] = cluster.balancer.status()["workers"]
+        cluster.commands.restart(busy)
+        cluster.wait(1)
+        deploy(cluster, "restart", load_s=25)
+        cluster.wait(20)
+        assert [name for name, version in cluster.versions() if version] == ["b-1"]
 
 
 def test_a_stop_first_pool_holds_the_application_only_until_the_deadline():
