@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -23,6 +24,8 @@ def work(request):
     if request == "crash" and current().attempt == 1:
         os._exit(9)
     while request == "hang" or (request == "wait" and not os.path.exists("go")):
+        time.sleep(0.01)
+    while str(request).startswith("gate") and not os.path.exists(request):
         time.sleep(0.01)
     return request
 """
@@ -56,3 +59,14 @@ def test_greenlets_share_a_client_whenever_gevent_patches(
         command = [sys.executable, "-c", code, cluster.address]
         run = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
     assert (run.returncode, run.stdout) == (0, "done\n"), run.stderr
+
+
+@pytest.mark.parametrize("moment", ["before the import", "after the import", "after a call"])
+def test_no_way_to_patch_stalls_a_client(tmp_path, monkeypatch, moment):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "green_jobs.py").write_text(JOBS)
+    program = Path(__file__).with_name("gevent_program.py")
+    with Cluster("green_jobs:work", workers=2, try_timeout=NEVER_S, drain_timeout=0.1) as cluster:
+        command = [sys.executable, program, cluster.address, moment, str(PATIENCE_S), str(NEVER_S)]
+        run = subprocess.run(command, capture_output=True, text=True)
+    assert (run.returncode, run.stdout) == (0, ""), run.stderr
