@@ -17,6 +17,24 @@ if __name__ == "__main__":
     with Cluster(half, workers=0) as cluster:
         cluster.send("text")
 """
+DOCTESTS = """
+import doctest
+from balancer import Cluster
+def ask(function):
+    with Cluster(function, workers=0) as cluster:
+        return cluster.call(6)
+def half(number):
+    '>>> with Cluster(half, workers=0) as cluster: cluster.call(6)\\n3'
+    return number // 2
+def third(number):
+    '>>> ask(third)\\n2'
+    return number // 3
+def twice(number):
+    '>>> with Cluster(twice, workers=0) as cluster: cluster.call(6)\\n12'
+    return number * 2
+if __name__ == "__main__":
+    print(*doctest.testmod(), "then", ask(half))
+"""
 INTERRUPTED = """
 import asyncio, pdb, signal
 from balancer import Cluster
@@ -77,6 +95,10 @@ def test_a_scripts_function_is_served_and_its_traceback_has_lines(tmp_path, opti
     printed = run(tmp_path, HALF, *options.split(), typed="continue\n")
     assert "result 21" in printed
     assert "line 4, in half" in printed
+
+
+def test_each_doctest_of_a_script_and_then_the_script_can_serve_its_functions(tmp_path):
+    assert run(tmp_path, DOCTESTS) == "0 3 then 3\n"
 
 
 def test_ctrl_c_and_the_quit_of_pdb_reach_the_caller_without_workers(tmp_path):
