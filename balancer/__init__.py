@@ -1,6 +1,8 @@
 """A fault-tolerant balancer: requests survive the death of the worker that holds them.
 
 Clients import ``Client`` and ``AsyncClient``. ``Cluster`` starts a cluster from Python.
+A client's ``send`` returns a ``Reply`` with a ``Try`` for each failed attempt, and its ``function``
+returns a ``RemoteFunction``.
 ``Executor`` is a process pool, whose calls may fail with ``WorkerDied`` or ``CallTimedOut``.
 A handler raises ``Decline`` to leave a request to another worker, ``Retry`` to have it run again
 later, and ``BadRequest`` to tell the client that the request is wrong. ``current`` returns the
@@ -15,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from balancer.client import AsyncClient, Client
+    from balancer.client.remote_function import RemoteFunction
     from balancer.embedded.cluster import Cluster
     from balancer.errors import (
         ClusterError,
@@ -33,6 +36,7 @@ if TYPE_CHECKING:
     from balancer.executor.errors import CallTimedOut, WorkerDied
     from balancer.executor.executor import Executor
     from balancer.values.registry import register_type
+    from balancer.wire.reply import Reply, Try
     from balancer.worker.current_request import Current, current, replace_worker
     from balancer.worker.task import task
 
@@ -57,8 +61,11 @@ __all__ = [
     "NoRoute",
     "Overloaded",
     "Poisoned",
+    "RemoteFunction",
+    "Reply",
     "Retry",
     "TooLarge",
+    "Try",
     "Unavailable",
     "WorkerDied",
     "current",
@@ -68,11 +75,13 @@ __all__ = [
 ]
 _MODULES = {
     "client": ("AsyncClient", "Client"),
+    "client.remote_function": ("RemoteFunction",),
     "embedded.cluster": ("Cluster",),
     "errors.handler": ("BadRequest", "Decline", "Retry"),
     "executor.errors": ("CallTimedOut", "WorkerDied"),
     "executor.executor": ("Executor",),
     "values.registry": ("register_type",),
+    "wire.reply": ("Reply", "Try"),
     "worker.current_request": ("Current", "current", "replace_worker"),
     "worker.task": ("task",),
 }

@@ -1,5 +1,6 @@
 """Type checkers accept the manual's client programs: mypy, and pyright if it is on the PATH."""
 
+import ast
 import os
 import re
 import shutil
@@ -60,6 +61,35 @@ async def main(client: Client, other: AsyncClient) -> None:
     client.function(embed)(["a"], normalise=False)  # type: ignore
     await other.function(embed)(5)  # type: ignore
 """
+WITH_OPTIONS = """\
+# mypy: warn-unused-ignores
+# pyright: reportUnnecessaryTypeIgnoreComment=true
+from pathlib import Path
+from typing import Any, assert_type
+from balancer import Cluster, RemoteFunction, Reply, Try
+
+def f(number: int) -> int: return number
+
+def main(options: dict[str, Any], text: str) -> None:
+    Cluster(f, **options)
+    Cluster(f, workers="0..4", try_timeout=2, memory_limit=1e9, preload=1, on_empty=text)
+    cluster = Cluster(f, workers=4, try_timeout="2s", key=Path("key"), token=None, reload=True)
+    Cluster(f, try_timout=2)  # type: ignore
+    Cluster(f, workers=[4])  # type: ignore
+    remote: RemoteFunction[[int], int] = cluster.function(f)
+    assert_type(cluster.send(1), Reply)
+    assert_type(cluster.send(1).tried[0], Try)
+"""
+
+
+def clusters_in_sentences():
+    """Return a program with each ``Cluster(…)`` that stands in the text of a page."""
+    calls = [one for page in PAGES for one in re.findall(r"`(Cluster\([^`*…]*\))`", page.text)]
+    calls = [one for one in calls if "..." not in one]
+    assert calls
+    names = {one.id for one in ast.walk(ast.parse("\n".join(calls))) if isinstance(one, ast.Name)}
+    functions = [f"def {name}(request: int) -> int: return 1" for name in names - {"Cluster"}]
+    return "\n".join(["from balancer import Cluster", *functions, *calls])
 
 
 @pytest.mark.parametrize("checker", CHECKERS)
@@ -71,7 +101,8 @@ def test_the_client_programs_have_no_type_errors(checker, tmp_path):
         if block.language == "python" and re.search(r"(Client|Cluster|Executor)\(", block.text)
     }
     assert programs
-    programs["function.py"] = WITH_FUNCTION
+    programs |= {"function.py": WITH_FUNCTION, "options.py": WITH_OPTIONS}
+    programs["sentences.py"] = clusters_in_sentences()
     for name, text in {**programs, "typed.py": WITH_CLUSTER, "pyproject.toml": SETTINGS}.items():
         (tmp_path / name).write_text(text, encoding="utf-8")
     environment = os.environ | {"PYTHONPATH": str(PROJECT)}
