@@ -19,7 +19,13 @@ from tests.support.waiting import PATIENCE_S, wait_until
 # The table of raised limits names modules and constants that earlier releases may lack.
 pytestmark = [pytest.mark.earlier_releases, pytest.mark.real_limits]
 
-RELEASES = {"0.7.2": "53d52dd", "0.13.0": "b506b2b", "0.19.0": "078b711", "0.25.0": "7d4b4f4"}
+RELEASES = {
+    "0.7.2": "53d52dd",
+    "0.13.0": "b506b2b",
+    "0.19.0": "078b711",
+    "0.25.0": "7d4b4f4",
+    "0.32.0": "5982e1ed",
+}
 
 
 @pytest.fixture(params=RELEASES)
