@@ -18,6 +18,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import uuid
 from collections import Counter
 from contextlib import contextmanager, suppress
@@ -27,6 +28,7 @@ from statistics import median
 from typing import NamedTuple
 
 from tests.support.http import HttpClient
+from tests.support.measured_processes import cpu_s_of
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, process_tree, running
 from tests.support.waiting import wait_until
@@ -37,6 +39,7 @@ from tests.tools.benchmarks.web.model_server import BATCH_MAX
 
 SCRIPT = Path(__file__).with_suffix(".lua")
 KILL_EVERY_S = 1.0
+IDLE_FOR_S = 0.05
 
 
 class Row(NamedTuple):
@@ -91,12 +94,23 @@ def earlier_server(commit, row, workers):
 
 
 def load(server, request, seconds, connections):
-    """Run wrk, and return its figures."""
+    """Run wrk, and return its figures once the servers are idle again."""
     url = f"http://127.0.0.1:{server.port}{request[0]}"
     options = [f"-c{connections}", "-t1", f"-d{seconds}", "--timeout", "30s", "-s", str(SCRIPT)]
     command = ["wrk", *options, url, "--", *request[1:]]
     printed = subprocess.run(command, check=True, capture_output=True, text=True)
+    # wrk hangs up on its open requests, but uvicorn still runs them. That work must not slow down
+    # the next server's turn.
+    wait_until(_are_servers_idle, what="the end of the abandoned requests")
     return json.loads(printed.stdout.splitlines()[-1])
+
+
+def _are_servers_idle():
+    """Return True if the processes that this one has started use less than half a core."""
+    before_s = cpu_s_of(process_tree(os.getpid()) - {os.getpid()})
+    time.sleep(IDLE_FOR_S)
+    used_s = sum(now_s - before_s[pid] for pid, now_s in cpu_s_of(before_s).items())
+    return used_s < IDLE_FOR_S / 2
 
 
 def compare_rates(name, arguments):
