@@ -3,12 +3,13 @@
 import asyncio
 import multiprocessing
 import os
+import selectors
 import signal
 import sys
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from balancer import AsyncClient, Cluster, Unavailable, task
@@ -125,6 +126,24 @@ def async_client():
         start_child(in_child)()
         assert runner.run(read()) == 1
         runner.run(client.close())
+
+
+def child_runs_its_parents_loop():
+    async def connection():
+        return client._connection_of_loop()
+
+    def in_child():
+        assert loop.run_until_complete(connection()) is not of_parent
+        assert loop.run_until_complete(client.call.echo(2)) == 2
+
+    client = AsyncClient(cluster.address, timeout=NEVER_S)
+    # With epoll, the child's sockets would also be registered in the parent's loop.
+    with closing(asyncio.SelectorEventLoop(selectors.PollSelector())) as loop:
+        assert loop.run_until_complete(client.call.echo(1)) == 1
+        of_parent = loop.run_until_complete(connection())
+        start_child(in_child)()
+        assert loop.run_until_complete(client.call.echo(3)) == 3
+        loop.run_until_complete(client.close())
 
 
 def daemon_closes_its_descriptors():

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.newest_python
         "pool_beside_calling_threads",
         "open_work_stays_with_the_parent",
         "async_client",
+        "child_runs_its_parents_loop",
         "daemon_closes_its_descriptors",
         "cluster_is_killed",
         "closed_stays_closed",
