@@ -85,7 +85,7 @@ def test_a_handler_with_batch_ends_the_start_in_one_line(options):
     finally:
         cluster.close()
     (line,) = [line for line in cluster.log().splitlines() if "batch()" in line]
-    assert "--concurrency" in line
+    assert "leave out concurrency" in line
     assert "restarting" not in cluster.log()
 
 

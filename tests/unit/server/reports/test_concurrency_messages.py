@@ -2,6 +2,7 @@
 
 import pytest
 
+from balancer.config.cluster import Config
 from balancer.core.events import Cancel, WorkerBlocked
 from balancer.server.reports import concurrency_messages
 from balancer.server.reports.log_messages import LogMessage
@@ -19,7 +20,7 @@ def test_a_cancelled_request_is_named_with_the_limit_to_raise():
 
 @pytest.mark.parametrize(("name", "blocker"), [("boot-7", " by request boot-7"), (None, "")])
 def test_the_request_that_blocks_a_loop_is_named_if_it_is_known(name, blocker):
-    text = concurrency_messages.blocked(WorkerBlocked(A, 1, 2.0), name).text
+    text = concurrency_messages.blocked(WorkerBlocked(A, 1, 2.0), name, "--concurrency").text
     assert text.startswith(f"the event loop of a-1 has been blocked{blocker} for 2")
 
 
@@ -36,4 +37,4 @@ def test_the_neighbours_of_a_failed_request_are_counted_in_its_message():
 )
 def test_the_advice_about_streams_depends_on_whether_the_pool_has_lanes(lanes, fix):
     pool = Watched(lanes).core.pools.named("a")
-    assert fix in concurrency_messages.held_by_streams(pool).text
+    assert fix in concurrency_messages.held_by_streams(pool, Config()).text
