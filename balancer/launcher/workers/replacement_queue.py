@@ -33,14 +33,15 @@ class ReplacementQueue:
     ) -> Iterator[str]:
         """Yield the slots whose replacement begins now. Call ``end`` for each when it is finished.
         In the pools named in ``all_at_once``, all waiting slots begin together. The slots in
-        ``held`` keep their places in the queue, and the others pass them.
+        ``held`` keep their places in the queue, and the others pass them. But no slot passes one
+        for which ``is_first`` returns True: that slot then begins, although it is held.
         """
         for pool, waiting in self._waiting.items():
             while pool in all_at_once or not self.in_progress(pool):
                 free = [slot for slot in waiting if slot not in held]
                 if not free:
                     break
-                slot = next(filter(self._is_first, free), free[0])
+                slot = next(filter(self._is_first, waiting), free[0])
                 self.begin_now(pool, slot)
                 yield slot
 
