@@ -24,7 +24,8 @@ from balancer.worker.preload.template_process import Template
 def build():
     global lock
     lock = multiprocessing.get_context("spawn").Lock()
-assert not Template(build).hazard"""
+    return None, None
+assert not Template(build, is_app=False).hazard"""
 THREAD_JOBS = """
 from balancer.worker.lanes.thread_jobs import ThreadJobs
 ThreadJobs(loop, 2)"""
