@@ -81,14 +81,15 @@ def _check_length(kind: str, path: str) -> None:
         )
 
 
-def check_is_local(text: str) -> None:
+def check_is_local(text: str, key_option: str = "--key FILE") -> None:
     """Raise ValueError unless the address is ipc or loopback. Other machines could reach any other
-    address, which is therefore allowed only with a key file."""
+    address, which is therefore allowed only with a key file. ``key_option`` is how the user gives
+    that file."""
     scheme, _, rest = text.partition("://")
     if scheme != "ipc" and not is_loopback(rest.rpartition(":")[0]):
         raise ValueError(
             f"refused: {text!r} would open the cluster to the network without encryption; "
-            f"add --key FILE (if the cluster has no key file yet, run '{KEY_COMMAND}')"
+            f"add {key_option} (if the cluster has no key file yet, run '{KEY_COMMAND}')"
         )
 
 

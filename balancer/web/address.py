@@ -35,7 +35,7 @@ class WebListener:
         """Bind ``address``, or take it over if it is a socket that is already listening.
 
         ``is_protected`` allows an address beyond loopback. Raise CannotBind if binding fails; its
-        text names ``flag``, the command line option that sets the address.
+        text names ``flag``, the flag or keyword that sets the address.
         """
         self._file: SocketFile | None = None
         if isinstance(address, socket.socket):

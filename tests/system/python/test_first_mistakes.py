@@ -1,11 +1,12 @@
 """The errors for usual first mistakes name the fix."""
 
 import inspect
+import socket
 
 import pytest
 
 from balancer import AsyncClient, Cluster
-from balancer.errors import NoRoute, TooLarge, Unavailable
+from balancer.errors import ClusterFailed, NoRoute, TooLarge, Unavailable
 from tests.support.handlers.embedded_jobs import echo
 
 
@@ -24,6 +25,16 @@ def cluster():
 def test_arguments_by_name_need_client_function(cluster, name):
     with pytest.raises(TypeError, match=rf"{name}\.echo\(\) .* client\.function"):
         getattr(cluster, name).echo(left=1, right=2)
+
+
+@pytest.mark.parametrize(
+    ("option", "scheme"), [("bind", "tcp://"), ("http", ""), ("dashboard", "")]
+)
+def test_a_port_in_use_is_reported_with_the_keyword(option, scheme):
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        address = f"{scheme}127.0.0.1:{other.getsockname()[1]}"
+        with pytest.raises(ClusterFailed, match=rf"Cluster\({option}=\.\.\.\)"):
+            Cluster(echo, workers=1, **{option: address}).close()
 
 
 def test_map_takes_one_iterable(cluster):

@@ -16,6 +16,7 @@ from balancer.config.cluster import Config
         ({"hedge_after": 1, "strikes": 1}, "give Cluster(strikes=2) or more"),
         ({"batch_wait": "5ms"}, "give Cluster(batch_max=...), too"),
         ({"tls_cert": "cert.pem"}, "Cluster(tls_cert=...) and Cluster(tls_key=...)"),
+        ({"bind": "tcp://0.0.0.0:5555"}, "add Cluster(key=FILE)"),
     ],
 )
 def test_a_cluster_refuses_its_options_with_keywords(options, fix):
