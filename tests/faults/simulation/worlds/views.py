@@ -128,6 +128,9 @@ class ViewSimulation:
             match action:
                 case ev.Forward(request=request, attempt=1) if request in self._views:
                     self._begin_view(self._views[request], action)
+                case ev.Forward(request=request) if request in self._views:
+                    # A second run answers at once. If it hung, it would use up further workers.
+                    self._world.mail.append(ev.ReplyArrived(action.worker, _ANSWER))
                 case ev.Forward(request=request) if request in self._calls:
                     self._run_call(action)
                 case ev.AttemptFailed(request=request) if request in self._views:
