@@ -43,6 +43,7 @@ class Scene:
         """Refuse another call as a stopping cluster does, and answer it on the next socket."""
         other = self.submit(PackedRequest(b"\1", NEVER_S))
         self.answer(refused(Reason.DRAINING))
+        assert "hello" in self.answer(answered({"life": "next"}))[1]
         assert self.answer(answered(1))[0] != self.peer
         self.advance_until(lambda: other.answer)
 
