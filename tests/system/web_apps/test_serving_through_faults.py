@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager
 import pytest
 
 from balancer.launcher.services.gateway_processes import HTTP_STOP_GRACE_S
+from balancer.launcher.shutdown import COPY_WITHIN_S
 from tests.support.cluster import LONG_TIMEOUTS, command_here
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -235,6 +236,7 @@ def test_a_stop_waits_for_a_download_unless_it_is_hurried(app, is_hurried):
         server.cluster.launcher.terminate()
         wait_until(lambda: not is_alive(worker))
         if is_hurried:
+            time.sleep(COPY_WITHIN_S)  # the launcher ignores an earlier SIGTERM as a copy
             server.cluster.launcher.terminate()
         else:
             time.sleep(HTTP_STOP_GRACE_S + 0.5)
