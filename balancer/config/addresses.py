@@ -14,7 +14,7 @@ def read_address(text: str) -> str:
     if not separator or scheme not in ("tcp", "ipc") or not text.isprintable():
         fix = "write tcp://127.0.0.1:5555 or ipc:///path/to/socket"
         is_for_http = re.fullmatch(r"[\w.]*:\d+|unix:.*", text)
-        fix += "; the address for HTTP is --http" if is_for_http else ""
+        fix += "; the address for HTTP is --http (in a Cluster, http=)" if is_for_http else ""
         raise ValueError(f"{text!r} is not an address; {fix}")
     if scheme == "ipc":
         _check_ipc_path(text, rest)

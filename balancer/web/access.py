@@ -12,6 +12,7 @@ from balancer.control.channel import Message, encode_message
 from balancer.net.keys.certificate import Certificate
 from balancer.net.keys.token_file import read_tokens
 from balancer.net.log_throttle import LogThrottle
+from balancer.text.advice import WhereToSet, as_flag, spelling
 
 REREAD_INTERVAL_S = 0.25
 KNOWN_TOKENS_MAX = 16
@@ -57,10 +58,11 @@ class Tokens:
     a comparison takes does not reveal the length of a token.
     """
 
-    def __init__(self, path: str, log: WarningLog) -> None:
+    def __init__(self, path: str, log: WarningLog, where: WhereToSet = as_flag) -> None:
         """Read the token file. Raise ValueError if it cannot be used."""
         self._path = path
         self._log = log
+        self._where = where
         self._known: deque[bytes] = deque(maxlen=KNOWN_TOKENS_MAX)
         """The digests of the latest tokens that the file has held, to tell an old token from a
         wrong one."""
@@ -83,7 +85,7 @@ class Tokens:
 
     def _read(self) -> None:
         self._read_at = monotonic()
-        self._valid = [sha256(token).digest() for token in read_tokens(self._path)]
+        self._valid = [sha256(token).digest() for token in read_tokens(self._path, self._where)]
         self._known.extend(set(self._valid).difference(self._known))
 
 
@@ -97,8 +99,9 @@ class Access:
         """Load the files that the configuration names. Raise ValueError if one cannot be used."""
         tls, token_file = configuration.get("tls"), configuration.get("token_file")
         self.log = WarningLog(launcher)
-        self.certificate = Certificate(*tls) if tls else None
-        self.tokens = Tokens(token_file, self.log) if token_file else None
+        self.where_to_set = where = spelling(configuration.get("is_embedded"))
+        self.certificate = Certificate(tls[0], tls[1], where) if tls else None
+        self.tokens = Tokens(token_file, self.log, where) if token_file else None
         # The check of host names protects against DNS rebinding, in which a hostile web page points
         # its own name at this server. With TLS and a token the check is not needed: the certificate
         # does not match the page's name, and the page has no token.

@@ -4,23 +4,26 @@ import os
 import ssl
 from contextlib import suppress
 
+from balancer.text.advice import WhereToSet, as_flag
+
 FILE_BYTES_MAX = 1 << 20
 
 
 class Certificate:
     """A certificate chain and its private key, in PEM files that may change."""
 
-    def __init__(self, chain_path: str, key_path: str) -> None:
+    def __init__(self, chain_path: str, key_path: str, where: WhereToSet = as_flag) -> None:
         """Load the certificate chain and its key. Raise ValueError if the files cannot be used."""
         self._paths = chain_path, key_path
-        for flag, path in zip(("--tls-cert", "--tls-key"), self._paths, strict=True):
+        self._options = where("tls_cert"), where("tls_key")
+        for option, path in zip(self._options, self._paths, strict=True):
             if not os.path.isfile(path) or not os.access(path, os.R_OK):
                 # The user may have given the content of a file instead of its path. That may be the
                 # private key, so it must not appear in the error.
                 shown = "PEM text" if "-----BEGIN" in path else path
-                raise ValueError(f"cannot read {shown}: give {flag} the path of a PEM file")
+                raise ValueError(f"cannot read {shown}: give {option} the path of a PEM file")
             if os.path.getsize(path) > FILE_BYTES_MAX:
-                raise ValueError(f"{path} is too large: give {flag} the path of a PEM file")
+                raise ValueError(f"{path} is too large: give {option} the path of a PEM file")
         self._version = self._read_version()
         self.context = self._load()
 
@@ -46,6 +49,6 @@ class Certificate:
         except OSError:
             raise ValueError(
                 f"{' and '.join(self._paths)} are not a certificate and its private key: "
-                "give --tls-cert and --tls-key matching PEM files without a password"
+                f"give {' and '.join(self._options)} matching PEM files without a password"
             ) from None
         return context

@@ -4,15 +4,18 @@ import os
 import re
 import stat
 
+from balancer.text.advice import WhereToSet, as_flag
+
 TOKENS_MAX = 2
 FILE_BYTES_MAX = 4096
 TOKEN_COMMAND = "(umask 077; openssl rand -hex 24 > cluster.token)"
 _TOKEN = rb"[!-~]{20,1000}"
 
 
-def read_tokens(path: str) -> tuple[bytes, ...]:
+def read_tokens(path: str, where: WhereToSet = as_flag) -> tuple[bytes, ...]:
     """Return the one or two tokens of the file. Raise ValueError if it cannot be used."""
-    lines = [line.strip() for line in _read(path).removeprefix(b"\xef\xbb\xbf").splitlines()]
+    content = _read(path, where).removeprefix(b"\xef\xbb\xbf")
+    lines = [line.strip() for line in content.splitlines()]
     tokens = tuple(filter(None, lines))
     if not tokens or not all(re.fullmatch(_TOKEN, token) for token in tokens):
         raise ValueError(
@@ -24,7 +27,7 @@ def read_tokens(path: str) -> tuple[bytes, ...]:
     return tokens
 
 
-def _read(path: str) -> bytes:
+def _read(path: str, where: WhereToSet) -> bytes:
     try:
         mode = os.stat(path).st_mode
         if not stat.S_ISREG(mode):  # a pipe could be read only once, and might block
@@ -37,6 +40,6 @@ def _read(path: str) -> bytes:
         # Leave the path out of the message, because the user may have given the token itself
         # instead of a path.
         raise ValueError(
-            f"cannot read the token file ({error.strerror}): give --token the path of a file, "
-            f"and create that with '{TOKEN_COMMAND}'"
+            f"cannot read the token file ({error.strerror}): give {where('token')} the path of a "
+            f"file, and create that with '{TOKEN_COMMAND}'"
         ) from None

@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 from prometheus_client.exposition import generate_latest
@@ -27,7 +27,6 @@ _PAGE = Path(__file__).parent / "page"
 _METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 _NOT_FOUND = "Not Found. The dashboard has /, /healthz, /readyz, /metrics and /status.json.\n"
 _ONLY_METRICS = "only /metrics, /healthz and /readyz are served"
-_PAGE_NEEDS = "beyond loopback, the page needs --tls-cert, --tls-key and --token"
 _TYPES = {
     ".html": "text/html",
     ".css": "text/css",
@@ -39,7 +38,7 @@ _TYPES = {
 class Application:
     """The dashboard's ASGI application: the page, the status, the metrics and the health checks."""
 
-    def __init__(self, state: LiveState, token: str | None, proxy_hosts: Collection[str]) -> None:
+    def __init__(self, state: LiveState, token: str | None, access: Access) -> None:
         self._state = state
         self._collector = StatusCollector(lambda: state.history.status)
         metrics_and_probes = [
@@ -50,7 +49,7 @@ class Application:
         self.asgi_without_page: ASGIApp = Router(
             metrics_and_probes,
             redirect_slashes=False,
-            default=PlainTextResponse(f"{_ONLY_METRICS}: {_PAGE_NEEDS}\n", 403),
+            default=PlainTextResponse(f"{_ONLY_METRICS}: {_page_needs(access)}\n", 403),
         )
         self.asgi: ASGIApp = Router(
             [
@@ -59,7 +58,7 @@ class Application:
                 Route("/status.json", self._status),
                 Route("/stream", self._stream),
                 Route("/worker/{name}.json", self._worker),
-                *(admin_routes(token, proxy_hosts, state.watcher.ask) if token else ()),
+                *(admin_routes(token, access.proxy_hosts, state.watcher.ask) if token else ()),
             ],
             redirect_slashes=False,
             default=PlainTextResponse(_NOT_FOUND, 404),
@@ -106,6 +105,11 @@ class Application:
         return StreamingResponse(self._state.viewers.read(viewer), 200, headers, media_type)
 
 
+def _page_needs(access: Access) -> str:
+    certificate, key, token = map(access.where_to_set, ("tls_cert", "tls_key", "token"))
+    return f"beyond loopback, the page needs {certificate}, {key} and {token}"
+
+
 def _page_routes() -> Sequence[Route]:
     """Return a route for each file of the page. The files are read at the start, so a request
     cannot name any other file."""
@@ -129,7 +133,7 @@ async def serve(
     """Serve until the process is killed or a task fails; the launcher then starts a new process."""
     token = configuration["token"]
     state = LiveState(configuration["name"], is_admin=bool(token), hides_errors=access.hides_errors)
-    application = Application(state, token, access.proxy_hosts)
+    application = Application(state, token, access)
     if is_local(listener) or (access.certificate and access.tokens):
         app = application.asgi
     else:
@@ -138,7 +142,7 @@ async def serve(
         # client look local.
         app = application.asgi_without_page
         warnings = access.log
-        warnings.warn(_ONLY_METRICS, _PAGE_NEEDS)
+        warnings.warn(_ONLY_METRICS, _page_needs(access))
         if not configuration["hosts"]:
             access.hosts = None  # a container may be reached under any host name
     guard = Guard(access, probes=("/healthz", "/readyz"))

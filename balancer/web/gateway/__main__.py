@@ -12,4 +12,4 @@ def _load() -> Serve:
 
 
 if __name__ == "__main__":
-    sys.exit(run("--http", _load))
+    sys.exit(run("http", _load))

@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+from balancer.text.advice import as_flag
 from balancer.web.gateway.arguments.signature import Signature
 from balancer.web.gateway.function_requests import _pack
 from balancer.web.gateway.http_request import read_body, read_options
@@ -50,7 +51,9 @@ def http(dice):
         return part
 
     exchange.receive = receive
-    access = SimpleNamespace(hosts={"localhost"}, proxy_hosts=frozenset(), tokens=None)
+    access = SimpleNamespace(
+        hosts={"localhost"}, proxy_hosts=frozenset(), tokens=None, where_to_set=as_flag
+    )
     sent = [Guard(access).refusal(exchange)]
     if sent == [None]:
         list(_read_request(exchange, sent).__await__())
@@ -59,7 +62,9 @@ def http(dice):
 
 
 async def _read_request(exchange, sent):
-    memory = BodyMemory(SimpleNamespace(max_body_bytes=8000, queue_limit_bytes=8000))
+    memory = BodyMemory(
+        SimpleNamespace(max_body_bytes=8000, queue_limit_bytes=8000, where_to_set=as_flag)
+    )
     _read_token(exchange.headers.get(b"authorization", b""))
     accepted_format(exchange.headers.get(b"accept", b""))
     try:

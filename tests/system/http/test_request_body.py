@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from balancer.text.advice import as_flag
 from balancer.web.connection_limits import LimitedProtocol
 from balancer.web.gateway.http_request import BINARY, decode_body, read_body
 from balancer.web.gateway.http_response import Refusal
@@ -37,7 +38,9 @@ def chunked(body: bytes, *headers: str, codings: str = "chunked", trailer: bytes
 async def payloads_of(reads: Sequence[bytes]) -> list[Any]:
     """Give a connection exactly these reads. Return the payload or the Refusal of each request."""
     found: list[Any] = []
-    memory = BodyMemory(SimpleNamespace(max_body_bytes=BODY_MAX, queue_limit_bytes=BODY_MAX))
+    memory = BodyMemory(
+        SimpleNamespace(max_body_bytes=BODY_MAX, queue_limit_bytes=BODY_MAX, where_to_set=as_flag)
+    )
 
     async def application(exchange: HttpExchange) -> Response:
         try:

@@ -8,6 +8,8 @@ import pytest
 from balancer import AsyncClient, Cluster
 from balancer.errors import ClusterFailed, NoRoute, TooLarge, Unavailable
 from tests.support.handlers.embedded_jobs import echo
+from tests.support.http import HttpClient
+from tests.support.ports import free_port
 
 
 class Model:
@@ -35,6 +37,31 @@ def test_a_port_in_use_is_reported_with_the_keyword(option, scheme):
         address = f"{scheme}127.0.0.1:{other.getsockname()[1]}"
         with pytest.raises(ClusterFailed, match=rf"Cluster\({option}=\.\.\.\)"):
             Cluster(echo, workers=1, **{option: address}).close()
+
+
+def test_a_taken_name_is_reported_with_the_keyword(cluster):
+    with pytest.raises(ClusterFailed, match=r"another Cluster\(name=\.\.\.\)"):
+        Cluster(echo, workers=1, name=cluster.name).close()
+
+
+def test_an_unusable_runtime_directory_is_reported_with_the_keyword():
+    with pytest.raises(ClusterFailed, match=r"give Cluster\(runtime_dir=\.\.\.\) a directory"):
+        Cluster(echo, workers=1, runtime_dir="/dev/null/sockets").close()
+
+
+def test_an_application_in_place_of_a_function_is_reported_with_the_keyword():
+    app = "tests.support.handlers.bare_apps:asgi"
+    with pytest.raises(ClusterFailed, match=rf"Cluster\(app='{app}'\)"):
+        Cluster(app, workers=1).close()
+
+
+def test_http_errors_name_keywords():
+    client = HttpClient(free_port())
+    with Cluster(echo, workers=1, http=f"127.0.0.1:{client.port}", max_body="1KiB"):
+        assert "with Cluster(max_body=...)" in client.post("/", "x" * 2000).text
+        assert "at Cluster(dashboard=...)" in client.post("/metrics", 1).text
+        assert "with Cluster(allowed_hosts=...)" in client.get("/", Host="other").text
+        assert "to Cluster(allowed_hosts=...)" in client.post("/", 1, Origin="http://other").text
 
 
 def test_map_takes_one_iterable(cluster):

@@ -16,6 +16,9 @@ from balancer.config.cluster import Config
         ({"hedge_after": 1, "strikes": 1}, "give Cluster(strikes=2) or more"),
         ({"batch_wait": "5ms"}, "give Cluster(batch_max=...), too"),
         ({"tls_cert": "cert.pem"}, "Cluster(tls_cert=...) and Cluster(tls_key=...)"),
+        ({"tls_cert": "none.pem", "tls_key": "none.pem"}, "give Cluster(tls_cert=...) the path"),
+        ({"token": "none.token"}, "give Cluster(token=...) the path of a file"),
+        ({"http": "0.0.0.0:8080"}, "add Cluster(tls_cert=FILE), Cluster(tls_key=FILE), Cluster("),
         ({"bind": "tcp://0.0.0.0:5555"}, "add Cluster(key=FILE)"),
     ],
 )
