@@ -14,7 +14,7 @@ import socket
 _RANGE_FILE = "/proc/sys/net/ipv4/ip_local_port_range"
 
 
-def bind_source(connection: socket.socket, destination_port: int) -> None:
+def bind_source(connection: socket.SocketType, destination_port: int) -> None:
     """Bind an unconnected TCP socket to a source port other than ``destination_port``, if the
     kernel could otherwise pick that very port. Raise OSError if no other port is free."""
     if not _is_in_source_range(destination_port):
@@ -52,7 +52,7 @@ def _is_in_source_range(port: int) -> bool:
     return first <= port <= last
 
 
-def _bind(unbound: socket.socket, port: int) -> None:
+def _bind(unbound: socket.SocketType, port: int) -> None:
     # With SO_REUSEADDR, our socket does not keep a server from binding the same port meanwhile.
     unbound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     unbound.bind(("", port))

@@ -51,6 +51,12 @@ def ask_in_greenlets(client):
     assert [one.get() for one in greenlets] == [(n,) * 4 for n in range(4)]
 
 
+def ask_in_thread_pool(client):
+    results = [gevent.get_hub().threadpool.spawn(ask, client, n) for n in range(8)]
+    ask_in_greenlets(client)
+    assert [one.get() for one in results] == [(n,) * 4 for n in range(8)]
+
+
 def pass_a_waiting_greenlet(client):
     gate = f"gate-{os.getpid()}"
     waiting = gevent.spawn(client.call, gate)
@@ -73,6 +79,7 @@ def use_client(patch):
     assert ask(client, 0) == (0,) * 4
     ask_in_greenlets(client)
     ask_in_threads(client)
+    ask_in_thread_pool(client)
     client.close()
 
 

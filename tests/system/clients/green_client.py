@@ -70,3 +70,34 @@ def test_no_way_to_patch_stalls_a_client(tmp_path, monkeypatch, moment):
         command = [sys.executable, program, cluster.address, moment, str(PATIENCE_S), str(NEVER_S)]
         run = subprocess.run(command, capture_output=True, text=True)
     assert (run.returncode, run.stdout) == (0, ""), run.stderr
+
+
+ENDING_THREADS = """
+import gevent.monkey; gevent.monkey.patch_all()
+import os, sys
+from gevent.threadpool import ThreadPool
+from balancer import Client
+client = Client(sys.argv[1:])
+for n in range(20):
+    pool = ThreadPool(1)
+    hub, answer = pool.apply(lambda: (gevent.get_hub(), client.submit(n).result()))
+    assert answer == n
+    pool.kill()
+    while not hub.dead:
+        gevent.sleep(0.01)
+    print(len(os.listdir("/dev/fd")), len(client._submitted))
+"""
+
+
+@pytest.mark.parametrize("others", [[], ["ipc://nobody"]], ids=["plain socket", "libzmq"])
+def test_ended_threads_of_the_pool_leave_no_connections_behind(tmp_path, monkeypatch, others):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "green_jobs.py").write_text(JOBS)
+    with Cluster("green_jobs:work", workers=1) as cluster:
+        command = [sys.executable, "-c", ENDING_THREADS, cluster.address, *others]
+        run = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert (run.returncode, run.stderr) == (0, ""), run.stderr
+    counts = [tuple(map(int, line.split())) for line in run.stdout.splitlines()]
+    descriptors, submitters = zip(*counts, strict=True)
+    assert descriptors[-1] - descriptors[0] < 10  # each connection has at least three
+    assert set(submitters) == {1}
