@@ -1,4 +1,4 @@
-"""What a client must do differently once gevent has turned threads into greenlets.
+"""What a client must do differently under gevent.
 
 gevent can patch threads, ``select`` and ``queue`` separately. If it has made threads greenlets, all
 waits of a client let other greenlets run, whatever else it has patched. Otherwise mailboxes must
@@ -10,6 +10,7 @@ import select
 import sys
 import threading
 from _queue import SimpleQueue
+from contextlib import suppress
 from types import BuiltinFunctionType
 from typing import Any
 
@@ -23,17 +24,53 @@ def queue_class() -> "type[SimpleQueue[Any]]":
     return green
 
 
-def poll_class() -> "type[select.poll]":
+def poll_class() -> "type[select.poll] | type[GreenPoll]":
     """Return the class with which a thread polls. If threads are greenlets, the system's poll would
     stop all of them."""
-    module = importlib.import_module("gevent.select") if _has_green_threads() else select
-    chosen: type[select.poll] = module.poll
-    return chosen
+    is_patched = type(select.poll) is not BuiltinFunctionType and "gevent" in sys.modules
+    return GreenPoll if is_patched or _has_green_threads() else select.poll
 
 
 def current_hub() -> Any:
     """Return gevent's event loop of this real thread, or None if threads are not greenlets."""
     return sys.modules["gevent"].get_hub() if _has_green_threads() else None
+
+
+class GreenPoll:
+    """Like ``select.poll``, but other greenlets run during a wait, and may close the descriptors.
+
+    On Linux, gevent's event loop aborts the process if a descriptor is closed just after the loop
+    was asked to watch it. So gevent watches only an epoll object that contains the descriptors. The
+    epoll object is closed together with this one, which a waiting greenlet keeps alive.
+    """
+
+    def __init__(self) -> None:
+        self._events: dict[int, int] = {}
+        self._timeout = importlib.import_module("gevent").Timeout
+        self._wait_read = importlib.import_module("gevent.socket").wait_read
+        self._epoll: Any = None
+        """None on other systems than Linux, or if no descriptor was free."""
+        with suppress(AttributeError, OSError):
+            self._epoll = importlib.import_module("gevent.monkey").get_original("select", "epoll")()
+
+    def register(self, descriptor: int, events: int) -> None:
+        if self._epoll is not None:
+            change = self._epoll.modify if descriptor in self._events else self._epoll.register
+            change(descriptor, events)
+        self._events[descriptor] = events
+
+    def poll(self, timeout_ms: float) -> list[tuple[int, int]]:
+        if self._epoll is None:
+            return self._poll_directly(timeout_ms)
+        with self._timeout(timeout_ms / 1000, False):  # False ends the block without an exception
+            self._wait_read(self._epoll.fileno())
+        return list(self._epoll.poll(0))
+
+    def _poll_directly(self, timeout_ms: float) -> list[tuple[int, int]]:
+        poll = importlib.import_module("gevent.select").poll()  # it serves only this real thread
+        for descriptor, events in self._events.items():
+            poll.register(descriptor, events)
+        return list(poll.poll(timeout_ms))
 
 
 def _has_green_threads() -> bool:

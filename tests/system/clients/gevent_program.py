@@ -66,6 +66,16 @@ def pass_a_waiting_greenlet(client):
     assert waiting.get() == gate
 
 
+def close_as_a_greenlet_begins_to_wait(addresses):
+    for _ in range(5):
+        client = import_client()(addresses, timeout=NEVER_S)
+        client.call(0)
+        waiting = gevent.spawn(client.send, 1)
+        gevent.sleep(0)
+        client.close()
+        assert waiting.get().status in (200, 503)
+
+
 def use_client(patch):
     if MOMENT == "after a call":
         client = connect()
@@ -81,6 +91,8 @@ def use_client(patch):
     ask_in_threads(client)
     ask_in_thread_pool(client)
     client.close()
+    close_as_a_greenlet_begins_to_wait([ADDRESS])
+    close_as_a_greenlet_begins_to_wait([ADDRESS, "ipc://nobody"])  # with sockets of libzmq
 
 
 def works(patch):
