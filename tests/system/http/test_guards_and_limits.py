@@ -9,8 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from balancer import Cluster
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from tests.support.cluster import LONG_TIMEOUTS
+from tests.support.http import HttpClient
+from tests.support.ports import free_port
 from tests.support.waiting import wait_until
 from tests.support.web.gateway import API, Gateway, gateway
 
@@ -31,7 +34,7 @@ def response(connection: socket.socket) -> tuple[int, bytes]:
     return answer.status, answer.read()
 
 
-def head(api: Gateway, *lines: str) -> bytes:
+def head(api: HttpClient, *lines: str) -> bytes:
     first = ("POST /echo HTTP/1.1", f"Host: {api.host}")
     return "\r\n".join([*first, *lines, "", ""]).encode()
 
@@ -125,6 +128,15 @@ def test_large_bodies_have_a_common_limit_from_when_they_arrive(api: Gateway) ->
         assert answer.headers["retry-after"] == "1"
         assert api.post("/echo", "small").status == 200
     wait_until(lambda: api.post("/echo", large).status == 200, what="the room is free again")
+
+
+def test_an_embedded_cluster_names_the_keyword_for_the_common_limit() -> None:
+    client = HttpClient(free_port())
+    limits = {"max_body": MIB, "queue_limit_bytes": MIB}
+    with Cluster(API, workers=1, http=client.host, **limits), client.connect() as connection:
+        connection.sendall(head(client, f"Content-Length: {MIB}") + bytes(MIB - 1))
+        wait_until(lambda: not unread_bytes(client.port), what="the gateway has read it")
+        assert "raise Cluster(queue_limit_bytes=...)" in client.post("/echo", "x" * (MIB // 4)).text
 
 
 def unread_bytes(port: int) -> int:

@@ -10,11 +10,13 @@ from pathlib import Path
 
 import pytest
 
+import balancer
 from balancer import Client
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.clusters.steps import balancer_pid
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, wait_for_links
+from tests.support.ports import free_address
 from tests.support.processes import is_stopped, running
 from tests.support.proxy import Proxy
 from tests.support.waiting import NEVER_S, PATIENCE_S, Gate, wait_until
@@ -92,6 +94,22 @@ def test_a_slow_client_gets_no_more_than_the_time_of_the_stop(key, gate, limit):
             cluster.launcher.send_signal(signal.SIGINT)
         assert cluster.launcher.wait(PATIENCE_S) == 0
         assert "--drain-timeout allows more" in cluster.log()
+
+
+def test_the_user_of_an_embedded_cluster_is_told_the_keyword_for_more_time(gate, caplog):
+    caplog.set_level("WARNING", "balancer")
+    options = {"bind": free_address(), "drain_timeout": 1, "try_timeout": NEVER_S}
+    with (
+        balancer.Cluster(HANDLER, workers=1, **options) as cluster,
+        Proxy(cluster.address, bytes_per_s=100_000) as line,
+        Client(line.address, timeout=NEVER_S) as client,
+    ):
+        call = begin(client, gate)
+        gate.open()
+        wait_until(lambda: line.copied_bytes > 100_000)
+        cluster.close()
+        call.cancel()
+    assert "Cluster(drain_timeout=...) allows more" in caplog.text
 
 
 def test_a_call_can_be_cancelled_after_the_stop_has_refused_another(gate):

@@ -10,6 +10,7 @@ from balancer.errors import ClusterFailed, NoRoute, TooLarge, Unavailable
 from tests.support.handlers.embedded_jobs import echo
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
+from tests.support.processes import python_path
 
 
 class Model:
@@ -62,6 +63,13 @@ def test_http_errors_name_keywords():
         assert "at Cluster(dashboard=...)" in client.post("/metrics", 1).text
         assert "with Cluster(allowed_hosts=...)" in client.get("/", Host="other").text
         assert "to Cluster(allowed_hosts=...)" in client.post("/", 1, Origin="http://other").text
+
+
+def test_a_missing_extra_is_reported_with_the_keyword(tmp_path, monkeypatch):
+    (tmp_path / "httptools.py").write_text("raise ModuleNotFoundError(name='httptools')")
+    monkeypatch.setenv("PYTHONPATH", python_path(tmp_path))
+    with pytest.raises(ClusterFailed, match=r"Cluster\(http=\.\.\.\) needs the extra web"):
+        Cluster(echo, workers=1, http=f"127.0.0.1:{free_port()}").close()
 
 
 def test_map_takes_one_iterable(cluster):
