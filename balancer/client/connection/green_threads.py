@@ -37,7 +37,8 @@ def current_hub() -> Any:
 
 
 class GreenPoll:
-    """Like ``select.poll``, but other greenlets run during a wait, and may close the descriptors.
+    """Like ``select.poll``, but other greenlets run during a wait. They may wait on the same
+    object, and may close the descriptors.
 
     On Linux, gevent's event loop aborts the process if a descriptor is closed just after the loop
     was asked to watch it. So gevent watches only an epoll object that contains the descriptors. The

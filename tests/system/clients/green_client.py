@@ -101,3 +101,58 @@ def test_ended_threads_of_the_pool_leave_no_connections_behind(tmp_path, monkeyp
     descriptors, submitters = zip(*counts, strict=True)
     assert descriptors[-1] - descriptors[0] < 10  # each connection has at least three
     assert set(submitters) == {1}
+
+
+def run_beside_cluster(program):
+    """Run the program with the address of a cluster as its argument, and return what it prints."""
+    Path("green_jobs.py").write_text(JOBS)
+    with Cluster("green_jobs:work", workers=1, try_timeout=NEVER_S, drain_timeout=0.1) as cluster:
+        command = [sys.executable, "-c", program, cluster.address]
+        run = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert run.returncode == 0, run.stderr
+    return run.stdout
+
+
+MANY_WAITING = """
+import gevent.monkey; gevent.monkey.patch_all(thread={patches_threads})
+import os, sys
+from balancer import Client
+client = Client(sys.argv[1], timeout={timeout_s})
+client.call(0)
+before = len(os.listdir("/dev/fd"))
+greenlets = [gevent.spawn(client.call, "wait") for _ in range(100)]
+gevent.idle()
+print(len(os.listdir("/dev/fd")) - before)
+open("go", "w").close()
+assert [one.get() for one in greenlets] == ["wait"] * 100
+"""
+
+
+@pytest.mark.parametrize("patches_threads", [False, True])
+def test_waiting_greenlets_share_their_descriptors(tmp_path, monkeypatch, patches_threads):
+    monkeypatch.chdir(tmp_path)
+    program = MANY_WAITING.format(patches_threads=patches_threads, timeout_s=NEVER_S)
+    assert int(run_beside_cluster(program)) < 10
+
+
+FORK_DURING_A_CALL = f"""
+import gevent.monkey; gevent.monkey.patch_all()
+import os, sys
+from balancer import Client
+client = Client(sys.argv[1], timeout={NEVER_S})
+client.call(0)
+waiting = gevent.spawn(client.call, "wait")
+gevent.idle()
+if os.fork() == 0:
+    open("go", "w").close()
+    waiting.join()
+    print("child:", type(waiting.exception).__name__, flush=True)
+    os._exit(0)
+gevent.monkey.get_original("os", "wait")()  # blocks all greenlets, so the child can read first
+print("parent:", waiting.get())
+"""
+
+
+def test_a_forked_copy_of_a_waiting_greenlet_leaves_the_answer_to_the_parent(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert run_beside_cluster(FORK_DURING_A_CALL) == "child: RuntimeError\nparent: wait\n"
