@@ -3,11 +3,13 @@
 import fcntl
 import os
 import resource
+import shutil
 import socket
 import stat
 import subprocess
 import sys
 import threading
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
 
@@ -207,3 +209,23 @@ def test_a_note_that_cannot_be_written_does_not_fail_the_next_restore(name: str)
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, before)
         directory.close()
+
+
+def test_a_directory_that_takes_the_path_during_a_restore_gets_no_file(
+    name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    directory = RuntimeDirectory(name)
+    is_at = runtime_directory._is_at
+
+    def replace_after_the_check(descriptor: int, path: Path) -> bool:
+        was_ours = is_at(descriptor, path)
+        shutil.rmtree(path)
+        path.mkdir()
+        return was_ours
+
+    with monkeypatch.context() as patch, suppress(PermissionError):
+        patch.setattr(runtime_directory, "_is_at", replace_after_the_check)
+        directory.restore()
+    assert os.listdir(directory.path) == []
+    assert directory.restore()
+    directory.close()

@@ -40,11 +40,14 @@ def test_another_users_cluster_is_named_in_any_directory(folder, monkeypatch):
             assert f"sudo -u '#{other_user}'" in not_running(NAME)
 
 
-@pytest.mark.parametrize(("step", "code"), [("chmod", errno.EROFS), ("write_text", errno.ENOSPC)])
-def test_a_read_only_or_full_disk_is_named_with_its_fix(folder, monkeypatch, step, code):
+@pytest.mark.parametrize(
+    ("owner", "step", "code"),
+    [(Path, "chmod", errno.EROFS), (RuntimeDirectory, "_write", errno.ENOSPC)],
+)
+def test_a_read_only_or_full_disk_is_named_with_its_fix(folder, monkeypatch, owner, step, code):
     def refuse(*_):
         raise OSError(code, os.strerror(code))
 
-    monkeypatch.setattr(Path, step, refuse)
+    monkeypatch.setattr(owner, step, refuse)
     with pytest.raises(PermissionError, match=f"{os.strerror(code)}.*--runtime-dir"):
         RuntimeDirectory(NAME, folder)
