@@ -45,6 +45,11 @@ def is_alive(pid: int) -> bool:
     return _state(pid) not in ("", "Z", "X")
 
 
+def is_gvisor() -> bool:
+    """Return True under gVisor, which always names the same kernel."""
+    return os.uname().version == "#1 SMP Sun Jan 10 15:06:54 PST 2016"
+
+
 def is_sleeping(pid: int) -> bool:
     """Return True if the process waits for something, and does not want a processor."""
     return _state(pid) in ("S", "I")

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgpack
 import pytest
 
-from tests.support.processes import PROJECT, is_alive
+from tests.support.processes import PROJECT, is_alive, is_gvisor
 from tests.support.waiting import PATIENCE_S
 from tests.support.worker_process import (
     ask,
@@ -145,6 +145,7 @@ def test_the_watcher_thread_spares_a_group_that_its_process_does_not_lead() -> N
 
 
 @LINUX_ONLY
+@pytest.mark.skipif(is_gvisor(), reason="it cannot kill a group at a hangup")
 def test_the_death_of_the_launcher_kills_a_process_and_its_children(pids: list[int]) -> None:
     launcher = launch(
         """
@@ -227,3 +228,45 @@ def test_a_signal_reaches_the_loop_although_a_thread_has_other_descriptors() -> 
         loop.turn()
     """
     subprocess.run([sys.executable, "-c", textwrap.dedent(program)], cwd=PROJECT, check=True)
+
+
+PROBED = """
+    import os, signal, socket, sys
+    from balancer.process import parent_death
+
+    kind, is_like_gvisor, is_blocked = sys.argv[1], *map(eval, sys.argv[2:])
+    received, write = [], os.write
+
+    def write_and_signal(descriptor, data):
+        import fcntl
+
+        if fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ASYNC:
+            signal.raise_signal(fcntl.fcntl(descriptor, fcntl.F_GETSIG))
+        return write(descriptor, data)
+
+    if is_like_gvisor:
+        os.write = write_and_signal
+    signal.signal(parent_death.PROBE_SIGNAL, lambda *_: received.append("a signal"))
+    mask = {parent_death.PROBE_SIGNAL} if is_blocked else set()
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+    ends = os.pipe() if kind == "pipe" else [end.detach() for end in socket.socketpair()]
+    is_armed = parent_death.kill_on_hangup(ends[1], os.getpid())
+    os.write(ends[1], b"a report")
+    assert (received, signal.sigpending()) == ([], set())
+    assert signal.pthread_sigmask(signal.SIG_BLOCK, []) == mask
+    print(is_armed, flush=True)
+    os.close(ends[0])
+"""
+
+
+@LINUX_ONLY
+@pytest.mark.parametrize("is_blocked", [False, True], ids=["open", "blocked"])
+@pytest.mark.parametrize("is_like_gvisor", [False, True], ids=["this kernel", "like gVisor"])
+@pytest.mark.parametrize("kind", ["pipe", "socket"])
+def test_the_kernel_kills_at_a_hangup_unless_it_would_at_a_write(kind, is_like_gvisor, is_blocked):
+    command = [sys.executable, "-c", textwrap.dedent(PROBED), kind]
+    command += [str(is_like_gvisor), str(is_blocked)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    is_safe = not (is_like_gvisor or is_gvisor())
+    expected = ("True\n", -signal.SIGKILL) if is_safe else ("False\n", 0)
+    assert (done.stdout, done.returncode) == expected, done.stderr
