@@ -20,6 +20,7 @@ def process(booted_at: float | None = NOW - 3600, **ending: Any) -> WorkerProces
     end = Ending(**{"died_at": NOW} | ending)
     ended = SimpleNamespace(cause="killed by SIGKILL", boot=Boot(booted_at), end=end)
     ended.explanation = explain_end(end, -9, has_booted=booted_at is not None)
+    ended.has_failed_to_start = booted_at is None
     return cast(WorkerProcess, ended)
 
 
