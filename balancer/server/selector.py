@@ -83,6 +83,8 @@ class PrioritySelector(selectors.BaseSelector):
     def wait_high_priority(self, timeout_s: float) -> bool:
         """Wait until a high-priority descriptor is ready, without running callbacks. Return True if
         one is."""
+        if sys.platform != "linux":  # a kqueue stays readable until it is asked for its events
+            return bool(self._high_priority.select(timeout_s))
         return bool(self._high_priority_poll.poll(math.ceil(timeout_s * 1000)))
 
     def get_map(self) -> Mapping[Any, selectors.SelectorKey]:

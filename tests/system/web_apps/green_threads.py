@@ -1,6 +1,7 @@
-"""Applications that gevent or eventlet has patched. Give pytest the path of this file to run it.
+"""Applications and functions that gevent or eventlet has patched.
 
-They are in neither tier, because httpbin needs an older greenlet than they do.
+They are in neither tier, because httpbin needs an older greenlet than they do. Give pytest the path
+of this file to run them.
 """
 
 import http.client
@@ -8,6 +9,7 @@ from contextlib import closing
 
 import pytest
 
+from balancer import Cluster
 from tests.support.cluster import LONG_TIMEOUTS
 from tests.support.clusters.background_work import (
     Notes,
@@ -78,3 +80,40 @@ def test_a_greenlet_of_gevent_keeps_its_worker_until_it_ends(start, work, option
     ) as server:
         assert_stays_for(work, server.get(f"/{start}").json, notes)
         wait_for_end(server.get("/ended").json)
+
+
+JOBS = """
+import asyncio, time
+
+def plain(number):
+    time.sleep(0.01)
+    return 2 * number
+
+async def waiting(number):
+    await asyncio.sleep(0.01)
+    return 2 * number
+
+async def app(scope, receive, send):
+    if scope["type"] == "http":
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": b"patched"})
+"""
+
+
+@pytest.mark.parametrize("concurrency", [1, 4])
+@pytest.mark.parametrize("function", ["plain", "waiting"])
+@pytest.mark.parametrize("library", PATCHES)
+def test_the_module_of_a_function_may_patch(library, function, concurrency, tmp_path, monkeypatch):
+    (tmp_path / "patched_jobs.py").write_text(PATCHES[library] + JOBS)
+    monkeypatch.syspath_prepend(tmp_path)
+    options = {"workers": 1, "restart": False, "concurrency": concurrency}
+    with Cluster(f"patched_jobs:{function}", **options) as workers:
+        assert list(workers.map(range(8))) == [2 * number for number in range(8)]
+
+
+@pytest.mark.parametrize("options", [[], ["--concurrency", "4"]])
+@pytest.mark.parametrize("library", PATCHES)
+def test_the_module_of_an_asgi_application_may_patch(library, options, tmp_path):
+    (tmp_path / "shop.py").write_text(PATCHES[library] + JOBS)
+    with cluster("shop:app", *LONG_TIMEOUTS, *options, workers=1, cwd=tmp_path) as server:
+        assert server.get("/").text == "patched"
