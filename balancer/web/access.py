@@ -30,6 +30,7 @@ class WarningLog:
     minute, so that clients cannot flood the log."""
 
     def __init__(self, launcher: socket.socket) -> None:
+        launcher.setblocking(False)  # macOS ignores MSG_DONTWAIT in a send
         self._launcher = launcher
         self._throttle = LogThrottle()
 
@@ -46,7 +47,7 @@ class WarningLog:
         """Send the launcher a short message without blocking. Return False if that fails, for
         example because the socket's buffer is full."""
         with suppress(OSError):
-            return self._launcher.send(encode_message(message), socket.MSG_DONTWAIT) > 0
+            return self._launcher.send(encode_message(message)) > 0
         return False
 
 

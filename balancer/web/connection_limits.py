@@ -4,16 +4,14 @@ The limits keep clients that open many connections, send slowly or read slowly f
 """
 
 import asyncio
-import fcntl
 import heapq
 import socket
-import sys
-import termios
 from collections.abc import Callable
 from email.utils import formatdate
 from time import monotonic
 from typing import Any
 
+from balancer.net.delivery import queued_bytes
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.web.access import UNIX_PEER, Access
 from balancer.web.http_exchange import Handler, Response, ServerState
@@ -283,7 +281,7 @@ class LimitedProtocol(HttpProtocol):
         # socket has accepted counts as delivered, so its queue is added only while we have more to
         # write, to see whether a slow reader makes progress.
         if unsent_bytes or self._socket.family != socket.AF_UNIX:
-            unsent_bytes += _unsent_bytes(self._socket)
+            unsent_bytes += queued_bytes(self._socket) or 0
         delivered_bytes = self._written_bytes - unsent_bytes
         if not unsent_bytes:
             self.delivered_bytes = delivered_bytes
@@ -298,13 +296,3 @@ class LimitedProtocol(HttpProtocol):
         elif now - self._stalled_since >= self.stalled_reader_timeout_s:
             self.drop()
         return True
-
-
-def _unsent_bytes(connection: socket.socket) -> int:
-    """Return the number of bytes in the kernel's send queue for this connection, or 0 on a system
-    that does not report it. Linux reports it."""
-    try:
-        answer = fcntl.ioctl(connection.fileno(), termios.TIOCOUTQ, bytes(4))
-    except (OSError, ValueError):
-        return 0
-    return int.from_bytes(answer, sys.byteorder)

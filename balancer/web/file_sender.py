@@ -10,6 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from io import FileIO
 
+from balancer.net.send_errors import is_peer_gone
+
 CHECK_INTERVAL_MS = 100
 _CALL_BYTES_MAX = 4 << 20
 """The most bytes that one call of ``sendfile`` sends. Progress is recorded, and a request to stop
@@ -55,7 +57,7 @@ class FileSender:
     def _send(self, connection: FileIO, file: FileIO) -> None:
         poll = select.poll()
         poll.register(connection, select.POLLOUT)
-        with connection, file, suppress(ConnectionError, TimeoutError):
+        with connection, file, suppress(TimeoutError):
             while self.unsent_bytes:
                 if self._is_stopped:
                     return
@@ -63,6 +65,10 @@ class FileSender:
                     self.unsent_bytes -= self._send_some(connection.fileno(), file.fileno())
                 except BlockingIOError:
                     poll.poll(CHECK_INTERVAL_MS)
+                except OSError as error:
+                    if is_peer_gone(error):
+                        return
+                    raise
             self.last_byte = _read(file.fileno(), self._end, 1)
 
     def _send_some(self, connection: int, file: int) -> int:

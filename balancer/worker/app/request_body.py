@@ -14,6 +14,7 @@ from contextlib import closing
 from typing import Any, BinaryIO
 
 from balancer.errors.handler import BadRequest, Decline
+from balancer.net.send_errors import is_peer_gone
 from balancer.wire.http_messages import FILE_ANSWER, FILE_QUESTION, FILES_SOCKET, HttpRequest
 
 BUFFER_BYTES = 64 * 1024
@@ -34,8 +35,6 @@ def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO
         try:
             descriptor, _ = ask_for_file(request, 0)
             return _BufferedBody(_BodyFile(descriptor, request["body_bytes"]), BUFFER_BYTES)
-        except ConnectionError:
-            raise BadRequest("the gateway no longer has the body of this request") from None
         except (FileNotFoundError, PermissionError):
             # The gateway's socket cannot be reached. If this worker is at an endpoint, it may be on
             # another machine: the gateway had put the body into a file before the cluster got its
@@ -45,6 +44,10 @@ def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO
             if time.monotonic() >= waits_until:
                 raise
             time.sleep(RETRY_S)
+        except OSError as error:
+            if is_peer_gone(error):
+                raise BadRequest("the gateway no longer has the body of this request") from None
+            raise
 
 
 def body_bytes_of(request: HttpRequest) -> int:

@@ -174,3 +174,12 @@ def test_clients_that_reset_before_the_accept_do_not_block_the_next_one() -> Non
                             break
                     except OSError:
                         pass
+
+
+def test_an_accepted_unix_socket_takes_a_large_answer_at_once(tmp_path) -> None:
+    with (
+        closing(Listener(f"ipc://{tmp_path}/socket")) as listener,
+        dial(listener.address),
+        accept(listener) as accepted,
+    ):
+        assert accepted.send(bytes(100_000)) == 100_000

@@ -327,3 +327,10 @@ def test_a_full_backlog_is_not_waited_for(listener: socket.socket) -> None:
     listener.listen(0)
     with closing(connect(listener.getsockname(), MAX_BODY_BYTES)), pytest.raises(BlockingIOError):
         connect(listener.getsockname(), MAX_BODY_BYTES)
+
+
+def test_a_socket_whose_peer_has_left_before_the_handshake_has_ended() -> None:
+    ours, theirs = socket.socketpair()
+    theirs.close()
+    with ours:
+        assert OwnRep(ours, 1000).has_ended

@@ -1,6 +1,7 @@
 """Which tokens a web server accepts, and what it tells the launcher of refused clients."""
 
 import json
+import socket
 from unittest.mock import Mock
 
 import pytest
@@ -60,3 +61,10 @@ def test_a_cause_of_refusals_is_logged_once_for_all_clients(launcher, monkeypatc
         "a client at a was refused: no token",
         "a client at b was refused: no TLS",
     ]
+
+
+def test_a_warning_for_a_launcher_that_does_not_read_is_dropped():
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        log = WarningLog(ours)
+        assert not all(log.send({"op": "log", "text": "x" * 1000}) for _ in range(10_000))
