@@ -1,5 +1,6 @@
 """The files of the repository."""
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -15,3 +16,10 @@ def files_of_a_clone() -> list[Path]:
     command = ["git", "ls-files", "-z", "--cached"]
     names = subprocess.run(command, cwd=PROJECT, capture_output=True, check=True, text=True).stdout
     return [Path(name) for name in names.split("\0") if (PROJECT / name).is_file()]
+
+
+def copy_of_a_clone(directory: Path) -> None:
+    """Fill the directory with the files that a clone has."""
+    for path in files_of_a_clone():
+        (directory / path).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(PROJECT / path, directory / path)

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.checkout import files_of_a_clone
+from tests.support.checkout import copy_of_a_clone
 from tests.support.manual.pages import MODELS, PAGES, README, Page
 from tests.support.manual.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_environment
-from tests.support.processes import PROJECT, running
+from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.real_limits  # a reader has no others
@@ -24,9 +24,7 @@ PROGRAMS = {"balancer/docs/guides/bad-code.md": ("ffmpeg", "chromedriver")}
 def clone(tmp_path_factory):
     """A fresh clone with the virtual environment that the README's first command makes."""
     directory = tmp_path_factory.mktemp("clone")
-    for path in files_of_a_clone():
-        (directory / path).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(PROJECT / path, directory / path)
+    copy_of_a_clone(directory)
     install, _, _ = README.blocks[0].text.rpartition(" && ")
     environment = outside_any_virtual_environment()
     subprocess.run(

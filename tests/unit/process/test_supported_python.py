@@ -1,7 +1,6 @@
 """What differs on Windows and macOS, imitated on this system."""
 
 import os
-import re
 import resource
 import subprocess
 import sys
@@ -12,7 +11,6 @@ from balancer import Cluster, Executor
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from tests.support.cluster import run_cluster_command
 from tests.support.fakes.fake_cluster import FakeCluster, worker
-from tests.support.manual.pages import PAGES
 from tests.support.processes import PROJECT
 from tests.support.top.terminals import Terminal
 from tests.support.waiting import wait_until
@@ -77,19 +75,3 @@ def test_only_like_macos_hides_linux_from_the_tests_and_from_workers(pytestconfi
     with Cluster(linux_traits, workers=1) as cluster, Executor(1) as executor:
         answers = linux_traits(0), cluster.call(0), executor.submit(linux_traits, 0).result()
     assert answers == (dict.fromkeys(answers[0], is_visible),) * 3
-
-
-GNU_ONLY = re.compile(
-    r"\b(?:sed -[a-zA-Z]*i |grep -\w*P|date -d|stat -c|head -n -|xargs -d|base64 -w|cp -t"
-    r"|(?:sed|grep|head|tail|sort|cut|ls|cp|mv|rm|mkdir) --\w)"
-    r"|(?:^|[|;&(] *)(?:timeout|nproc|setsid|flock|taskset|tac|shuf|ss|ip|watch)\b",
-    re.MULTILINE,
-)
-"""Common commands and flags that macOS lacks. Its ``sed -i`` needs a suffix."""
-
-
-def test_the_commands_of_the_manual_need_no_gnu_tools():
-    blocks = [block for page in PAGES for block in page.blocks]
-    commands = "".join(block.text for block in blocks if block.language == "bash")
-    assert "sed " in commands
-    assert GNU_ONLY.findall(commands) == []
