@@ -23,6 +23,7 @@ from balancer.wire import worker_messages
 from balancer.wire.task import Task
 from balancer.wire.worker_reply import HandlerRaised, decode_worker_reply
 from tests.support.processes import is_alive, is_sleeping, running
+from tests.support.unix_sockets import roomy
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 ANY_PORT = "tcp://127.0.0.1:*"
@@ -75,7 +76,7 @@ def started(
     has_timeouts: bool = False,
 ) -> Iterator[Worker]:
     """A worker that is tied to us; killed in the end, with its whole group if it leads one."""
-    ours, theirs = socket.socketpair()
+    ours, theirs = map(roomy, socket.socketpair())  # a test may read a report only later
     ours.settimeout(PATIENCE_S)
     program = ["-m", "workers"] if has_timeouts else ["-c", WITHOUT_TIMEOUTS]
     command = [sys.executable, *program, handler, "--bind", bind, *options]

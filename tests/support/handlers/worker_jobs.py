@@ -555,6 +555,9 @@ def say(request: Any) -> str:
 
 def hold_descriptors(request: Any) -> int:
     """Take all that there are, or with False give them back; how many that is."""
+    import resource
+
+    resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
     while request:
         try:
             _held.append(os.dup(0))

@@ -10,7 +10,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from random import Random
 
@@ -322,11 +322,12 @@ def test_connecting_to_a_path_without_a_listener_raises(
             connect(path, MAX_BODY_BYTES)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere it is refused")
 def test_a_full_backlog_is_not_waited_for(listener: socket.socket) -> None:
-    listener.listen(0)
-    with closing(connect(listener.getsockname(), MAX_BODY_BYTES)), pytest.raises(BlockingIOError):
-        connect(listener.getsockname(), MAX_BODY_BYTES)
+    listener.listen(1)
+    # macOS refuses the connection, and Linux says that it would block.
+    with ExitStack() as stack, pytest.raises((BlockingIOError, ConnectionRefusedError)):  # noqa: PT012
+        for _ in range(10):
+            stack.enter_context(closing(connect(listener.getsockname(), MAX_BODY_BYTES)))
 
 
 def test_a_socket_whose_peer_has_left_before_the_handshake_has_ended() -> None:
