@@ -3,7 +3,7 @@
 import copyreg
 from collections.abc import Mapping
 from types import MethodType
-from typing import Any
+from typing import Any, Never
 
 from balancer.executor.channel import Message
 from balancer.executor.pickling import (
@@ -26,8 +26,10 @@ class Sender:
     unless loky is set to use another library, such as dill.
     """
 
-    def __init__(self, of_joblib: Reducers | None = None) -> None:
-        """``of_joblib`` are joblib's reducers for arrays, or None for a plain Executor."""
+    def __init__(self, of_joblib: Reducers | None = None, *, is_remote: bool = False) -> None:
+        """``of_joblib`` are joblib's reducers for arrays, or None for a plain Executor.
+        ``is_remote`` says that the other process may run on another machine."""
+        self.is_remote = is_remote
         self.is_for_joblib = of_joblib is not None
         self.reducers = {} if of_joblib is None else of_joblib
 
@@ -49,7 +51,7 @@ class Sender:
     def by_name(self, file: Any, take_buffer: Any) -> Any:
         pickler = NamePickler(file, PROTOCOL, True, take_buffer)
         pickler.sender = self
-        if self.is_for_joblib:
+        if self.is_for_joblib or self.is_remote:
             pickler.dispatch_table = self.dispatch_table(copyreg.dispatch_table)
         else:
             pickler.dispatch_table.update(self.reducers)
@@ -68,7 +70,17 @@ class Sender:
                 **_loky()._dispatch_table,
                 MethodType: _reduce_method,
             } | self.reducers
+        if self.is_remote:
+            from multiprocessing.connection import Connection  # a local worker does not need it
+
+            # The reducers of multiprocessing pass descriptors and shared memory, as for a tensor.
+            return {**of_pickler, Connection: _refuse_connection, **self.reducers}
         return {**reducers_of_multiprocessing(), **of_pickler, **self.reducers}
+
+
+def _refuse_connection(_: object) -> Never:
+    """Raise TypeError. Plain pickle would send the number of the descriptor."""
+    raise TypeError("the end of a pipe cannot travel to another machine: return the data instead")
 
 
 def _reduce_method(method: MethodType) -> Any:

@@ -7,6 +7,7 @@ MARKERS = {
     "newest_python": "depends on the version of Python, so it also runs on the newest",
     "req_rep": "a worker fails with a request, or its messages differ with --req-rep-only",
     "oldest_dependencies": "uses private parts of a package, so it also runs on the oldest allowed",
+    "oldest_dask": "runs an Executor on Dask, so it also runs on the oldest Dask that is allowed",
     "green_threads": "needs gevent, eventlet and grequests, and is in no tier",
     "clients_in_frameworks": "needs Celery, Redis, gunicorn, gevent and Django, and is in no tier",
     "earlier_releases": "takes earlier releases from the history of git, and is in no tier",

@@ -1,0 +1,273 @@
+"""What every ``Executor`` does, wherever its calls run: keep the open calls, and one thread.
+
+``executor_thread.py`` runs the calls on this machine, and ``on_dask/dask_manager.py`` on Dask.
+"""
+
+import logging
+import os
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future, InvalidStateError
+from concurrent.futures.process import BrokenProcessPool
+from contextlib import suppress
+from functools import cache
+from math import inf
+from multiprocessing.process import BaseProcess
+from traceback import walk_stack
+from typing import Any
+
+from balancer.client.interruptible_lock import InterruptibleLock
+from balancer.executor import ctrl_c
+from balancer.executor.call_future import CallFuture
+from balancer.executor.channel import Message
+from balancer.executor.errors import WorkerDied
+from balancer.executor.executor_pool import EXIT_S, SubmittedCall
+from balancer.executor.pickling import MAIN_NAMES
+from balancer.executor.program_end import end_with_program
+
+LOG = logging.getLogger("balancer")
+CLEANUP_S = 2.0
+"""How long calls may take for their ``finally`` blocks after Ctrl-C."""
+BEING_IMPORTED = (
+    "the module %r submits its own function while it is imported, and hangs if it waits for that "
+    "call: submit it after the import, or prepare the workers with an initializer"
+)
+STILL_RUNNING = (
+    "the timeout of map ends no running call, so the Executor will wait for such a call, for ever "
+    "if it hangs: to limit each call, use Executor(timeout=…)"
+)
+
+Settle = Callable[[Future[Any], Message], None]
+"""A function that completes the future of a call with its pickled outcome."""
+
+warn_once = cache(LOG.warning)
+
+
+class Manager(ABC):
+    """Runs an Executor's calls in a thread until it is closed. It has no reference to the Executor,
+    so that the Executor can be garbage-collected while calls are open.
+
+    The lock decides whether a call is withdrawn or begins. A signal handler or the garbage
+    collector may interrupt any method here and call another one, so the user's code is never called
+    under the lock.
+    """
+
+    def __init__(self) -> None:
+        self._thread: threading.Thread | None = None
+        """Created at the first call, because gevent may patch ``threading`` until then."""
+        self.open: dict[CallFuture[Any], SubmittedCall] = {}
+        """The unfinished calls, oldest first. Whoever removes one must complete its future."""
+        self.failure: BaseException | None = None
+        """The error that keeps all further calls from running, or None."""
+        self._is_closed = False
+        self._has_begun = False
+        self._refusal = ""
+        """Why this copy of a manager, in a forked child, takes no calls; empty if it does."""
+        self._pid = os.getpid()
+        self._of_children: dict[int, Manager] = {}
+        """In a forked child, by its pid: the manager that takes the place of this one."""
+        self._lock = InterruptibleLock()
+        self._has_ended = threading.Event()
+        end_with_program(self)
+
+    # --- what depends on where the calls run ----------------------------------------------------
+
+    @abstractmethod
+    def abort(self, reason: str, grace_s: float = EXIT_S, first_signal: int = 0) -> None:
+        """Run no further call, send ``first_signal`` to the workers, and kill those that have not
+        ended after ``grace_s``. If that is 0, kill them at once."""
+
+    @abstractmethod
+    def interrupt(self) -> None:
+        """Shut down after Ctrl-C."""
+
+    @abstractmethod
+    def kill_workers(self) -> None:
+        """Kill the workers, wait for their end, and accept no further calls."""
+
+    @abstractmethod
+    def cancel_waiting(self) -> None:
+        """Cancel the calls that do not count as begun."""
+
+    @abstractmethod
+    def child_processes(self) -> dict[int, BaseProcess]:
+        """Return the workers that are children of this process, by pid."""
+
+    @abstractmethod
+    def _empty_copy(self) -> "Manager":
+        """Return a manager with the same settings, for the forked child that calls this."""
+
+    @abstractmethod
+    def _prepare(self) -> None:
+        """Prepare for the first call, in the caller's thread and before the manager's starts."""
+
+    @abstractmethod
+    def _queue(self, call: SubmittedCall) -> None:
+        """Make a new call open and waiting, and wake the manager's thread."""
+
+    @abstractmethod
+    def _has_not_begun(self, call: SubmittedCall) -> bool:
+        """Under the lock: take the call back from where it waits. Return False if it is too
+        late."""
+
+    @abstractmethod
+    def _wake(self) -> None:
+        """Have the manager's thread look at the calls again."""
+
+    @abstractmethod
+    def _serve(self) -> None:
+        """Run the calls until ``_is_done``, and end the workers, even after an exception."""
+
+    # --- called by any thread -------------------------------------------------------------------
+
+    @property
+    def is_foreign(self) -> bool:
+        """True if this process is a forked child of the one that owns the workers."""
+        return os.getpid() != self._pid
+
+    def for_forked_child(self) -> "Manager":
+        """Return the manager for the forked child that calls this. It has no calls, and has ended
+        if this one had before the fork."""
+        new = self._empty_copy()
+        new._is_closed, new.failure = self._is_closed, self.failure
+        # Two threads may get here at once, and both then use the first manager.
+        return self._of_children.setdefault(os.getpid(), new)
+
+    def submit(self, job: Any, timeout_s: float) -> CallFuture[Any]:
+        """Queue a call and return its future."""
+        self._check()
+        if not self._has_begun:
+            _warn_if_being_imported(job[0])
+            self._begin()
+        future: CallFuture[Any] = CallFuture()
+        future._manager = self
+        self._queue(SubmittedCall(timeout_s, future, job))
+        # The Executor may have been closed since the first check, and its thread may have ended
+        # without seeing this call. Withdraw the call and raise the error then.
+        if (self._is_closed or self.failure) and self.withdraw(future):
+            self._check()
+        return future
+
+    def _begin(self) -> None:
+        """Prepare, and then start the manager's thread. Only the first caller does this."""
+        caller = object()
+        with ctrl_c.delayed():
+            try:
+                if vars(self).setdefault("_first_caller", caller) is caller:
+                    self._prepare()
+            finally:
+                # Start the thread even if the preparation was interrupted, because other
+                # threads may have queued calls meanwhile.
+                if vars(self).get("_first_caller") is caller:
+                    self._has_begun = True
+                    self._thread = threading.Thread(target=self._run, name="executor", daemon=True)
+                    self._thread.start()
+
+    def _check(self) -> None:
+        """Raise RuntimeError, or its subclass BrokenProcessPool, if no further call can run."""
+        if self.failure is not None:
+            raise BrokenProcessPool(str(self.failure)) from self.failure
+        if self._is_closed:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+        if self._refusal:
+            raise RuntimeError(self._refusal)
+
+    def withdraw(self, future: CallFuture[Any]) -> bool:
+        """Remove a call that no worker has begun. Return True if it was removed."""
+        call = self.open.get(future)
+        if call is None or self.is_foreign or self._lock.is_interrupted():
+            return False
+        if is_withdrawn := self._lock.run(self._forget, call):
+            call.job = call.message = None
+            close_descriptors(call)
+        self._wake()
+        return is_withdrawn
+
+    def _forget(self, call: SubmittedCall) -> bool:
+        return self._has_not_begun(call) and self.open.pop(call.future, None) is not None
+
+    def give_up_waiting(self, futures: Iterable[Any]) -> None:
+        """Cancel the calls of a map whose timeout has passed. Warn if one of them has begun and has
+        no time limit, because the program may now hang at the Executor's shutdown."""
+        begun = [self.open.get(future) for future in futures if not future.cancel()]
+        if any(call and call.timeout_s == inf for call in begun):
+            warn_once(STILL_RUNNING)
+
+    def kill_call(self, future: CallFuture[Any]) -> bool:
+        if (call := self.open.get(future)) is not None:
+            call.is_killed = True
+            self._wake()
+        return call is not None
+
+    def close(self) -> None:
+        """Accept no further calls, and end the thread when the open ones are done."""
+        self._is_closed = True
+        self._wake()
+
+    def _refuse_further_calls(self, reason: str) -> None:
+        """Do the part of ``abort`` that concerns the calls which have not begun."""
+        self.failure = self.failure or WorkerDied(reason)
+        for future in list(self.open):
+            future.cancel()
+
+    def wait(self) -> None:
+        """Wait until all workers have ended. Return at once where that would deadlock: in a
+        future's callback on the manager's own thread, in a forked child, or while the calling
+        thread holds the manager's lock."""
+        is_needed = threading.current_thread() is self._thread or self._lock.is_interrupted()
+        if self._thread and self._thread.ident and not self.is_foreign and not is_needed:
+            # Wait for an event instead of calling ``join``. After Ctrl-C has interrupted one
+            # ``join``, all later ones would return at once.
+            self._has_ended.wait()
+
+    # --- the thread -----------------------------------------------------------------------------
+
+    def _run(self) -> None:
+        try:
+            self._serve()
+        # Whatever has gone wrong in this thread, every future must still be completed below.
+        except BaseException as error:
+            self.failure = BrokenProcessPool(f"the Executor has failed: {error!r}")
+            self.failure.__cause__ = error
+        for call in list(self.open.values()):
+            if not isinstance(self.failure, WorkerDied) or not call.future.cancel():
+                self._fail(call, self.failure or RuntimeError("the Executor was shut down"))
+        self._has_ended.set()
+
+    def _is_done(self) -> bool:
+        return self.failure is not None or (self._is_closed and not self.open)
+
+    def _fail(self, call: SubmittedCall, error: BaseException) -> None:
+        if self.open.pop(call.future, None) is not None:
+            close_descriptors(call)
+            with suppress(InvalidStateError):
+                call.future.set_exception(error)
+
+
+def _warn_if_being_imported(function: Any) -> None:
+    """Warn if the calling thread is importing the module of this function.
+
+    Pickling the function waits for the end of that import. So a module that waits for such a call,
+    as for a warm-up, would hang without a word.
+    """
+    module = getattr(function, "__module__", None)
+    frames = (frame for frame, _ in walk_stack(None) if frame.f_code.co_name == "<module>")
+    if module not in MAIN_NAMES and any(one.f_globals.get("__name__") == module for one in frames):
+        LOG.warning(BEING_IMPORTED, module)
+
+
+def mark_running(call: SubmittedCall | None) -> None:
+    """Mark a call's future as running.
+
+    Do not call this under the manager's lock. Another thread may hold the future's own lock, and a
+    signal handler in that thread may be waiting for the manager's lock, which would be a deadlock.
+    """
+    if call is not None:
+        with suppress(RuntimeError):  # The program may have completed the future itself.
+            call.future.set_running_or_notify_cancel()
+
+
+def close_descriptors(call: SubmittedCall) -> None:
+    for descriptor in call.descriptors:
+        descriptor.close()

@@ -1,0 +1,74 @@
+"""What a program and its machines tell each other. All of it is plain data, which Dask can carry.
+
+The program's *id* is that of its Dask client. It stores its ``Settings`` under that id in the
+scheduler's metadata. The rest travels as Dask's events:
+
+    to the program, in ``requests_topic``   {"ask": key, "differences": […]} or {"ended": True}
+    to a machine, in ``orders_topic``       {"program": id, "orders": [[order, *arguments], …]}
+
+Dask adds the machine's address to a request, as "worker". The result of a task is one of these:
+
+    a list of bytes   the outcome of the call, as ``to_parts`` gives it
+    a dict            the call's worker has died, see ``describe_death``
+    a text            why the machine can run no call
+"""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from balancer.executor.channel import Message, SharedFile
+from balancer.executor.errors import CallTimedOut, WorkerDied
+
+BEGIN, STOP, END = "begin", "stop", "end"
+"""The orders. BEGIN, the ticket, and STOP have a task's key. END has no arguments, or those of
+``Manager.abort``."""
+
+
+class Limits(NamedTuple):
+    """The options of an Executor that each machine applies."""
+
+    calls_per_worker: float
+    retries: int
+    memory_limit_bytes: int
+
+
+class Settings(NamedTuple):
+    """What a machine needs to know of a program."""
+
+    limits: Sequence[Any]
+    directory: str
+    variables: dict[str, str]
+    """A digest of each environment variable that the script reads."""
+    first_message: Sequence[bytes]
+    """The parts of the message that makes a worker load the program, and gives it the
+    initializer."""
+
+
+def requests_topic(program_id: str) -> str:
+    return f"{program_id}-requests"
+
+
+def orders_topic(address: str) -> str:
+    """Return the topic of a machine. All programs share it, because Dask never forgets a topic."""
+    return f"executor-orders-{address}"
+
+
+def to_parts(message: Message) -> list[bytes]:
+    """Return a pickle and its large buffers as bytes."""
+    return [message] if isinstance(message, bytes) else list(map(bytes, message.parts()))
+
+
+def from_parts(parts: Sequence[bytes]) -> Message:
+    """Undo ``to_parts``. Raise OSError if there is no room for a temporary file."""
+    return SharedFile.of([[memoryview(one)] for one in parts]) if parts[1:] else bytes(parts[0])
+
+
+def describe_death(error: WorkerDied) -> dict[str, Any]:
+    is_timeout = isinstance(error, CallTimedOut)
+    return {"text": str(error), "is_timeout": is_timeout, "tries": error._failed_tries}
+
+
+def error_of_death(death: dict[str, Any]) -> WorkerDied:
+    error = (CallTimedOut if death["is_timeout"] else WorkerDied)(death["text"])
+    error._failed_tries = tuple(map(tuple, death["tries"]))
+    return error

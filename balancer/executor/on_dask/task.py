@@ -1,0 +1,55 @@
+"""The task that Dask runs for each call.
+
+A Dask worker ends if it cannot unpickle a task, and it may lack this package. So the task's
+function is pickled by value. But the code of another Python could crash the Dask worker. So Dask
+gets the function only inside a pickle, which checks the version of Python before it loads the code.
+"""
+
+import operator
+import pickle
+import platform
+import sysconfig
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Any
+
+import cloudpickle
+from distributed import get_worker
+
+from balancer import __version__
+from balancer.executor.pickling import PROTOCOL, Deferred
+
+RUN: Callable[[bytes], Any] = pickle.loads
+"""What Dask calls with the result of ``pickled_task``."""
+
+
+def pickled_task(program_id: str, key: str, call: list[bytes], timeout_s: float) -> bytes:
+    """Return the pickle whose loading runs the call, and gives the task's result."""
+    task = Deferred(operator.call, _function(), __version__, program_id, key, call, timeout_s)
+    return pickle.dumps(task, PROTOCOL)
+
+
+@cache
+def _function() -> Deferred:
+    """Return what is unpickled as the task's function. In another Python, that function only
+    returns a text, and consists of the standard library and Dask."""
+
+    def run_call(version: str, *arguments: Any) -> Any:  # a local function is pickled by value
+        address = get_worker().address
+        try:
+            import balancer
+
+            if (found := balancer.__version__) != version:
+                return f"the Dask worker {address} has failover-cluster {found}, not {version}"
+            from balancer.executor.on_dask import machine
+        except Exception as error:
+            return f"the Dask worker {address} needs failover-cluster {version}: {error}"
+        return machine.run_call(*arguments)
+
+    address = Deferred(getattr, Deferred(get_worker), "address")
+    python = Deferred(platform.python_version)
+    text = f"the Dask worker {{}} has Python {{}}, not {sysconfig.get_python_version()}"
+    refusal = pickle.dumps(Deferred(partial, str.format, text, address, python), PROTOCOL)
+    by_python = {sysconfig.get_python_version(): cloudpickle.dumps(run_call)}
+    chosen = Deferred(dict.get, by_python, Deferred(sysconfig.get_python_version), refusal)
+    return Deferred(pickle.loads, chosen)

@@ -1,0 +1,45 @@
+"""Complete the future of a call with its *outcome*: the pickled result or exception.
+
+A global is *in doubt* if the worker cannot tell whether the call should get the program's value or
+the worker's own.
+"""
+
+import logging
+from concurrent.futures import Future, InvalidStateError
+from contextlib import suppress
+from typing import Any
+
+from balancer.executor.channel import Message
+from balancer.executor.pickling import loads
+from balancer.process.supported_python import assumption
+
+with assumption("concurrent.futures has no _RemoteTraceback that shows its text") as check:
+    # ProcessPoolExecutor gives an exception a cause of this type, and programs look for it.
+    from concurrent.futures.process import _RemoteTraceback
+
+    check(str(_RemoteTraceback("text")) == "text")  # type: ignore[arg-type]
+
+LOG = logging.getLogger("balancer")
+IN_DOUBT = (
+    "the Executor cannot tell whether calls should get your value of the global %r or their "
+    "worker's, so their results may be wrong: pass it in initargs, or as an argument"
+)
+
+
+def settle(reported: set[str], future: Future[Any], outcome: Message) -> None:
+    """Complete a future with a worker's pickled outcome. Log a warning for each global that the
+    worker names as in doubt, unless it is in ``reported``, and add it to that set."""
+    try:
+        value, traceback, *in_doubt = loads(outcome)
+        for name in in_doubt:
+            if name not in reported:
+                reported.add(name)
+                LOG.warning(IN_DOUBT, name)
+        if traceback is not None:
+            cause = _RemoteTraceback(f'\n"""\n{traceback}"""')  # type: ignore[arg-type]
+            # The exception may be a frozen dataclass, which refuses an ordinary assignment.
+            object.__setattr__(value, "__cause__", cause)
+    except BaseException as error:  # Unpickling runs the user's code, which may raise anything.
+        value, traceback = error, ""
+    with suppress(InvalidStateError):  # The program may have completed the future itself.
+        (future.set_result if traceback is None else future.set_exception)(value)

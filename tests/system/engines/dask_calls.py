@@ -1,0 +1,40 @@
+"""Functions for an Executor on Dask."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+
+def work(kind):
+    match kind:
+        case "raise":
+            raise ValueError("no header")
+        case "crash":
+            os.kill(os.getpid(), signal.SIGUSR1)
+        case "hang":
+            signal.pause()
+        case "eat":
+            held = b"x" * (300 << 20)
+            time.sleep(len(held))
+    return kind
+
+
+def hold(record, gate):
+    """Add this worker's pid to the record, and wait until the gate's file exists."""
+    with open(record, "a") as file:
+        print(os.getpid(), file=file)
+    while not os.path.exists(gate):
+        time.sleep(0.01)
+    return "whole"
+
+
+def crash_first(path):
+    if not os.path.exists(path):
+        Path(path).touch()
+        os._exit(3)
+    return "second"
+
+
+def pids_in(record):
+    return [*map(int, record.read_text().split())] if record.exists() else []
