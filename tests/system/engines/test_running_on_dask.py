@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from balancer import Client
 from balancer.dask_engine.project_code import CODE_BYTES_MAX
 from balancer.net.keys.key_file import create_key_file, read_secrets
 from tests.support.clients import Record, asker
@@ -294,3 +295,22 @@ def test_a_missing_scheduler_is_named(project):
     exit_code, log = failure(project, "jobs:work", "--on", f"dask://127.0.0.1:{free_port()}")
     assert exit_code == 1
     assert "no Dask scheduler answers" in log.splitlines()[-1]
+
+
+def test_one_warning_each_for_files_in_the_copy_and_for_too_many_workers(dask, project):
+    (project / "pages").mkdir()
+    (project / "pages/saving.py").write_text(
+        "def save(name):\n    return name and open(f'pages/{name}', 'w').write('text')\n"
+    )
+    options = "--on", dask.on, "-w", "1", "--on-empty", "answer", *LONG_TIMEOUTS
+    with Cluster("pages.saving:save", *options, cwd=project) as cluster:
+        with Client(cluster.address) as client:
+            assert client.call(0) == 0
+            assert "threads" not in cluster.log()
+            command_here("scale", "save", "3", "--name", cluster.name)
+            cluster.wait_for_workers(3)
+            assert "absolute path" not in cluster.log()
+            assert [*client.map(["a", "b"])] == [4, 4]
+        wait_until(lambda: "has written 'a'" in cluster.log() or "written 'b'" in cluster.log())
+    assert cluster.log().count("absolute path") == 1
+    assert cluster.log().count("more workers than Dask has threads") == 1
