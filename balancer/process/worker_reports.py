@@ -41,6 +41,12 @@ class Report(NamedTuple):
     fields: Mapping[str, str] = {}
     traceback: str = ""
 
+    @property
+    def is_mistake(self) -> bool:
+        """True if the worker has found a mistake in its code. With "ready", that is in Django's
+        views, and the fields have its "error" and "traceback"."""
+        return self.kind == "unknown_handler" or "mistake" in self.fields
+
 
 def read_reports(
     connection: socket.socket, selector: selectors.BaseSelector, on_report: Callable[[Report], None]

@@ -1,5 +1,6 @@
 """Run users' commands on workers on Dask."""
 
+from balancer.config.pools import workers_meant
 from balancer.launcher.balancer_config import BalancerConfig
 from balancer.launcher.commands.worker_commands import (
     IN_TURN,
@@ -43,10 +44,12 @@ class DaskOperations(Operations):
         raise CommandRefused(_NO_DRAIN)
 
     def restart(self, worker: str | None) -> CommandResult:
-        self._check_worker(worker)
+        is_pool = self._check_worker_or_pool(worker)
         if worker is not None and self._dask.is_spare(worker):
             return CommandResult(f"{worker} starts when a request needs it", False)
         self._dask.restart(worker)
+        if is_pool:
+            return CommandResult(f"the workers of pool {worker} are {IN_TURN}")
         if worker is not None:
             return CommandResult(f"{worker} is replaced once its successor is ready")
         number = sum(
@@ -56,7 +59,7 @@ class DaskOperations(Operations):
         return CommandResult(f"{plural(number, 'worker')} {IN_TURN}")
 
     def restart_older(self, worker: str | None, since: float) -> bool:
-        self._check_worker(worker)
+        self._check_worker_or_pool(worker)
         if error := self._dask.poll_restart(worker, since):
             raise CommandRefused(error)
         return error is not None
@@ -67,6 +70,13 @@ class DaskOperations(Operations):
             return CommandResult(f"{worker} is down already", False)
         self._dask.send({"op": "kill", "worker": worker})
         return CommandResult(f"{worker} is killed")
+
+    def _check_worker_or_pool(self, name: str | None) -> bool:
+        """Return True if the name means a pool."""
+        pool_of = {slot: pool.name for pool in self._context.config.pools for slot in pool.slots}
+        is_pool = name is not None and workers_meant(name, pool_of) not in ([], [name])
+        self._check_worker(None if is_pool else name)
+        return is_pool
 
     def _check_worker(self, worker: str | None) -> None:
         self._refuse_in_shutdown()

@@ -297,7 +297,7 @@ def test_a_missing_scheduler_is_named(project):
     assert "no Dask scheduler answers" in log.splitlines()[-1]
 
 
-def test_one_warning_each_for_files_in_the_copy_and_for_too_many_workers(dask, project):
+def test_a_pool_restarts_and_new_files_and_too_many_workers_get_one_warning_each(dask, project):
     (project / "pages").mkdir()
     (project / "pages/saving.py").write_text(
         "def save(name):\n    return name and open(f'pages/{name}', 'w').write('text')\n"
@@ -309,6 +309,9 @@ def test_one_warning_each_for_files_in_the_copy_and_for_too_many_workers(dask, p
             assert "threads" not in cluster.log()
             command_here("scale", "save", "3", "--name", cluster.name)
             cluster.wait_for_workers(3)
+            old = processes(dask)
+            assert command_here("restart", "save", "--wait", "--name", cluster.name).returncode == 0
+            assert len(processes(dask) - old) == 3
             assert "absolute path" not in cluster.log()
             assert [*client.map(["a", "b"])] == [4, 4]
         wait_until(lambda: "has written 'a'" in cluster.log() or "written 'b'" in cluster.log())
