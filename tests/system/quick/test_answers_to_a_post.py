@@ -121,7 +121,7 @@ def test_nan_is_an_error_that_says_so(api: Gateway) -> None:
         (b"", "the body is empty: send a JSON value"),
         (b"{", "not valid JSON: Expecting property name"),
         (b"size=640", "not valid JSON: Expecting value"),
-        (b"[NaN]", "not valid JSON: it has no NaN"),
+        (b"[NaN]", "not valid JSON: JSON does not allow NaN"),
         (b"\xff\xfe\xff", "not valid JSON"),
         (b"[" * 100_000, "nested too deeply"),
         (str(2**64).encode(), "payload"),

@@ -3,7 +3,7 @@
 from io import BytesIO
 from typing import Any, cast
 
-from balancer.values.payloads import pack_value
+from balancer.values.payloads import pack_typed
 from balancer.values.registry import NOT_PLAIN
 from balancer.wire.worker_messages import Packer
 
@@ -21,5 +21,5 @@ def pack_large(payload: Any) -> bytes:
     try:
         packer.pack(payload)
     except NOT_PLAIN:
-        return pack_value(payload)
+        return pack_typed(payload)
     return cast(bytes, packer.getbuffer())  # a connection needs only its size and its buffer

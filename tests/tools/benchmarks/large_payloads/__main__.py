@@ -132,6 +132,9 @@ def tables(rounds):
     values = {
         "5,000 records with a date": records,
         "the same with None and an enum": orders,
+        "one row of 100 floats, ints and bools": pandas.DataFrame(
+            [{f"feature {n}": (n / 7, n, n % 2 == 0)[n % 3] for n in range(100)}]
+        ),
         "1,000 rows in 30 mixed columns": pandas.concat(map(mixed.add_suffix, "abcde"), axis=1),
         "a column of a million floats": pandas.DataFrame({"price": numbers}),
         "the same in 1,000 columns": pandas.DataFrame(numbers.reshape(1000, 1000)),

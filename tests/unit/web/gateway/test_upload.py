@@ -1,9 +1,11 @@
 """The type of a body decides whether the handler gets JSON, a file or the parts of a form."""
 
+import asyncio
+
 import pytest
 
 from balancer.web.gateway.http_response import Refusal
-from balancer.web.gateway.upload import PARTS_MAX
+from balancer.web.gateway.upload import PARTS_MAX, read_form
 from tests.unit.web.gateway.uploading import FIELD, FILE, FORM, PICTURE, TEXT_IN, form, payload_of
 
 
@@ -51,3 +53,16 @@ def test_json_may_have_a_wrong_type(kind):
 def test_an_unsupported_upload_is_refused_with_the_fix(body, kind, why):
     with pytest.raises(Refusal, match=why):
         payload_of(body, kind)
+
+
+def test_many_quoted_semicolons_are_refused_before_they_are_parsed():
+    def read(parameter, filename):
+        head = b'--b\r\nContent-Disposition: form-data; name=a; filename="%b"\r\n\r\n' % filename
+        content_type = b'multipart/form-data; boundary=b; x="%b"' % parameter
+        return asyncio.run(read_form(head + b"text\r\n--b--", content_type))
+
+    assert read(b";" * 900, b";" * 255).parts[0].filename == ";" * 255
+    with pytest.raises(Refusal, match="Content-Type has more than 1024 bytes"):
+        read(b";" * 30_000, b"a")
+    with pytest.raises(Refusal, match="more than 300 semicolons"):
+        read(b"", b";" * 8000)
