@@ -29,3 +29,11 @@ def test_processor_time_counts_as_needed_and_time_lost_to_other_processes_does_n
     usage.ru_nivcsw += 3  # other processes have taken the processor
     clocks.monotonic, clocks.thread_time = lambda: 105.0, lambda: 3.0
     assert watch.needed_s() == 2.0
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="asks the Linux kernel for waits")
+def test_sleeping_counts_as_needed_although_the_kernel_counts_no_waits(monkeypatch) -> None:
+    monkeypatch.setattr(handler_calls, "getrusage", lambda _: SimpleNamespace(ru_nvcsw=0))
+    watch = Stopwatch()
+    time.sleep(0.02)
+    assert watch.needed_s() >= 0.02
