@@ -3,12 +3,14 @@
 A worker judges its own exception, and names the kind in the field "mistake" of its report.
 """
 
+from traceback import walk_tb
 from types import ModuleType
 
 EVERYWHERE = "everywhere"
 """A mistake that shows on any machine: a syntax error, or a missing name or module."""
 HERE = "here"
 """A mistake that a machine with other variables or files may not show, such as a missing key."""
+SEVERITY = {"": 0, HERE: 1, EVERYWHERE: 2}
 
 _HERE = (
     ArithmeticError,
@@ -32,10 +34,19 @@ def kind_of_mistake(error: BaseException) -> str:
     """
     if isinstance(error, SyntaxError | NameError | ModuleNotFoundError) or _lacks_name(error):
         return EVERYWHERE
-    of_django = {
-        one.__name__ for one in type(error).__mro__ if one.__module__.startswith("django.")
-    }
-    return HERE if isinstance(error, _HERE) or of_django & _HERE_IN_DJANGO else ""
+    return HERE if isinstance(error, _HERE) or _is_misuse_of_django(error) else ""
+
+
+def _is_misuse_of_django(error: BaseException) -> bool:
+    """Return True if Django or its REST framework has objected to the project's code, such as to a
+    model of an application that is not installed."""
+    if type(error) in (AssertionError, RuntimeError):
+        modules = [
+            str(frame.f_globals.get("__name__")) for frame, _ in walk_tb(error.__traceback__)
+        ]
+        return bool(modules) and modules[-1].startswith(("django.", "rest_framework."))
+    classes = (one for one in type(error).__mro__ if one.__module__.startswith("django."))
+    return any(one.__name__ in _HERE_IN_DJANGO for one in classes)
 
 
 def _lacks_name(error: BaseException) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Literal, NamedTuple
 
 from balancer.process.child_process import LineReader
+from balancer.process.mistakes import EVERYWHERE, SEVERITY
 
 REPORT_BYTES_MAX = 1 << 18
 """The longest report that is accepted. It is many times the longest traceback that a worker
@@ -42,10 +43,11 @@ class Report(NamedTuple):
     traceback: str = ""
 
     @property
-    def is_mistake(self) -> bool:
-        """True if the worker has found a mistake in its code. With "ready", that is in Django's
-        views, and the fields have its "error" and "traceback"."""
-        return self.kind == "unknown_handler" or "mistake" in self.fields
+    def mistake(self) -> str:
+        """The kind of mistake that the worker has found in its code, or "". With "ready", the
+        mistake is in Django's views, and the fields have its "error" and "traceback"."""
+        kind = EVERYWHERE if self.kind == "unknown_handler" else self.fields.get("mistake", "")
+        return kind if kind in SEVERITY else ""
 
 
 def read_reports(

@@ -24,6 +24,8 @@ OF_DJANGO = "type('ImproperlyConfigured', (Exception,), {'__module__': 'django.c
         (f"raise {OF_DJANGO}", HERE),
         ("raise type('ImproperlyConfigured', (Exception,), {})", ""),
         ("raise ValueError('no free memory on the GPU')", ""),
+        ("raise RuntimeError('CUDA out of memory')", ""),
+        ("exec('assert False', {'__name__': 'rest_framework.routers'})", HERE),
         ("raise ConnectionRefusedError", ""),
         ("raise BlockingIOError", ""),
         ("raise SystemExit(1)", ""),
