@@ -5,9 +5,9 @@ itself only after packing it about a thousand times.
 """
 
 from collections import OrderedDict, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
-from gc import get_referents, is_tracked
+from gc import is_tracked
 from itertools import accumulate
 from typing import Any, NamedTuple
 
@@ -17,8 +17,13 @@ from balancer.wire.worker_messages import Packer
 Pack = Callable[[Any], bytes]
 """A function that packs a value, and refuses it if a part needs a description of its type."""
 
-LOOKED_AT_MAX = 128
-USUAL_DEPTH_MAX = 16
+PARTS_MAX = 128
+"""The most parts of one container that the quick look for a cycle sees."""
+CONTAINERS_MAX = 32
+"""The most containers of one level that it looks into."""
+_BEYOND_MSGPACK = range(1100)
+"""More levels than any version of msgpack packs."""
+_SEQUENCES = frozenset({list, tuple})
 _CONTAINERS = frozenset({dict, list, tuple, OrderedDict, defaultdict})
 
 
@@ -43,24 +48,30 @@ def is_plain(value: Any, pack: Pack) -> bool:
 
 
 def refuse_cycle(value: Any) -> None:
-    """Raise ContainsItself if a quick look finds that a container is inside itself.
+    """Raise ContainsItself if a value's containers lead deeper than msgpack follows them.
 
     Each value pays for this, so only the first and the last of many parts are followed. If that
     misses a cycle, msgpack refuses the value all the same, only at a higher cost.
     """
+    if type(value) not in _CONTAINERS:
+        return
     level = [value]
-    for _ in range(USUAL_DEPTH_MAX):
-        level = [one for one in filter(is_tracked, level) if type(one) in _CONTAINERS]
-        if not level:
+    for _ in _BEYOND_MSGPACK:
+        below = []
+        for container in level:
+            # A copy of a dict's values, because another thread may change the dict meanwhile.
+            parts = container if type(container) in _SEQUENCES else [*container.values()]
+            for one in parts if len(parts) <= PARTS_MAX else _ends_of(parts, PARTS_MAX):
+                if type(one) in _CONTAINERS and is_tracked(one):
+                    below.append(one)
+        if not below:
             return
-        level = get_referents(*level)
-        if len(level) > LOOKED_AT_MAX:
-            del level[LOOKED_AT_MAX // 2 : -LOOKED_AT_MAX // 2]
-    finished: set[int] = set()
-    for container, inner, _ in _inside_out(value, _CONTAINERS.__contains__):
-        if not finished.issuperset(map(id, inner)):
-            raise ContainsItself
-        finished.add(id(container))
+        level = below if len(below) <= CONTAINERS_MAX else _ends_of(below, CONTAINERS_MAX)
+    raise ContainsItself
+
+
+def _ends_of(parts: Sequence[Any], count: int) -> list[Any]:
+    return [*parts[: count // 2], *parts[-count // 2 :]]
 
 
 def refused_containers(value: Any, pack: Pack) -> dict[int, Refused]:
@@ -113,5 +124,7 @@ def _height_max() -> int:
     """Return how many nested containers msgpack packs at most. That depends on its version."""
     from bisect import bisect  # few workers get here
 
-    nested: list[Any] = [*accumulate(range(2048), lambda inner, _: [inner], initial=list[Any]())]
+    nested: list[Any] = [
+        *accumulate(_BEYOND_MSGPACK, lambda inner, _: [inner], initial=list[Any]())
+    ]
     return bisect(nested, False, key=lambda one: not is_plain(one, Packer().pack))

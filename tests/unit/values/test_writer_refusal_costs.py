@@ -138,6 +138,20 @@ def test_a_value_that_contains_itself_is_refused_with_little_memory(make, pack):
         tracemalloc.stop()
 
 
+def test_a_cycle_through_the_middle_of_a_long_list_is_not_tried_at_each_level():
+    good, items = Counted(size=1), [*range(200)]
+    items[100:100] = good, items
+    with pytest.raises(Unsendable, match="contains itself"):
+        pack_value(nest(items, 7, WRAPS["lists"]))
+    assert good.times < 4000
+
+
+def test_an_attribute_of_an_ordered_dict_is_no_part_of_its_value():
+    value = OrderedDict(a=1)
+    value.owner = [value]
+    assert unpack_value(pack_value(value.owner)) == [{"a": 1}]
+
+
 def test_a_deep_plain_value_and_a_shared_part_are_no_cycles():
     shared = {"closed": [DAY] * 20}
     for value in (nest([], 400, WRAPS["lists"]), [{"shop": shared, "n": n} for n in range(50)]):
