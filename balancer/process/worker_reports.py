@@ -18,6 +18,7 @@ Kind = Literal[
     "ready",  # It has loaded its handler.
     "boot_error",  # It cannot start.
     "unknown_handler",  # It cannot start, because of its configuration.
+    "fatal_error",  # An exception ends it after it has loaded its handler.
     "worn",  # It asks for a replacement, and serves on.
     "signal",  # The same, because it got SIGTERM.
     "warning",  # It has asked long ago, and has still not been replaced.
@@ -74,6 +75,8 @@ def _parse(line: bytes) -> Report:
         case {"event": "worn", "why": why}:
             worn: Kind = next((key for key in _KEYS_OF_WORN if key in fields), "worn")
             return Report(worn, fields["warning"] if worn == "warning" else why, fields)
+        case {"event": "boot_error", "fatal_error": _, "error": text}:
+            return Report("fatal_error", text, fields)
         case {"event": kind, "error": text} if kind in _FAILURES:
             return Report(kind, text, fields, fields.get("traceback", ""))
     return Report("invalid")

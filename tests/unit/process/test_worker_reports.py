@@ -42,6 +42,11 @@ def test_reports_are_read_however_they_arrive() -> None:
         ]
 
 
+def test_an_error_after_the_load_is_a_kind_of_its_own() -> None:
+    [[report]] = reports_after_each(lines(FAILED | {"fatal_error": ""}))
+    assert (report.kind, report.text) == ("fatal_error", FAILED["error"])
+
+
 @pytest.mark.parametrize("key", ["ends", "stops", "signal", "warning"])
 def test_each_meaning_of_worn_is_a_kind_of_its_own(key: str) -> None:
     [[report]] = reports_after_each(lines(WORN | {key: "text"}))
