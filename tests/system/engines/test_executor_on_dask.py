@@ -267,3 +267,35 @@ def test_a_local_executor_imports_no_dask():
     modules = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     assert "balancer.executor.manager" in modules
     assert not {"dask", "distributed", "asyncio"} & set(modules)
+
+
+def test_a_forked_child_is_told_to_make_its_own_executor(site, tmp_path):
+    text = """
+import os
+if __name__ == "__main__":
+    with Executor(on=ON) as executor:
+        executor.submit(int).result()
+        if not os.fork():
+            try:
+                executor.submit(int)
+            except RuntimeError as error:
+                print(error, flush=True)
+            os._exit(0)
+        os.wait()
+        print(executor.submit(abs, -1).result())
+"""
+    refusal, result = run_script(tmp_path, text, site).stdout.splitlines()
+    assert ("create one there" in refusal, result) == (True, "1")
+
+
+def test_an_error_keeps_its_type_although_its_cause_cannot_be_pickled(site, tmp_path):
+    """With Dask imported, tblib pickles an exception's cause, too."""
+    text = """
+import distributed, threading
+def fetch():
+    raise KeyError("no such page") from OSError(threading.Lock())
+if __name__ == "__main__":
+    with Executor(on=ON) as executor:
+        print(repr(executor.submit(fetch).exception()))
+"""
+    assert run_script(tmp_path, text, site).stdout == "KeyError('no such page')\n"
