@@ -56,7 +56,9 @@ def _name_of_urls() -> object:
 
 
 def _import(urls: str) -> None:
-    import_module("django.urls").get_resolver(urls).url_patterns  # noqa: B018 (it may raise)
+    django_urls = import_module("django.urls")
+    django_urls.get_resolver(urls).url_patterns  # noqa: B018 (it may raise)
+    django_urls.clear_url_caches()  # the application may still assign other patterns
 
 
 def _serves_django(app: object) -> bool:

@@ -27,3 +27,12 @@ def test_a_pool_whose_workers_are_all_drained_is_refused():
         cluster.commands.drain("b-1")
         with pytest.raises(CommandRefused, match="'ready WORKER' brings it back"):
             cluster.commands.restart("b")
+
+
+@pytest.mark.parametrize(("reloads_on_save", "version"), [(False, 0), (True, 1)])
+def test_broken_views_are_deployed_only_for_a_developer(reloads_on_save, version):
+    with simulated(config_of({"app": "m:a", "reload": reloads_on_save}, a=1)) as cluster:
+        cluster.deploy(has_broken_views=True)
+        cluster.commands.restart("a")
+        cluster.wait(5)
+        assert cluster.versions() == [("a-1", version)]
