@@ -3,7 +3,6 @@
 A worker judges its own exception, and names the kind in the field "mistake" of its report.
 """
 
-from traceback import walk_tb
 from types import ModuleType
 
 EVERYWHERE = "everywhere"
@@ -41,12 +40,16 @@ def _is_misuse_of_django(error: BaseException) -> bool:
     """Return True if Django or its REST framework has objected to the project's code, such as to a
     model of an application that is not installed."""
     if type(error) in (AssertionError, RuntimeError):
-        modules = [
-            str(frame.f_globals.get("__name__")) for frame, _ in walk_tb(error.__traceback__)
-        ]
-        return bool(modules) and modules[-1].startswith(("django.", "rest_framework."))
+        return _module_that_raised(error).startswith(("django.", "rest_framework."))
     classes = (one for one in type(error).__mro__ if one.__module__.startswith("django."))
     return any(one.__name__ in _HERE_IN_DJANGO for one in classes)
+
+
+def _module_that_raised(error: BaseException) -> str:
+    name, entry = "", error.__traceback__
+    while entry:  # not with the module traceback, whose import would slow down each worker's start
+        name, entry = str(entry.tb_frame.f_globals.get("__name__")), entry.tb_next
+    return name
 
 
 def _lacks_name(error: BaseException) -> bool:
