@@ -18,13 +18,13 @@ from traceback import walk_stack
 from typing import Any
 
 from balancer.client.interruptible_lock import InterruptibleLock
-from balancer.executor import ctrl_c
 from balancer.executor.call_future import CallFuture
 from balancer.executor.channel import Message
 from balancer.executor.errors import WorkerDied
 from balancer.executor.executor_pool import EXIT_S, SubmittedCall
 from balancer.executor.pickling import MAIN_NAMES
 from balancer.executor.program_end import end_with_program
+from balancer.executor.signals import ctrl_c
 
 LOG = logging.getLogger("balancer")
 CLEANUP_S = 2.0

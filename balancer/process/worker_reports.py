@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from typing import Literal, NamedTuple
 
 from balancer.process.child_process import LineReader
-from balancer.process.mistakes import EVERYWHERE, SEVERITY
 
 REPORT_BYTES_MAX = 1 << 18
 """The longest report that is accepted. It is many times the longest traceback that a worker
@@ -42,13 +41,6 @@ class Report(NamedTuple):
     text: str = ""
     fields: Mapping[str, str] = {}
     traceback: str = ""
-
-    @property
-    def mistake(self) -> str:
-        """The kind of mistake that the worker has found in its code, or "". With "ready", the
-        mistake is in Django's views, and the fields have its "error" and "traceback"."""
-        kind = EVERYWHERE if self.kind == "unknown_handler" else self.fields.get("mistake", "")
-        return kind if kind in SEVERITY else ""
 
 
 def read_reports(

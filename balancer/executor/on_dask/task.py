@@ -6,7 +6,6 @@ gets the function only inside a pickle, which checks the version of Python befor
 """
 
 import operator
-import pickle
 import platform
 import sysconfig
 from collections.abc import Callable
@@ -17,16 +16,16 @@ import cloudpickle
 from distributed import get_worker
 
 from balancer import __version__
-from balancer.executor.pickling import PROTOCOL, Deferred
+from balancer.executor.pickling import Deferred, plain_dumps, plain_loads
 
-RUN: Callable[[bytes], Any] = pickle.loads
+RUN: Callable[[bytes], Any] = plain_loads
 """What Dask calls with the result of ``pickled_task``."""
 
 
 def pickled_task(program_id: str, key: str, call: list[bytes], timeout_s: float) -> bytes:
     """Return the pickle whose loading runs the call, and gives the task's result."""
     task = Deferred(operator.call, _function(), __version__, program_id, key, call, timeout_s)
-    return pickle.dumps(task, PROTOCOL)
+    return plain_dumps(task)
 
 
 @cache
@@ -49,7 +48,7 @@ def _function() -> Deferred:
     address = Deferred(getattr, Deferred(get_worker), "address")
     python = Deferred(platform.python_version)
     text = f"the Dask worker {{}} has Python {{}}, not {sysconfig.get_python_version()}"
-    refusal = pickle.dumps(Deferred(partial, str.format, text, address, python), PROTOCOL)
+    refusal = plain_dumps(Deferred(partial, str.format, text, address, python))
     by_python = {sysconfig.get_python_version(): cloudpickle.dumps(run_call)}
     chosen = Deferred(dict.get, by_python, Deferred(sysconfig.get_python_version), refusal)
-    return Deferred(pickle.loads, chosen)
+    return Deferred(plain_loads, chosen)

@@ -12,7 +12,7 @@ import sys
 from contextlib import suppress
 from importlib import import_module
 
-from balancer.process.mistakes import HERE, kind_of_mistake
+from balancer.errors.mistakes import HERE, kind_of_mistake
 from balancer.worker.logs.error_log import log_error
 from balancer.worker.logs.exception_text import describe, format_traceback
 

@@ -6,8 +6,8 @@ import pandas
 import pytest
 from pandas.testing import assert_frame_equal
 
-from balancer.values import frame_arrays
 from balancer.values.payloads import pack_value, unpack_value
+from balancer.values.table_parts import frame_arrays
 from balancer.values.unsendable import Unsendable
 from tests.system.values.drawn_tables import draw_frame
 

@@ -7,9 +7,10 @@ from decimal import Decimal
 import pandas
 
 import balancer.values.reader  # noqa: F401 (imported now, so that it is instrumented)
-from balancer.values import table_columns, tables
+from balancer.values import tables
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.values.plain_tables import read_plain
+from balancer.values.table_parts import table_columns
 from balancer.web.gateway.http_response import encode_json
 from balancer.wire.payloads.typed_payload import split
 from tests.faults.fuzz.guided.inputs import Choices, random_seeds, replaced

@@ -64,7 +64,9 @@ def local_worker(data):
     opening = req_rep.encode_opening(req_rep.REP)
     general = outcome(WireError, receive, [opening, data])
     if general is not WireError:
-        assert general == receive(cut(opening + data))
+        # An invalid message that is still incomplete may be refused sooner if it comes in pieces.
+        split = outcome(WireError, receive, cut(opening + data))
+        assert split == general or (general, split) == ([], WireError)
     if (fast := req_rep.frames_of(data)) is not None:
         assert general == [fast] == [req_rep.frames_of(req_rep.encode(fast))]
     if (frame := req_rep.frame_of(data)) is not None:

@@ -4,6 +4,10 @@ A worker judges its own exception, and names the kind in the field "mistake" of 
 """
 
 from types import ModuleType
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from balancer.process.worker_reports import Report
 
 EVERYWHERE = "everywhere"
 """A mistake that shows on any machine: a syntax error, or a missing name or module."""
@@ -34,6 +38,13 @@ def kind_of_mistake(error: BaseException) -> str:
     if isinstance(error, SyntaxError | NameError | ModuleNotFoundError) or _lacks_name(error):
         return EVERYWHERE
     return HERE if isinstance(error, _HERE) or _is_misuse_of_django(error) else ""
+
+
+def mistake_in(report: "Report") -> str:
+    """Return the kind of mistake that a worker has reported, or "". With "ready", the mistake is in
+    Django's views, and the report's fields have its "error" and "traceback"."""
+    kind = EVERYWHERE if report.kind == "unknown_handler" else report.fields.get("mistake", "")
+    return kind if kind in SEVERITY else ""
 
 
 def _is_misuse_of_django(error: BaseException) -> bool:

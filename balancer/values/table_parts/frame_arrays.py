@@ -11,7 +11,7 @@ import numpy
 import pandas
 
 from balancer.values.number_columns import places_by_dtype
-from balancer.values.table_columns import array_of
+from balancer.values.table_parts.table_columns import array_of
 
 
 def arrays_of(frame: Any) -> list[Any]:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.process.mistakes import EVERYWHERE, HERE, kind_of_mistake
+from balancer.errors.mistakes import EVERYWHERE, HERE, kind_of_mistake
 
 OF_DJANGO = "type('ImproperlyConfigured', (Exception,), {'__module__': 'django.core.exceptions'})"
 

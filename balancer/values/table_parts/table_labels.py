@@ -9,7 +9,7 @@ from typing import Any
 import pandas
 
 from balancer.values.default_forms import entry_for
-from balancer.values.table_columns import Form, read_column, write_column
+from balancer.values.table_parts.table_columns import Form, read_column, write_column
 
 _KINDS = (pandas.Period, pandas.Interval)
 

@@ -1,0 +1,1 @@
+"""What the workers of an Executor do at Ctrl-C and at the signal of a crash."""
