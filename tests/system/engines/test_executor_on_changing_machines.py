@@ -57,6 +57,7 @@ def test_calls_wait_for_jobs_and_run_again_when_those_end(site, held, caplog):
     assert "so its calls run again" in caplog.text
 
 
+@pytest.mark.exhaustive
 def test_the_repeats_of_a_retired_call_are_limited_and_a_higher_limit_helps(site, held):
     with Client(site.on, set_as_default=False) as client:
         with dask.config.set({"distributed.scheduler.allowed-failures": 0}):
@@ -74,6 +75,7 @@ def test_the_repeats_of_a_retired_call_are_limited_and_a_higher_limit_helps(site
     assert (calls[1].result(), len(pids_in(held[0]))) == ("whole", 3)
 
 
+@pytest.mark.exhaustive
 def test_a_call_that_has_only_waited_on_a_dead_machine_is_not_blamed(tmp_path, held):
     with dask_site(tmp_path, **{ALLOWED_FAILURES: "0"}) as site, Executor(on=site.on) as executor:
         job = site.start_job()
@@ -97,6 +99,7 @@ def test_a_call_that_has_only_waited_on_a_dead_machine_is_not_blamed(tmp_path, h
     ],
     ids=["no package", "other version", "other Python"],
 )
+@pytest.mark.exhaustive
 def test_an_unfit_machine_lives_and_is_named_and_running_calls_finish(
     site, held, tmp_path, sitecustomize, cause
 ):
@@ -115,6 +118,7 @@ def test_an_unfit_machine_lives_and_is_named_and_running_calls_finish(
     assert (running.result(0), unfit.poll()) == ("whole", None)
 
 
+@pytest.mark.exhaustive
 def test_a_machine_without_the_directory_runs_the_calls_with_a_warning(
     site, tmp_path, monkeypatch, caplog
 ):
@@ -129,6 +133,7 @@ def test_a_machine_without_the_directory_runs_the_calls_with_a_warning(
     assert f"lacks the current directory {gone}" in caplog.text
 
 
+@pytest.mark.exhaustive
 def test_the_loss_of_the_scheduler_fails_the_calls_and_ends_the_workers(site, held):
     site.start_job()
     with Executor(on=site.on) as executor:
@@ -141,6 +146,7 @@ def test_the_loss_of_the_scheduler_fails_the_calls_and_ends_the_workers(site, he
 
 
 @pytest.mark.filterwarnings("ignore::ResourceWarning")  # of Dask's own servers
+@pytest.mark.exhaustive
 def test_adapt_sees_the_calls(held):
     options = {"processes": False, "threads_per_worker": 1, "dashboard_address": "127.0.0.1:0"}
     with LocalCluster(n_workers=0, protocol="tcp", host="127.0.0.1", **options) as cluster:

@@ -192,12 +192,14 @@ if __name__ == "__main__":
 """
 
 
+@pytest.mark.exhaustive
 def test_a_script_with_a_dask_cluster_above_its_guard_is_not_imported(site, tmp_path):
     script = f"from distributed import LocalCluster\ncluster = {NEW_CLUSTER}{ASKS_FOR_MAKER}"
     done = run_script(tmp_path, script, site)
     assert done.stdout == "True\n", done.stderr
 
 
+@pytest.mark.exhaustive
 def test_a_dask_cluster_that_hides_in_a_module_is_refused_with_advice_that_works(site, tmp_path):
     (tmp_path / "queue_site.py").write_text(f"from distributed import *\nkept = [{NEW_CLUSTER}]")
     done = run_script(tmp_path, f"import queue_site{ASKS_FOR_MAKER}", site)
@@ -213,6 +215,7 @@ def test_a_library_that_the_machine_lacks_breaks_the_executor(site, tmp_path):
     assert "No module named 'no_such_library'" in last_line
 
 
+@pytest.mark.exhaustive
 def test_a_large_call_finishes_at_the_exit_of_the_program(site, tmp_path):
     script = (
         "Executor(on=ON).submit(bytes, 12 << 20).add_done_callback(lambda f: print(f.exception()))"
@@ -222,6 +225,7 @@ def test_a_large_call_finishes_at_the_exit_of_the_program(site, tmp_path):
 
 
 @pytest.mark.parametrize("call", ["int", "time.sleep, 1000"], ids=["idle", "busy"])
+@pytest.mark.exhaustive
 def test_the_workers_of_a_killed_program_end(site, call):
     code = f"""if True:
         import os, signal, time, balancer
@@ -269,6 +273,7 @@ def test_a_local_executor_imports_no_dask():
     assert not {"dask", "distributed", "asyncio"} & set(modules)
 
 
+@pytest.mark.exhaustive
 def test_a_forked_child_is_told_to_make_its_own_executor(site, tmp_path):
     text = """
 import os
