@@ -1,13 +1,14 @@
 """A table reads back equal, packed or not, and HTTP callers get JSON."""
 
 import math
+from contextlib import ExitStack
 from datetime import date
 from decimal import Decimal
 
 import pandas
 
 import balancer.values.reader  # noqa: F401 (imported now, so that it is instrumented)
-from balancer.values import tables
+from balancer.values import number_columns, tables
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.values.plain_tables import read_plain
 from balancer.values.table_parts import table_columns
@@ -79,7 +80,9 @@ def check(data):
     except (TypeError, ValueError):
         return  # pandas has no such table
     if len(data) % 2:
-        with replaced(tables, "PACKED_ROWS_MIN", 1), replaced(table_columns, "PACKED_ROWS_MIN", 1):
+        with ExitStack() as stack:
+            for module in tables, table_columns, number_columns:
+                stack.enter_context(replaced(module, "PACKED_ROWS_MIN", 1))
             assert_same(unpack_value(pack_value(table, raw=True)), table)
         return
     packed = pack_value(table)
