@@ -64,7 +64,16 @@ def _replace(module, values: dict, libraries: tuple[str, ...]) -> None:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         return values[name]
 
+    class Patchable(type(module)):
+        """gevent and eventlet delete the names of ``select`` that they can see."""
+
+        def __delattr__(self, name: str) -> None:
+            if real.pop(name, None) is None:
+                super().__delattr__(name)
+
     module.__getattr__ = look_up
+    if module.__name__ == "select":
+        module.__class__ = Patchable
 
 
 def _in_bytes(getrusage):
