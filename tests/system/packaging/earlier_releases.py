@@ -1,10 +1,12 @@
 """This code beside earlier releases, which are taken from the history of git."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -25,7 +27,11 @@ RELEASES = {
     "0.19.0": "078b711",
     "0.25.0": "7d4b4f4",
     "0.32.0": "5982e1ed",
+    "0.36.0": "efc9825b",
 }
+SAFE_EXECUTORS = [*RELEASES][[*RELEASES].index("0.36.0") :]
+"""The releases whose Executor must work with today's workers, and the reverse. The page "Upgrading"
+tells people to stop the programs of earlier ones."""
 
 
 @pytest.fixture(params=RELEASES)
@@ -119,3 +125,29 @@ def test_clients_and_clusters_mix_across_a_stop(release, is_client_older):
             with Cluster("jobs:echo", "-w", "1", project=of_cluster, cwd=folder, bind=address):
                 print(file=calls.stdin, flush=True)
                 assert calls.stdout.readline() == "1 2 3\n"
+
+
+@pytest.mark.parametrize("is_program_older", [True, False], ids=["upgrade", "downgrade"])
+@pytest.mark.parametrize("release", SAFE_EXECUTORS, indirect=True)
+def test_an_executor_works_with_workers_of_another_release(release, is_program_older):
+    installed, other = release / "balancer", release / "other"
+    shutil.copytree(PROJECT / "balancer", other)
+    if not is_program_older:
+        swap(installed, other)
+    program = shutil.copy(Path(__file__).with_name("outlives_upgrade.py"), release)
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with running([sys.executable, program], cwd=release, text=True, **pipes) as process:
+        assert process.stdout.readline().strip() == version_in(installed)
+        swap(installed, other)
+        output, _ = process.communicate("\n", timeout=PATIENCE_S)
+    assert (output.strip(), process.returncode) == (version_in(installed), 0)
+
+
+def version_in(package):
+    return re.search(r'__version__ = "(.+)"', (package / "__init__.py").read_text())[1]
+
+
+def swap(first, second):
+    aside = first.rename(first.with_name("aside"))
+    second.rename(first)
+    aside.rename(second)
