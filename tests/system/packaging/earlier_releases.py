@@ -6,7 +6,6 @@ import shutil
 import signal
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -17,6 +16,7 @@ from tests.support.http import HttpClient
 from tests.support.ports import free_address, free_port
 from tests.support.processes import PROJECT, running
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.packaging import outlives_upgrade
 
 # The table of raised limits names modules and constants that earlier releases may lack.
 pytestmark = [pytest.mark.earlier_releases, pytest.mark.real_limits]
@@ -30,8 +30,8 @@ RELEASES = {
     "0.36.0": "efc9825b",
 }
 SAFE_EXECUTORS = [*RELEASES][[*RELEASES].index("0.36.0") :]
-"""The releases whose Executor must work with today's workers, and the reverse. The page "Upgrading"
-tells people to stop the programs of earlier ones."""
+"""The releases whose running Executor must work with today's workers, and the reverse. The page
+"Upgrading" warns of the earlier ones."""
 
 
 @pytest.fixture(params=RELEASES)
@@ -127,16 +127,17 @@ def test_clients_and_clusters_mix_across_a_stop(release, is_client_older):
                 assert calls.stdout.readline() == "1 2 3\n"
 
 
+@pytest.mark.parametrize("use", outlives_upgrade.USES)
 @pytest.mark.parametrize("is_program_older", [True, False], ids=["upgrade", "downgrade"])
 @pytest.mark.parametrize("release", SAFE_EXECUTORS, indirect=True)
-def test_an_executor_works_with_workers_of_another_release(release, is_program_older):
+def test_an_executor_works_with_workers_of_another_release(release, is_program_older, use):
     installed, other = release / "balancer", release / "other"
     shutil.copytree(PROJECT / "balancer", other)
     if not is_program_older:
         swap(installed, other)
-    program = shutil.copy(Path(__file__).with_name("outlives_upgrade.py"), release)
+    program = shutil.copy(outlives_upgrade.__file__, release)
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-    with running([sys.executable, program], cwd=release, text=True, **pipes) as process:
+    with running([sys.executable, program, use], cwd=release, text=True, **pipes) as process:
         assert process.stdout.readline().strip() == version_in(installed)
         swap(installed, other)
         output, _ = process.communicate("\n", timeout=PATIENCE_S)
