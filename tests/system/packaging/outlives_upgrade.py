@@ -1,8 +1,7 @@
 """A program whose Executor goes on while the package's files are replaced.
 
 It prints the version of its worker, and waits for a line of input. Then it replaces the worker,
-checks what the two send each other, and prints the version again. Nothing is checked earlier, so
-the modules that a plain Executor imports on demand also come from the other release.
+checks what the two send each other, and prints the version again.
 
 ``earlier_releases.py`` runs a copy of it beside the package to use. Its argument names one of
 ``USES``.
@@ -77,6 +76,13 @@ def check_failures(executor):
     assert type(executor.submit(os._exit, 3).exception()) is WorkerDied
 
 
+def check_everything(executor):
+    check_results(executor)
+    check_large_values(executor)
+    check_code_sent_by_value(executor)
+    check_failures(executor)
+
+
 def wait_for_upgrade(call):
     """``call`` runs a function in the worker, and returns its result."""
     print(call(version), flush=True)
@@ -91,18 +97,18 @@ def caller_of(executor):
 
 
 def plain():
+    """The modules that the Executor imports on demand come from the other release."""
     with Executor(1) as executor:
         wait_for_upgrade(caller_of(executor))
-        check_results(executor)
-        check_large_values(executor)
-        check_code_sent_by_value(executor)
-        check_failures(executor)
+        check_everything(executor)
 
 
 def with_options():
+    """These options make the Executor import its modules before the upgrade."""
     with Executor(1, initializer=set_offset, initargs=[100], memory_limit="1GiB") as executor:
         wait_for_upgrade(caller_of(executor))
         assert [*executor.map(add_offset, range(60))] == [*range(100, 160)]
+        check_everything(executor)
 
 
 def under_joblib():
