@@ -29,7 +29,7 @@ RELEASES = {
     "0.32.0": "5982e1ed",
     "0.36.0": "efc9825b",
 }
-SAFE_EXECUTORS = [*RELEASES][[*RELEASES].index("0.36.0") :]
+RELEASES_WHOSE_EXECUTORS_MIX = [*RELEASES][[*RELEASES].index("0.36.0") :]
 """The releases whose running Executor must work with today's workers, and the reverse. The page
 "Upgrading" warns of the earlier ones."""
 
@@ -129,7 +129,7 @@ def test_clients_and_clusters_mix_across_a_stop(release, is_client_older):
 
 @pytest.mark.parametrize("use", outlives_upgrade.USES)
 @pytest.mark.parametrize("is_program_older", [True, False], ids=["upgrade", "downgrade"])
-@pytest.mark.parametrize("release", SAFE_EXECUTORS, indirect=True)
+@pytest.mark.parametrize("release", RELEASES_WHOSE_EXECUTORS_MIX, indirect=True)
 def test_an_executor_works_with_workers_of_another_release(release, is_program_older, use):
     installed, other = release / "balancer", release / "other"
     shutil.copytree(PROJECT / "balancer", other)
