@@ -34,7 +34,7 @@ def test_the_short_help_fits_two_screens_and_has_the_options_of_the_readme() -> 
     code, shown, _ = run("-h")
     assert (code, len(shown.splitlines()) <= 48) == (0, True)
     flags = set(re.findall(r"--\w[\w-]+", README.text))
-    assert {*flags, *COMMANDS, "--help"} <= set(shown.split())
+    assert {*flags, *COMMANDS, "--access-log", "--help"} <= set(shown.split())
 
 
 def test_help_shows_the_common_options_by_topic() -> None:
