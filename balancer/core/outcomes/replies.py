@@ -41,7 +41,11 @@ from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.policies import record_speed
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import CANCELLED, DOWN, OVERDUE, REPLIED, Signal
-from balancer.core.requests.failed_attempts import record_not_begun, record_returned_none
+from balancer.core.requests.failed_attempts import (
+    record_late_decline,
+    record_not_begun,
+    record_returned_none,
+)
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.scheduler import Scheduler
@@ -158,6 +162,8 @@ class Replies:
         if request.runs.is_tried_by(worker.id):
             self._failover.fail_attempt(request, worker, failure, now)
         else:  # the reply is late, and the request has failed over at the timeout already
+            if failure is AttemptFailure.EMPTY:
+                record_late_decline(request, worker.slot)
             started_at = assignment.limits.started_at
             self._core.actions.append(ReplyDropped(worker.id, request.id, started_at))
 

@@ -98,6 +98,15 @@ def _narrow_placement(
         placement.excluded |= {slot}
 
 
+def explain_failure(request: Request, slot: str, failure: AttemptFailure) -> str:
+    """Return the cause of the attempt that has just failed in this slot, if it needs a text."""
+    history = request.history
+    if failure is AttemptFailure.GARBLED:
+        return history.invalid_reply[1]
+    is_refused = failure is AttemptFailure.UNDELIVERED and history.not_received[0] == slot
+    return history.not_received[1] if is_refused else ""
+
+
 def record_slow(request: Request, worker_id: WorkerId, slow_s: float) -> None:
     """Record that the request is hedged: this worker is slow with it, so a second worker gets it,
     too."""
@@ -136,6 +145,12 @@ def record_returned_none(
         request.history = replace(history, returned_nothing=slots)
     if is_done or request.arrival.once:
         request.placement.excluded_pools |= pools
+
+
+def record_late_decline(request: Request, slot: str) -> None:
+    """Record that a worker whose attempt had timed out has sent an empty reply after all."""
+    history = request.history
+    request.history = replace(history, declined_late=(*history.declined_late, slot))
 
 
 def record_overdue_ended(

@@ -56,6 +56,7 @@ from balancer.core.pools.pool import Pool
 from balancer.core.pools.session_affinity import Affinity
 from balancer.core.requests.request_parts import NO_FAILURES, NO_WAITS, Placement, Runs
 from balancer.core.requests.suspicion import NO_SUSPICION
+from balancer.core.requests.wait_log import WaitCause, WaitLog
 
 
 class Phase(StrEnum):
@@ -114,6 +115,8 @@ class Request:
         "stream",
         "suspicion",
         "timeout_s",
+        "wait_cause",
+        "wait_log",
         "waits",
     )
 
@@ -142,6 +145,10 @@ class Request:
         """Which pools and workers may get the request."""
         self.waits = NO_WAITS
         """The timers that limit the request's wait while it is QUEUED."""
+        self.wait_cause: WaitCause | None = None
+        """Why the request has no worker now, or None if it does not wait for one."""
+        self.wait_log: WaitLog = ()
+        """When ``wait_cause`` has changed. It is kept for the error text."""
         self.runs = Runs()
         """How many attempts the request has had, and which workers run it now."""
         self.history = NO_FAILURES
@@ -157,6 +164,8 @@ class Request:
         """Record that the request was sent to this worker, and return the number of the attempt.
         ``was_shared`` means that the request is part of a batch."""
         self.move(FORWARDED)
+        if self.wait_cause is not None:
+            self.record_wait(None, now)
         runs = self.runs
         runs.worker = worker_id
         runs.workers += (worker_id,)
@@ -164,6 +173,12 @@ class Request:
         runs.was_shared = was_shared
         runs.attempts += 1
         return runs.attempts
+
+    def record_wait(self, cause: WaitCause | None, now: float) -> None:
+        """Record why the request waits for a worker from now on. None ends the wait."""
+        if cause is not self.wait_cause:
+            self.wait_cause = cause
+            self.wait_log += ((now, cause),)
 
     # --- how long a request can wait for its next attempt -----------------------------------------
 

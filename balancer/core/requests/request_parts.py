@@ -206,6 +206,9 @@ class History:
     returned_nothing: tuple[str, ...] = ()
     """The slots whose handlers have run this request and returned None, although they return values
     for other requests."""
+    declined_late: tuple[str, ...] = ()
+    """The slots whose workers have sent an empty reply after their attempts had timed out. It is
+    kept for the error text, because ``tried`` lists these attempts as timeouts."""
     invalid_reply: tuple[str, str] = ("", "")
     """The slot whose worker has most recently sent an invalid reply, and what was wrong with it."""
     not_received: tuple[str, str] = ("", "")

@@ -28,6 +28,7 @@ from balancer.core.pools.session_affinity import await_preferred
 from balancer.core.pools.worker_states import IDLE, State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
+from balancer.core.requests.wait_log import BUSY_WORKERS
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.batches import Batches
 from balancer.core.scheduling.overflow import idle_elsewhere
@@ -82,6 +83,8 @@ class Scheduler:
             # Requests are queued as a group only if they are new and have no session key. In a pool
             # with workers and without a ``queue_timeout``, such requests need no timer besides
             # their deadline.
+            for request in requests:
+                request.record_wait(BUSY_WORKERS, now)
             return
         for request in requests:
             if request.placement.affinity is not None:

@@ -22,13 +22,20 @@ from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.item_clock import bears_outage_until, limit_wait
 from balancer.core.scheduling.overload import record_missed_deadline
-from balancer.core.scheduling.worker_choice import AwaitWorker, Choice, choose, has_unasked_pool
+from balancer.core.scheduling.worker_choice import (
+    AwaitWorker,
+    Choice,
+    cause_of_wait,
+    choose,
+    has_unasked_pool,
+)
 
 
 def set_wait_timers(core: CoreState, request: Request, awaited: Choice, now: float) -> None:
-    """Set the timers that limit a request's waits: for a dead worker to come back, for its first
-    attempt, and for the usual worker of its session key. A timer that is set already is not
-    restarted."""
+    """Record why a request waits, and set the timers that limit its waits: for a dead worker to
+    come back, for its first attempt, and for the usual worker of its session key. A timer that is
+    set already is not restarted."""
+    request.record_wait(cause_of_wait(request, awaited), now)
     if request.arrival.is_item:
         limit_wait(request, core, now)
     limits = core.limits

@@ -121,12 +121,13 @@ def test_a_request_that_is_over_makes_room_for_its_clients_next(end: Event) -> N
 @pytest.mark.parametrize(
     ("timeout_s", "try_timeout_s", "overtime", "advice"),
     [
-        (1.0, 3.0, False, "{timeout}"),
-        (2.0, 3.0, True, "{timeout}"),
-        (4.0, 3.0, True, "{timeout}"),
-        (4.0, 3.0, False, "{try_timeout}, and {timeout}, or none"),
-        (2.0, 1.5, True, "{try_timeout}"),
-        (20.0, 3.0, True, "{try_timeout}; no call gets more time than deadline_max, which is 5 s"),
+        (1.0, 3.0, False, "a was busy with it: {timeout}"),
+        (2.0, 3.0, True, "a was busy with it: {timeout}"),
+        (4.0, 3.0, True, "a and b were busy with it: {timeout}"),
+        (4.0, 3.0, False, "{too_slow}: {try_timeout}; b was busy with it: {timeout}"),
+        (2.0, 1.5, False, "{too_slow}; b was busy with it: {try_timeout}"),
+        (2.0, 1.5, True, "a and b were busy with it: {try_timeout}"),
+        (20.0, 3.0, True, "a and b were busy with it: {try_timeout}; {longest}"),
     ],
 )
 def test_a_504_names_only_the_limits_that_ended_the_call(
@@ -138,7 +139,9 @@ def test_a_504_names_only_the_limits_that_ended_the_call(
     if try_timeout_s < timeout_s:
         story.at(1000.0 + try_timeout_s)
     story.at(1000.0 + min(timeout_s, 5.0))
-    assert story.refusal().detail == "a worker was busy with it: " + advice.format(
+    assert story.refusal().detail == advice.format(
+        too_slow="it took a longer than try_timeout",
+        longest="no call gets more time than deadline_max, which is 5 s",
         timeout="give the call a longer timeout",
         try_timeout="set try_timeout above your longest job",
     )

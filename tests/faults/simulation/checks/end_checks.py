@@ -81,7 +81,7 @@ def check_refuse(model: CoreModel, now: float, action: ev.Refuse) -> None:
         raise Violation("P5 honest", f"{action}, but may_have_run is {request.may_have_run}")
     if action.retry_after_s is not None and not 0 <= action.retry_after_s < 1_000_000:
         raise Violation("P5 honest", f"{action}: retry_after_s makes no sense")
-    if action.reason is Reason.QUEUE_FULL and action.detail:
+    if action.reason is Reason.QUEUE_FULL and action.is_overload:
         return  # see ``overload_checks``
     if not _is_honest(model, now, request, action.reason):
         raise Violation(

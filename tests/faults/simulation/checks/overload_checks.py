@@ -23,7 +23,7 @@ _PROMISE = "P11 useful work"
 def is_shed(action: ev.Action) -> bool:
     """Whether the action refuses a request because of overload."""
     is_full = isinstance(action, ev.Refuse) and action.reason is ev.Reason.QUEUE_FULL
-    return is_full and bool(action.detail)
+    return is_full and action.is_overload
 
 
 class OverloadWatch:

@@ -1,0 +1,233 @@
+"""The hint that follows the text of an error: what has happened to the request, and what helps.
+
+A hint is a list of *causes*, and each cause is taken from the request's records:
+
+- Each error names the workers that have timed out or died, and the latest invalid reply.
+- A 503 after the last worker also names the pools that had no worker up, and a result of None.
+- A 504 also names the workers that still ran the request, and what it has waited for.
+
+A cause comes with advice only if following that advice can get the request answered.
+"""
+
+from collections.abc import Iterable, Sequence
+from math import isclose
+from typing import NamedTuple
+
+from balancer.core.core_state import CoreState
+from balancer.core.events import AttemptFailure, FailedAttempt, Reason
+from balancer.core.pool_settings import PoolSettings
+from balancer.core.pools.pool import Pool
+from balancer.core.requests.error_texts import STOP_TIMED_OUT, explain_empty_result
+from balancer.core.requests.request_lifecycle import Request
+from balancer.core.requests.wait_log import WaitCause, time_waited_s
+from balancer.text.error_words import IN_THE_QUEUE, NO_WORKER_IS_UP, TRY_TIMEOUT
+
+WAIT_SHARE_TO_NAME = 0.1
+"""A 504 names a wait that has taken more than this share of the request's time. It always names the
+wait in which the time has run out."""
+_LONGER_TIMEOUT = "give the call a longer timeout"
+
+
+class Cause(NamedTuple):
+    """One thing that has happened to a request, and what its sender can do about it."""
+
+    event: str
+    advice: str = ""
+
+
+def explain_refusal(
+    request: Request, reason: Reason, core: CoreState, now: float, detail: str = ""
+) -> str:
+    """Return the hint for a request that is refused now, or an empty string.
+
+    Call this before the request's running attempts are recorded as timeouts. ``detail`` is given if
+    the caller knows a cause that the records lack.
+    """
+    if reason is Reason.DEADLINE:
+        return _as_text(_missed_deadline(request, core, now))
+    if reason is Reason.EXHAUSTED and not detail:
+        return _as_text(_no_worker_left(request, core))
+    first = Cause(STOP_TIMED_OUT if reason is Reason.DRAINING else detail)
+    return _as_text([first, *_faults(request, request.history.tried, core)])
+
+
+def _as_text(causes: Sequence[Cause]) -> str:
+    """Join the causes. Advice that several of them share stands only after the last of them."""
+    parts = []
+    for place, (event, advice) in enumerate(causes):
+        comes_later = any(later.advice == advice for later in causes[place + 1 :])
+        parts.append(f"{event}: {advice}" if advice and not comes_later else event)
+    return "; ".join(filter(None, parts))
+
+
+def _names(slots: Sequence[str]) -> str:
+    """Return "a", "a and b" or "a, b and c"."""
+    return " and ".join(filter(None, [", ".join(slots[:-1]), slots[-1]]))
+
+
+def _slots_with(failure: AttemptFailure, tried: Iterable[FailedAttempt]) -> list[str]:
+    return list(dict.fromkeys(one.worker for one in tried if one.why is failure))
+
+
+# --- what went wrong in the attempts --------------------------------------------------------------
+
+
+def _faults(request: Request, tried: Sequence[FailedAttempt], core: CoreState) -> list[Cause]:
+    """Return the timeouts and deaths among these attempts, and the request's other faults."""
+    history = request.history
+    causes = _timeouts(request, _slots_with(AttemptFailure.TIMEOUT, tried), core)
+    slot, why = history.invalid_reply
+    if why:
+        causes.append(Cause(f"the reply of {slot} is invalid: {why}"))
+    if dead := _slots_with(AttemptFailure.DIED, tried):
+        they = "it" if len(dead) == 1 else "they"
+        causes.append(Cause(f"{_names(dead)} died while {they} had the request"))
+    if history.over_memory:
+        limit = "its memory limit (--memory-limit, memory_limit=)"
+        causes.append(Cause(f"{history.over_memory} was killed because it passed {limit}"))
+    slot, why = history.not_received
+    if why:
+        causes.append(Cause(f"{slot} cannot receive it: {why}"))
+    return causes
+
+
+def _timeouts(request: Request, slots: Sequence[str], core: CoreState) -> list[Cause]:
+    """Return the causes for the workers in these slots, whose attempts have timed out."""
+    history = request.history
+    if history.overrun is not None:
+        return [Cause(history.overrun.explain())]
+    slots_by_advice: dict[str, list[str]] = {}
+    for slot in slots:
+        # A worker that has declined after its timeout would also decline with more time.
+        advice = "" if slot in history.declined_late else _fix_for_timeout(request, slot, core)
+        slots_by_advice.setdefault(advice, []).append(slot)
+    return [
+        Cause(f"it took {_names(slow)} longer than {TRY_TIMEOUT}", advice)
+        for advice, slow in slots_by_advice.items()
+    ]
+
+
+def _fix_for_timeout(request: Request, slot: str, core: CoreState) -> str:
+    """Return the advice for the ``try_timeout`` that holds for the request in this slot."""
+    if request.arrival.try_timeout_s is not None:
+        return "set the call's try_timeout above your longest job"
+    pool = _pool_of(slot, core)
+    return (PoolSettings() if pool is None else pool.settings).fix_for_long_jobs
+
+
+def _pool_of(slot: str, core: CoreState) -> Pool | None:
+    """Return the pool of the slot, unless the slot has been removed."""
+    return next((pool for pool in core.pools if slot in pool.workers), None)
+
+
+# --- a 503 after the last worker ------------------------------------------------------------------
+
+
+def _no_worker_left(request: Request, core: CoreState) -> list[Cause]:
+    tried = request.history.tried
+    if not request.placement.is_final:
+        return [*_faults(request, tried, core), *_unasked_pools(request), *_none_results(request)]
+    if request.arrival.once:
+        once = Cause("marked once: not sent to another worker")
+        return [once, *_faults(request, tried, core), *_none_results(request)]
+    cut_off = f"{tried[-1].worker} was cut off and may still run it: not sent to another"
+    return [*_faults(request, tried[:-1], core), Cause(cut_off)]
+
+
+def _unasked_pools(request: Request) -> list[Cause]:
+    """Name the pools that were skipped because none of their workers was up."""
+    asked = {one.worker for one in request.history.tried}
+    pools = request.placement.pools_left()
+    skipped = [pool.name for pool in pools if not pool.serving and asked.isdisjoint(pool.workers)]
+    if not skipped or len(request.placement.pools) == 1:
+        return []
+    return [Cause(f"no worker of {_names(skipped)} is up", "see the log")]
+
+
+def _none_results(request: Request) -> list[Cause]:
+    """Name the last handler that has returned None.
+
+    The advice to take None as a result switches off the failover after empty replies. So it is
+    given only if every pool has declined. Otherwise a pool that has failed may have had the answer.
+    """
+    history = request.history
+    if not history.returned_nothing:
+        return []
+    slot = history.returned_nothing[-1]
+    declined = {*_slots_with(AttemptFailure.EMPTY, history.tried), *history.declined_late}
+    if any(declined.isdisjoint(pool.workers) for pool in request.placement.pools_left()):
+        return [Cause(f"{slot} returned None or an empty text")]
+    return [Cause(explain_empty_result(slot))]
+
+
+# --- a 504 ----------------------------------------------------------------------------------------
+
+
+def _missed_deadline(request: Request, core: CoreState, now: float) -> list[Cause]:
+    runs = request.runs
+    at_work = [one for one in runs.workers if runs.is_tried_by(one) or one in runs.overdue]
+    busy = list(dict.fromkeys(one.slot for one in at_work))
+    overdue = {one.slot for one in runs.overdue}
+    ended = [
+        one
+        for one in request.history.tried
+        if one.why is not AttemptFailure.TIMEOUT or one.worker not in overdue
+    ]
+    causes = _faults(request, ended, core)
+    waits = _waits(request, now)
+    if busy:
+        # If the request got its worker late, nothing shows that the job is too slow.
+        advice = "" if waits and not overdue else _fix_for_slow_job(request, busy[0], core)
+        were = "was" if len(busy) == 1 else "were"
+        causes.append(Cause(f"{_names(busy)} {were} busy with it", advice))
+    elif not waits:
+        causes.append(Cause("too little time was left to ask a worker", _LONGER_TIMEOUT))
+    causes += waits
+    if _has_longest_timeout(request, core):
+        max_s = core.limits.deadline_max_s
+        causes.append(Cause(f"no call gets more time than deadline_max, which is {max_s:g} s"))
+    return causes
+
+
+def _waits(request: Request, now: float) -> list[Cause]:
+    """Return the waits that have used up a request's time."""
+    # The timeout of a map's item begins with an attempt, so its earlier waits do not count.
+    since = request.deadline - request.timeout_s
+    causes = []
+    for cause in WaitCause:
+        waited_s = time_waited_s(request.wait_log, cause, since, now)
+        least_s = 0.0 if cause is request.wait_cause else WAIT_SHARE_TO_NAME * request.timeout_s
+        if waited_s > least_s:
+            causes.append(_explain_wait(request, cause, waited_s))
+    return causes
+
+
+def _explain_wait(request: Request, cause: WaitCause, waited_s: float) -> Cause:
+    if cause is WaitCause.BUSY_WORKERS:
+        event = f"it waited {waited_s:.1f} s {IN_THE_QUEUE}"
+        return Cause(event, f"add workers, or {_LONGER_TIMEOUT}")
+    advice = f"see the log, or {_LONGER_TIMEOUT}"
+    if cause is request.wait_cause and not request.runs.attempts:
+        return Cause(NO_WORKER_IS_UP, f"all are starting or down; {advice}")
+    return Cause(f"it waited {waited_s:.1f} s for a worker that was starting or down", advice)
+
+
+def _fix_for_slow_job(request: Request, slot: str, core: CoreState) -> str:
+    """Return the advice for a request that still ran in this slot at its deadline.
+
+    A call without a timeout of its own gets the cluster's deadline, and that deadline grows with
+    ``try_timeout``. So does ``deadline_max``. Any other call needs a longer timeout.
+    """
+    # A client without a timeout asks for the deadline, less the time that it has waited.
+    is_usual = isclose(request.timeout_s, core.limits.deadline_s, rel_tol=0.05)
+    has_clusters_time = is_usual or _has_longest_timeout(request, core)
+    pool = _pool_of(slot, core)
+    try_timeout_s = (core.limits if pool is None else pool.limits).try_timeout_s
+    has_own_limit = request.arrival.try_timeout_s is not None
+    if has_clusters_time and not has_own_limit and try_timeout_s < request.timeout_s:
+        return _fix_for_timeout(request, slot, core)
+    return _LONGER_TIMEOUT
+
+
+def _has_longest_timeout(request: Request, core: CoreState) -> bool:
+    return request.timeout_s >= core.limits.deadline_max_s - 0.001

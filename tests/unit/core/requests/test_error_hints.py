@@ -1,0 +1,110 @@
+"""Each refusal has a hint that fits what has happened."""
+
+import pytest
+
+from balancer.core.events import DrainStarted
+from tests.support.core.failure_sequences import MODES
+from tests.support.core.story import START, Story, answer, comes_up, dies, empty, nothing, request
+from tests.support.core.true_hints import assert_hints_are_true
+
+LONGER = "give the call a longer timeout"
+
+
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("workers", [1, 2])
+def test_the_hint_is_true_after_any_failures(mode, workers):
+    assert_hints_are_true(mode, workers)
+
+
+@pytest.mark.parametrize(
+    ("once", "failure", "hint"),
+    [
+        (True, dies("a"), "marked once: not sent to another worker; a died while it had the"),
+        (False, nothing("a"), "a returned None or an empty text"),
+    ],
+)
+def test_the_hint_explains_the_last_attempt(once, failure, hint):
+    story = Story("a")
+    story.at(START, request(1, once=once), failure)
+    assert story.refusal().detail.startswith(hint)
+
+
+@pytest.mark.parametrize("once", [False, True])
+@pytest.mark.parametrize("workers", ["a", "abcd"])
+def test_every_end_of_a_slow_job_gives_the_same_fix(workers, once):
+    story = Story(*workers, try_timeout_s=2.0)
+    story.at(START, request(1, once=once))
+    assert any("1 <- 50" in line for second in range(31) for line in story.at(START + second))
+    assert story.refusal().detail.endswith("set try_timeout above your longest job")
+
+
+def test_a_stop_that_ends_a_request_names_its_limit():
+    story = Story("a")
+    story.at(START, request(1), DrainStarted(1.0))
+    story.at(START + 1)
+    assert "drain_timeout" in story.refusal().detail
+
+
+def test_a_hang_is_not_hidden_behind_later_declines():
+    story = Story(pools={"x": "a", "y": "b", "z": "c"}, overtime=True)
+    story.at(START, request(1))
+    story.at(START + 11, empty("b"), nothing("c"))
+    story.at(START + 30)
+    assert story.refusal().detail == "a was busy with it: set try_timeout above your longest job"
+
+
+def test_a_pool_without_a_worker_is_not_hidden_behind_a_none():
+    story = Story(pools={"x": "-a", "y": "b"}, revive_grace_s=1.0)
+    story.at(START, request(1), nothing("b"))
+    story.at(START + 2)
+    hint = "no worker of x is up: see the log; b returned None or an empty text"
+    assert story.refusal().detail == hint
+
+
+@pytest.mark.parametrize("has_died", [False, True])
+def test_the_wait_for_a_start_is_not_called_a_wait_in_the_queue(has_died):
+    story = Story("a" if has_died else "-a", revive_grace_s=10.0)
+    story.at(START, request(1, timeout_s=6.0), *[dies("a")] * has_died)
+    story.at(START + 4, *comes_up("a#2"))
+    story.at(START + 6)
+    wait = f"it waited 4.0 s for a worker that was starting or down: see the log, or {LONGER}"
+    death = "a died while it had the request; " * has_died
+    assert story.refusal().detail == f"{death}a was busy with it; {wait}"
+
+
+@pytest.mark.parametrize(
+    ("waited_s", "hint"),
+    [
+        (0.5, f"a was busy with it: {LONGER}"),
+        (4.0, f"a was busy with it; it waited 4.0 s in the queue: add workers, or {LONGER}"),
+    ],
+)
+def test_only_a_long_wait_in_the_queue_is_named(waited_s, hint):
+    story = Story("a")
+    story.at(START, request(1), request(2, timeout_s=6.0))
+    story.at(START + waited_s, answer("a"))
+    story.at(START + 6)
+    assert story.refusal().detail == hint
+
+
+def test_a_wait_behind_an_overdue_worker_is_a_wait_in_the_queue():
+    story = Story("a", overtime=True, try_timeout_s=2.0)
+    story.at(START, request(1))
+    story.at(START + 3, request(2, timeout_s=1.0))
+    story.at(START + 4)
+    assert story.refusal().detail == f"it waited 1.0 s in the queue: add workers, or {LONGER}"
+
+
+def test_the_wait_of_an_item_before_its_timeout_began_is_not_named():
+    story = Story("a")
+    story.at(START, request(1), request(2, timeout_s=2.0, is_item=True))
+    story.at(START + 5, answer("a"))
+    story.at(START + 7)
+    assert story.refusal().detail == f"a was busy with it: {LONGER}"
+
+
+def test_a_slow_decline_is_not_called_a_wait():
+    story = Story("a", "b")
+    story.at(START, request(1, timeout_s=2.0))
+    story.at(START + 1.9999, empty("a"))
+    assert story.refusal().detail == f"too little time was left to ask a worker: {LONGER}"
