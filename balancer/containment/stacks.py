@@ -3,13 +3,100 @@
 This runs in the worker's supervisor, because a worker that hangs in C code cannot run Python.
 """
 
+import os
 import re
 from collections.abc import Sequence
 
+_PACKAGE_DIRECTORY = os.path.dirname(os.path.dirname(__file__))
 _HEADING_END = " (most recent call first):"
 _THREAD = re.compile(r"(Current thread|Thread) 0x|Stack \(")
-_WORKER_FRAME = re.compile(r'  File ".*/balancer/(worker|process|tracing)/[\w/]+\.py"')
-_STANDARD_FRAME = re.compile(r'  File "(<frozen |.*/lib(64)?/python3\.\d+t?/(?!\w+-packages/))')
+_CRASHED_THREAD = re.compile(r"Current thread 0x|Stack \(")
+_FRAME = "  File "
+_OMITTED_FRAMES = "  ..."
+"""The line that faulthandler writes in place of the frames after the first 100."""
+_C_FRAME = "  Binary file "
+"""The start of a frame of the C stack, which Python 3.14 and later write for a crash."""
+_C_FUNCTION_THAT_RUNS_PYTHON = "_PyEval_EvalFrameDefault"
+_WORKER_MAIN = '/balancer/worker/__main__.py"'
+_FILE_IN_PACKAGE = re.compile(r'  File ".*/balancer/([\w/]+\.py)"')
+_LIBRARY_FRAME = re.compile(
+    r'  File "(<frozen |.*/lib(64)?/python3\.\d+t?/(?!\w+-packages/)|.*-packages/(zmq|msgpack)/)'
+)
+"""A frame of the standard library, or of a library that every worker uses."""
+
+
+class CrashStack:
+    """Reduces the stacks of a crash to the frame that has crashed and the user's frames.
+
+    It works line by line. It cannot wait for the worker's end, because the process that has crashed
+    may be a child of the handler.
+    """
+
+    def __init__(self) -> None:
+        self._heading: list[str] = []
+        """The heading of the stack that is being read, until a frame below it is shown."""
+        self._frames = _OwnFrames()
+        self._awaits_crashed_frame = False
+        self._has_reached_python = False
+
+    def add(self, line: str) -> list[str]:
+        """Take the next line that the worker has written, and return the lines to log now."""
+        if not line.startswith("  "):
+            return self._begin(line)
+        shown = self._shown_of_stack(line)
+        if shown:
+            shown, self._heading = [*self._heading, *shown], []
+        return shown
+
+    def _begin(self, line: str) -> list[str]:
+        """Take a line that ends the previous stack, such as a heading or the name of the signal."""
+        self._heading = [line] if line.endswith(_HEADING_END) else []
+        self._frames = _OwnFrames()
+        self._awaits_crashed_frame = bool(_CRASHED_THREAD.match(line))
+        self._has_reached_python = False
+        return [line] if line and not self._heading else []
+
+    def _shown_of_stack(self, line: str) -> list[str]:
+        if line.startswith(_C_FRAME):
+            # The C frames further out are mostly the interpreter's, and say less than Python's own.
+            shown = [] if self._has_reached_python else [line]
+            self._has_reached_python |= _C_FUNCTION_THAT_RUNS_PYTHON in line
+            return shown
+        if self._awaits_crashed_frame:
+            # A remark, such as "Garbage-collecting", may come before the first frame.
+            self._awaits_crashed_frame = not line.startswith(_FRAME)
+            return [line]
+        if line.startswith((_FRAME, _OMITTED_FRAMES)):
+            return self._frames.add(line)
+        return [] if self._heading else [line]
+
+
+class _OwnFrames:
+    """Selects the frames of one stack that are the user's code, or libraries that it has called."""
+
+    def __init__(self) -> None:
+        self._of_libraries: list[str] = []
+        self._is_outside_worker = False
+        """True from the worker's main module on. The frames further out have only started the
+        worker, like that of the script ``failover-cluster``."""
+
+    def add(self, frame: str) -> list[str]:
+        """Take the next frame, from the innermost outwards. Return the frames that it selects."""
+        self._is_outside_worker |= _WORKER_MAIN in frame
+        if self._is_outside_worker or _is_of_this_package(frame):
+            return []
+        if _LIBRARY_FRAME.match(frame):
+            self._of_libraries.append(frame)
+            return []
+        selected, self._of_libraries = [*self._of_libraries, frame], []
+        return selected
+
+
+def _is_of_this_package(frame: str) -> bool:
+    """Return True for a frame of this package, in whichever directory the worker has found it. A
+    user's project may have a directory named "balancer", too, so the file must be one of ours."""
+    found = _FILE_IN_PACKAGE.match(frame)
+    return found is not None and os.path.isfile(os.path.join(_PACKAGE_DIRECTORY, found[1]))
 
 
 def own_stack(lines: Sequence[str]) -> list[str]:
@@ -33,7 +120,7 @@ def _parse(lines: Sequence[str]) -> tuple[list[list[str]], list[tuple[str, list[
     tasks: list[tuple[str, list[str]]] = []
     frames: list[str] = []
     for line in lines:
-        if line.startswith("  File "):
+        if line.startswith(_FRAME):
             frames.append(line)
         elif line.endswith(_HEADING_END):
             frames = []
@@ -45,11 +132,6 @@ def _parse(lines: Sequence[str]) -> tuple[list[list[str]], list[tuple[str, list[
 
 
 def _own_frames(frames: list[str]) -> list[str]:
-    """Return a stack without the frames of this package's worker, and without the outer frames,
-    such as those of the standard library, that only lead to the user's code."""
-    of_worker = [number for number, frame in enumerate(frames) if _WORKER_FRAME.match(frame)]
-    inner = frames[: of_worker[-1]] if of_worker else frames
-    own = [frame for frame in inner if not _WORKER_FRAME.match(frame)]
-    while own and _STANDARD_FRAME.match(own[-1]):
-        own.pop()
-    return own
+    """Return the frames of the user's code, and those of the libraries that it has called."""
+    own = _OwnFrames()
+    return [selected for frame in frames for selected in own.add(frame)]

@@ -1,0 +1,30 @@
+"""Handlers that crash in C code."""
+
+import ctypes
+import os
+import threading
+import time
+
+if os.environ.get("CRASH_AT_IMPORT"):
+    ctypes.string_at(0)
+
+
+def crash(_):
+    ctypes.string_at(0)
+
+
+async def crash_in_task(request):
+    crash(request)
+
+
+def crash_in_child(request):
+    if (pid := os.fork()) == 0:
+        crash(request)
+    os.waitpid(pid, 0)
+    return "survived"
+
+
+def crash_among_newer_threads(request):
+    for _ in range(110):
+        threading.Thread(target=time.sleep, args=(600,), daemon=True).start()
+    crash(request)
