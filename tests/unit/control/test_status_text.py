@@ -189,3 +189,50 @@ def test_the_version_is_that_of_the_cluster_and_not_of_the_command() -> None:
     assert "version" not in render(snapshot)
     snapshot["cluster"]["version"] = "31.4.1"
     assert render(snapshot).splitlines()[1].endswith("  version 31.4.1")
+
+
+def table_in(state, width):
+    return render(state, width).split("\n\n")[1].splitlines()
+
+
+@pytest.mark.parametrize("name", ["a-1", "server1-1", "make_thumbnail-1"])
+@pytest.mark.parametrize("why", ["", "killed by SIGKILL", "it failed to start, " * 3 + "and ended"])
+def test_a_terminal_loses_columns_from_the_right_and_no_reason(name, why) -> None:
+    optional = {"own_memory_bytes": 35 << 20, "shared_memory_bytes": 9 << 20, "errors": 1}
+    optional |= {"endpoint": "tcp://10.0.0.7:6000", "running": 1, "concurrency": 8}
+    state = status(worker(name, state="starting", pid=4_194_303, why=why, **optional))
+    whole = table_in(state, 0)
+    assert len(whole[0].split()) == 17
+    for width in range(80, max(map(len, whole)) + 1):
+        titles, row = table_in(state, width)
+        *kept, last = titles.split()
+        assert max(len(titles), len(row)) <= width
+        assert (kept, last) == (whole[0].split()[: max(9, len(kept))], "WHY")
+        assert row.split()[:9] == whole[1].split()[:9]
+        assert why in " ".join(render(state, width).split())
+    assert [titles, row] == whole
+
+
+def test_a_reason_that_does_not_fit_stands_below_the_table() -> None:
+    state = status(worker("server1-1", why="killed by SIGKILL"), worker("server2-1", why="paused"))
+    assert (
+        "WORKER     STATE   PID  SERVED  EMPTY  TIMEOUT  DIED  GARBLED  RESTARTS  WHY\n"
+        "server1-1  idle   4713       0      0        0     0        0         0  kill...\n"
+        "server2-1  idle   4713       0      0        0     0        0         0  paused\n"
+        "\n"
+        "WHY of server1-1: killed by SIGKILL\n"
+        "\n"
+    ) in render(state, 80)
+
+
+def test_the_first_nine_columns_stay_in_a_terminal_that_is_too_narrow_for_them() -> None:
+    state = status(worker("a-1", why="paused"))
+    assert table_in(state, 1)[0].split() == [*table_in(state, 0)[0].split()[:9], "WHY"]
+
+
+def test_routes_that_do_not_fit_stand_below_the_table_of_pools() -> None:
+    routes = [f"route-{number}" for number in range(20)]
+    state = status() | {"pools": [pool("old", 1, routes=routes), pool("new", 1)]}
+    shown = render(state, 80)
+    assert max(map(len, shown.splitlines())) <= 80
+    assert f"ROUTES of old: {' '.join(routes)}" in " ".join(shown.split())
