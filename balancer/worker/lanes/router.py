@@ -35,6 +35,7 @@ from balancer.worker.lifetime.background_work import background_work
 from balancer.worker.lifetime.recycling import RecycleLimits
 from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
+from balancer.worker.stack_output import REQUESTS_WRITTEN_MAX, write_only_crashed_thread
 
 MESSAGES_PER_TURN = 64
 """The most messages that are read in one turn of the event loop, so that the requests' tasks get to
@@ -254,6 +255,8 @@ class Router:
         else:
             lane = Lane(self, address, task)
             self.lanes[address] = lane
+            if len(self.lanes) == REQUESTS_WRITTEN_MAX + 1:
+                write_only_crashed_thread()
             self._waiting[lane] = None
             self._start_waiting()
             if (limits := self._setup.recycle_limits) is not None and limits.is_strict:

@@ -24,7 +24,13 @@ def crash_in_child(request):
     return "survived"
 
 
+def wait_for_crashing_thread(request):
+    thread = threading.Thread(target=ctypes.string_at, args=(0,))
+    thread.start()
+    thread.join()
+
+
 def crash_among_newer_threads(request):
-    for _ in range(110):
-        threading.Thread(target=time.sleep, args=(600,), daemon=True).start()
+    while request or threading.active_count() < 110:
+        time.sleep(0.1)
     crash(request)

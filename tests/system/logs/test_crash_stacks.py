@@ -2,6 +2,7 @@
 
 import re
 import sys
+from concurrent.futures import wait
 
 import pytest
 
@@ -22,21 +23,35 @@ def functions_in_first_crash(log):
     return re.findall(r", line \d+ in ([\w<>]+)", log().partition(LAST_LINE)[0])
 
 
+def functions_in_crash_of(handler, options, requests=1):
+    with (
+        Cluster(f"{JOBS}:{handler}", "-w1", *options.split(), *LONG_TIMEOUTS) as cluster,
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+    ):
+        wait([client.submit(number, once=True) for number in range(requests)])
+        return functions_in_first_crash(cluster.log)
+
+
 @pytest.mark.parametrize(
     ("handler", "options"),
     [
         ("crash_in_task", "--concurrency 2 --log-format json"),
         ("crash_in_child", "--preload"),
-        ("crash_among_newer_threads", "--concurrency 128"),
     ],
 )
 def test_a_crash_shows_only_the_users_frames(handler, options):
-    with (
-        Cluster(f"{JOBS}:{handler}", "-w1", *options.split(), *LONG_TIMEOUTS) as cluster,
-        Client(cluster.address, timeout=PATIENCE_S) as client,
-    ):
-        client.send(0, once=True)
-        assert functions_in_first_crash(cluster.log) == ["string_at", "crash", handler]
+    assert functions_in_crash_of(handler, options) == ["string_at", "crash", handler]
+
+
+def test_a_crash_among_more_threads_than_python_writes_shows_the_thread_that_crashed():
+    handler = "crash_among_newer_threads"
+    functions = functions_in_crash_of(handler, "--concurrency 128", requests=110)
+    assert functions == ["string_at", "crash", handler]
+
+
+def test_a_crash_of_a_librarys_thread_shows_the_handler_whatever_the_concurrency():
+    handler = "wait_for_crashing_thread"
+    assert handler in functions_in_crash_of(handler, "--concurrency 128")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="preload needs Linux")
