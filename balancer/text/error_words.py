@@ -7,6 +7,7 @@ reworded. They are not in ``wire/``, because the core writes some and must not i
 NO_WORKER_IS_UP = "no worker is up"
 """In a 504: the request did not wait behind others, so the gateway advises no further workers."""
 IN_THE_QUEUE = "in the queue"
+STARTING_OR_DOWN = "starting or down"
 """In a 504: the request spent its time waiting, so a client advises a timeout that begins later."""
 DRAIN_TIMEOUT = "drain_timeout"
 """In a refusal at a stop: the error has advice, which the gateway passes on."""

@@ -6,6 +6,7 @@ from balancer.core.outcomes.failover import Failover
 from balancer.core.pools.pool import Worker
 from balancer.core.requests.request_lifecycle import Request, Step
 from balancer.core.requests.requests import Requests
+from balancer.core.requests.wait_log import WaitCause
 from balancer.core.scheduling.item_clock import charge_attempt
 
 FIRST_DELAY_S = 0.1
@@ -41,6 +42,7 @@ class LaterAttempts:
         else:
             timer = self._core.timers.set(due_at, RetryDue(request.id))
             request.waits = request.waits._replace(grace_timer=timer)
+            request.record_wait(WaitCause.RETRY_DELAY, now)
 
     def on_retry_due(self, event: RetryDue, now: float) -> None:
         """Schedule a request again when the delay after its handler's ``Retry`` is over."""

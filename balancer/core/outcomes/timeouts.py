@@ -111,8 +111,10 @@ class Timeouts:
         True if the worker was killed, which has also failed the attempt."""
         if not assignment.limits.exceeds_task_limit(now):
             return False
-        overrun = Overrun(worker.slot, assignment.limits.task_timeout_s)
         for request in self._requests.open_of(assignment):
+            earlier = request.history.overrun.slots if request.history.overrun else ()
+            slots = earlier if worker.slot in earlier else (*earlier, worker.slot)
+            overrun = Overrun(slots, assignment.limits.task_timeout_s)
             request.history = replace(request.history, overrun=overrun)
         if not worker.can_be_killed:
             return False

@@ -20,7 +20,7 @@ from balancer.core.pools.pool import Pool
 from balancer.core.requests.error_texts import STOP_TIMED_OUT, explain_empty_result
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.wait_log import WaitCause, time_waited_s
-from balancer.text.error_words import IN_THE_QUEUE, NO_WORKER_IS_UP, TRY_TIMEOUT
+from balancer.text.error_words import IN_THE_QUEUE, NO_WORKER_IS_UP, STARTING_OR_DOWN, TRY_TIMEOUT
 
 WAIT_SHARE_TO_NAME = 0.1
 """A 504 names a wait that has taken more than this share of the request's time. It always names the
@@ -79,7 +79,8 @@ def _faults(request: Request, tried: Sequence[FailedAttempt], core: CoreState) -
     slot, why = history.invalid_reply
     if why:
         causes.append(Cause(f"the reply of {slot} is invalid: {why}"))
-    if dead := _slots_with(AttemptFailure.DIED, tried):
+    died = _slots_with(AttemptFailure.DIED, tried)
+    if dead := [slot for slot in died if slot != history.over_memory]:
         they = "it" if len(dead) == 1 else "they"
         causes.append(Cause(f"{_names(dead)} died while {they} had the request"))
     if history.over_memory:
@@ -94,17 +95,23 @@ def _faults(request: Request, tried: Sequence[FailedAttempt], core: CoreState) -
 def _timeouts(request: Request, slots: Sequence[str], core: CoreState) -> list[Cause]:
     """Return the causes for the workers in these slots, whose attempts have timed out."""
     history = request.history
-    if history.overrun is not None:
-        return [Cause(history.overrun.explain())]
+    overrun = history.overrun
     slots_by_advice: dict[str, list[str]] = {}
     for slot in slots:
+        if overrun is not None and slot in overrun.slots:
+            continue
         # A worker that has declined after its timeout would also decline with more time.
         advice = "" if slot in history.declined_late else _fix_for_timeout(request, slot, core)
         slots_by_advice.setdefault(advice, []).append(slot)
-    return [
+    causes = [
         Cause(f"it took {_names(slow)} longer than {TRY_TIMEOUT}", advice)
         for advice, slow in slots_by_advice.items()
     ]
+    if overrun is not None:
+        limit = f"@task({TRY_TIMEOUT}={overrun.task_timeout_s:g})"
+        advice = "raise that limit, or see in the log where the function was"
+        causes.append(Cause(f"it took {_names(overrun.slots)} longer than {limit}", advice))
+    return causes
 
 
 def _fix_for_timeout(request: Request, slot: str, core: CoreState) -> str:
@@ -203,13 +210,15 @@ def _waits(request: Request, now: float) -> list[Cause]:
 
 
 def _explain_wait(request: Request, cause: WaitCause, waited_s: float) -> Cause:
+    waited = f"it waited {waited_s:.{1 if waited_s >= 0.1 else 3}f} s"
     if cause is WaitCause.BUSY_WORKERS:
-        event = f"it waited {waited_s:.1f} s {IN_THE_QUEUE}"
-        return Cause(event, f"add workers, or {_LONGER_TIMEOUT}")
+        return Cause(f"{waited} {IN_THE_QUEUE}", f"add workers, or {_LONGER_TIMEOUT}")
+    if cause is WaitCause.RETRY_DELAY:
+        return Cause(f"{waited} because the handler asked for a later attempt", _LONGER_TIMEOUT)
     advice = f"see the log, or {_LONGER_TIMEOUT}"
     if cause is request.wait_cause and not request.runs.attempts:
-        return Cause(NO_WORKER_IS_UP, f"all are starting or down; {advice}")
-    return Cause(f"it waited {waited_s:.1f} s for a worker that was starting or down", advice)
+        return Cause(NO_WORKER_IS_UP, f"all are {STARTING_OR_DOWN}; {advice}")
+    return Cause(f"{waited} for a worker that was {STARTING_OR_DOWN}", advice)
 
 
 def _fix_for_slow_job(request: Request, slot: str, core: CoreState) -> str:
@@ -218,14 +227,17 @@ def _fix_for_slow_job(request: Request, slot: str, core: CoreState) -> str:
     A call without a timeout of its own gets the cluster's deadline, and that deadline grows with
     ``try_timeout``. So does ``deadline_max``. Any other call needs a longer timeout.
     """
-    # A client without a timeout asks for the deadline, less the time that it has waited.
-    is_usual = isclose(request.timeout_s, core.limits.deadline_s, rel_tol=0.05)
-    has_clusters_time = is_usual or _has_longest_timeout(request, core)
     pool = _pool_of(slot, core)
     try_timeout_s = (core.limits if pool is None else pool.limits).try_timeout_s
-    has_own_limit = request.arrival.try_timeout_s is not None
-    if has_clusters_time and not has_own_limit and try_timeout_s < request.timeout_s:
-        return _fix_for_timeout(request, slot, core)
+    if request.arrival.try_timeout_s is not None or try_timeout_s >= request.timeout_s:
+        return _LONGER_TIMEOUT
+    fix = _fix_for_timeout(request, slot, core)
+    if request.arrival.timeout_s is None or _has_longest_timeout(request, core):
+        return fix
+    # A client without a timeout asks for the deadline, less the time that it has waited. Its call
+    # looks the same as one whose own timeout is that long, so the advice must fit both.
+    if isclose(request.timeout_s, core.limits.deadline_s, rel_tol=0.05):
+        return f"{fix}, and if the call has a timeout, raise that too"
     return _LONGER_TIMEOUT
 
 

@@ -171,16 +171,11 @@ class Done(NamedTuple):
 
 
 class Overrun(NamedTuple):
-    """An attempt that took longer than the function's ``@task(try_timeout=…)`` allows."""
+    """The attempts that took longer than their function's ``@task(try_timeout=…)`` allows."""
 
-    slot: str
+    slots: tuple[str, ...]
     task_timeout_s: float
-
-    def explain(self) -> str:
-        return (
-            f"it took {self.slot} longer than @task(try_timeout={self.task_timeout_s:g}): "
-            "raise that limit, or see in the log where the function was"
-        )
+    """The limit of the latest of these attempts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +188,7 @@ class History:
     """True if a handler may have done some or all of the request's work in one of these
     attempts."""
     overrun: Overrun | None = None
-    """The latest attempt that has exceeded its function's ``@task(try_timeout=…)``. The worker is
+    """The attempts that have exceeded their function's ``@task(try_timeout=…)``. The worker is
     killed at that limit, so the request is then retried as after a death, and not as after a
     timeout."""
     over_memory: str = ""

@@ -11,13 +11,15 @@ class WaitCause(StrEnum):
     """The workers that may get it are busy with other requests."""
     NO_WORKER_UP = "no worker up"
     """The workers that may get it are all starting or down."""
+    RETRY_DELAY = "retry delay"
+    """Its handler has raised ``Retry``, and the delay is not over."""
 
 
 BUSY_WORKERS = WaitCause.BUSY_WORKERS  # on Python 3.11, a look-up in the enum takes 0.1 µs
 
 WaitLog = tuple[tuple[float, WaitCause | None], ...]
 """Each instant at which a request's reason to wait has changed, with the new reason. None means
-that it needs no worker from then on: a worker runs it, or its handler has asked for a delay."""
+that a worker runs it from then on."""
 
 
 def time_waited_s(log: WaitLog, cause: WaitCause, since: float, now: float) -> float:

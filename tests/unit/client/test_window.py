@@ -1,10 +1,12 @@
 """The window of a map grows with quick answers, and shrinks under overload."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from balancer.client.call import DEFAULT_TIMEOUT_S, PackedRequest
 from balancer.client.map_plan import HELLO, WINDOW_AT_START
-from balancer.client.window import SubmitWindow
+from balancer.client.window import SubmitWindow, explain_wait
 from balancer.wire.reply import Reply
 from tests.unit.client.simulated_map import (
     DONE,
@@ -90,3 +92,17 @@ def test_only_items_use_a_window_beyond_64():
     assert sent_of([DEFAULT_TIMEOUT_S] * 200) == 100
     assert sent_of([5.0] * 200) == 64
     assert sent_of([DEFAULT_TIMEOUT_S] * 70 + [5.0] * 10) == 80
+
+
+@pytest.mark.parametrize(
+    ("hint", "has_waited"),
+    [
+        ("it waited 1.0 s in the queue", True),
+        ("it waited 1.0 s for a worker that was starting or down", True),
+        ("a was busy with it", False),
+    ],
+)
+def test_a_submitted_call_that_has_waited_for_a_worker_is_told_of_map(hint, has_waited):
+    call = SimpleNamespace(request=SimpleNamespace(item_of=None))
+    reply = Reply(504, error=hint, reason="deadline", tried=("a timeout",))
+    assert ("use map" in explain_wait(call, reply).error) == has_waited

@@ -125,8 +125,8 @@ def test_a_request_that_is_over_makes_room_for_its_clients_next(end: Event) -> N
         (2.0, 3.0, True, "a was busy with it: {timeout}"),
         (4.0, 3.0, True, "a and b were busy with it: {timeout}"),
         (4.0, 3.0, False, "{too_slow}: {try_timeout}; b was busy with it: {timeout}"),
-        (2.0, 1.5, False, "{too_slow}; b was busy with it: {try_timeout}"),
-        (2.0, 1.5, True, "a and b were busy with it: {try_timeout}"),
+        (2.0, 1.5, False, "{too_slow}: {try_timeout}; b was busy with it: {try_timeout}, {too}"),
+        (2.0, 1.5, True, "a and b were busy with it: {try_timeout}, {too}"),
         (20.0, 3.0, True, "a and b were busy with it: {try_timeout}; {longest}"),
     ],
 )
@@ -140,6 +140,7 @@ def test_a_504_names_only_the_limits_that_ended_the_call(
         story.at(1000.0 + try_timeout_s)
     story.at(1000.0 + min(timeout_s, 5.0))
     assert story.refusal().detail == advice.format(
+        too="and if the call has a timeout, raise that too",
         too_slow="it took a longer than try_timeout",
         longest="no call gets more time than deadline_max, which is 5 s",
         timeout="give the call a longer timeout",

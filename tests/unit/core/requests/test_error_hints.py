@@ -2,9 +2,28 @@
 
 import pytest
 
-from balancer.core.events import DrainStarted
+from balancer.core.events import (
+    DrainStarted,
+    Outcome,
+    ReplyArrived,
+    RequestsArrived,
+    RetryLater,
+    WorkerLost,
+)
+from balancer.core.pool_settings import PoolSettings, WorkerRange
 from tests.support.core.failure_sequences import MODES
-from tests.support.core.story import START, Story, answer, comes_up, dies, empty, nothing, request
+from tests.support.core.story import (
+    POOL,
+    START,
+    Story,
+    answer,
+    comes_up,
+    dies,
+    empty,
+    nothing,
+    request,
+    worker_id,
+)
 from tests.support.core.true_hints import assert_hints_are_true
 
 LONGER = "give the call a longer timeout"
@@ -108,3 +127,47 @@ def test_a_slow_decline_is_not_called_a_wait():
     story.at(START, request(1, timeout_s=2.0))
     story.at(START + 1.9999, empty("a"))
     assert story.refusal().detail == f"too little time was left to ask a worker: {LONGER}"
+
+
+def test_the_last_wait_is_named_however_short_it_was():
+    story = Story(pools={"x": "a", "y": "-b"}, revive_grace_s=10.0)
+    story.at(START, request(1, timeout_s=2.0))
+    story.at(START + 1.95, empty("a"))
+    story.at(START + 2)
+    assert story.refusal().detail.startswith("it waited 0.050 s for a worker that was starting")
+
+
+def test_the_delay_after_a_retry_is_named():
+    story = Story("a")
+    retry = RetryLater(Outcome.RETRY, delay_s=29.0)
+    story.at(START, request(1), ReplyArrived(worker_id("a"), retry))
+    story.at(START + 30)
+    delay = "it waited 29.0 s because the handler asked for a later attempt"
+    assert story.refusal().detail == f"a was busy with it; {delay}: {LONGER}"
+
+
+def test_a_call_with_its_own_try_timeout_is_not_advised_to_change_the_clusters():
+    story = Story("a")
+    story.at(START, request(1, try_timeout_s=60.0))
+    story.at(START + 30)
+    assert story.refusal().detail == f"a was busy with it: {LONGER}"
+
+
+def test_requests_that_arrive_together_have_waited_in_the_queue():
+    story = Story("a")
+    story.at(START, request(1), RequestsArrived((request(2, timeout_s=2.0), request(3))))
+    story.at(START + 2)
+    assert story.refusal().detail.startswith("it waited 2.0 s in the queue")
+
+
+def test_a_pool_that_starts_its_first_worker_on_demand_has_no_worker_up():
+    story = Story("-a", "-b", settings={POOL: PoolSettings(range=WorkerRange(0))})
+    story.at(START, request(1, timeout_s=2.0))
+    story.at(START + 2)
+    assert story.refusal().detail.startswith("no worker is up: all are starting or down")
+
+
+def test_a_kill_at_the_memory_limit_is_named_once():
+    story = Story("a", strikes=1)
+    story.at(START, request(1), WorkerLost(worker_id("a"), is_over_memory=True))
+    assert story.refusal().detail.startswith("a was killed because it passed its memory limit")
