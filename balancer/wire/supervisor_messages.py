@@ -45,8 +45,8 @@ class Answer(NamedTuple):
     """A worker's answer to an order: the state of its process."""
 
     is_limited: bool = False
-    """True if the worker has a limit ``max_requests`` or ``max_rss``, from the order or from its
-    own options."""
+    """True if the worker has a limit ``max_requests``, ``max_rss`` or ``background_timeout``, from
+    the order or from its own options."""
     exceeded: str = ""
     """A text for the log that says which of these limits the worker has reached. Empty if none."""
     tested: str = ""

@@ -72,6 +72,11 @@ def parse_arguments(
     help = "with --key: have the cluster recycle the worker at this limit (default: its pool's)"
     parser.add_argument("--max-requests", type=int, metavar="N", help=help)
     parser.add_argument("--max-rss", type=_size_bytes, metavar="SIZE", help=help)
+    help = (
+        "with --key and --app: have the cluster recycle the worker if a thread still works for an "
+        "ASGI request this long after the request has ended (default: off)"
+    )
+    parser.add_argument("--background-timeout", type=_limit_s, metavar="DURATION", help=help)
     parser.add_argument("--strict-recycling", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument(
         "--stop-signal", type=int, default=signal.SIGTERM, metavar="N", help=argparse.SUPPRESS
@@ -87,6 +92,12 @@ def parse_arguments(
         parser.error(f"argument -w/--workers: {problem}")
     if options.memory_limit is not None and options.key is None:
         parser.error("argument --memory-limit: needs --key, whose supervisor measures the worker")
+    is_recyclable = options.key is not None or options.launcher_fd is not None
+    if options.background_timeout is not None and not (options.app and is_recyclable):
+        parser.error(
+            "argument --background-timeout: needs --app, and --key, whose supervisor replaces the "
+            "worker"
+        )
     if options.otel:
         from balancer.tracing.requirement import missing_api
 
@@ -133,6 +144,16 @@ def _duration_s(text: str) -> float:
         return parse_duration_s(text)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def _limit_s(text: str) -> float | None:
+    """Return a duration above 0, or None for ``off``."""
+    limit_s = None if text == "off" else _duration_s(text)
+    if limit_s == 0:
+        raise argparse.ArgumentTypeError(
+            f"{text} is not a duration above 0; for no limit, write off"
+        )
+    return limit_s
 
 
 def _size_bytes(text: str) -> int:

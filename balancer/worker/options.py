@@ -26,6 +26,7 @@ class WorkerOptions:
     stop_grace: float
     max_requests: int | None
     max_rss: int | None
+    background_timeout: float | None
 
     # The flags that only the launcher and the supervisor give.
     fork_workers: bool

@@ -13,13 +13,14 @@ imports inside the loop. An application avoids that second start by doing such w
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from contextvars import copy_context
 from functools import partial
 from typing import Any
 
 from balancer.worker.app.asgi_call import AsgiCall
 from balancer.worker.app.exchange import SILENCE_S, Exchange
+from balancer.worker.app.late_threads import LateThreads
 from balancer.worker.app.lifespan import AsgiApp, Lifespan
 from balancer.worker.app.one_at_a_time import Lane
 from balancer.worker.async_handlers import process_loop
@@ -40,7 +41,7 @@ async def serve(app: AsgiApp, listen: Listen, stop_grace_s: float) -> None:
     descriptors = DescriptorSet()
     calls: set[asyncio.Task[None]] = set()
     async with running(app, calls, stop_grace_s) as state:
-        with listen(descriptors) as setup:
+        with listen(descriptors) as setup, closing(LateThreads(setup.recycle_limits)):
             await AsgiLane(app, state, calls, setup, descriptors.fileno()).serve()
 
 

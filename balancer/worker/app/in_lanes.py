@@ -8,6 +8,7 @@ balancer, whole or as a stream of chunks.
 import asyncio
 from _thread import RLock, get_ident
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from wsgiref.types import WSGIApplication
 
@@ -19,6 +20,7 @@ from balancer.worker.app.asgi import TASKS_SHARE_OF_GRACE, running
 from balancer.worker.app.asgi_call import AsgiCall
 from balancer.worker.app.exchange import SILENCE_S, Exchange
 from balancer.worker.app.flush_thread import Ticker
+from balancer.worker.app.late_threads import LateThreads
 from balancer.worker.app.lifespan import AsgiApp
 from balancer.worker.app.open_exchange import open_exchange
 from balancer.worker.app.wsgi import WsgiCall
@@ -46,7 +48,7 @@ async def serve_asgi(app: AsgiApp, listen: ListenWithLanes, stop_grace_s: float)
         return len(router.lanes) / SILENT_MESSAGES_PER_S
 
     async with running(app, tasks.running, stop_grace_s) as state:
-        with listen() as setup:
+        with listen() as setup, closing(LateThreads(setup.recycle_limits)):
             router = Router(setup, start, {})
             flusher = Flusher(router)
             await router.serve()

@@ -1,0 +1,113 @@
+"""Notice a thread that still works for an ASGI request long after that request has ended.
+
+No time limit of the balancer covers such a thread, and threads that hang fill their pool in the
+end. But a healthy long job looks the same. So the worker is recycled only if the user has set
+``background_timeout``. Without that option, the log warns.
+
+A *job* is one call of ``asyncio.to_thread``, or of AnyIO's ``to_thread.run_sync``. Both run each
+job in a new copy of the caller's context variables, and that copy names the request. Each job has a
+clock of its own, because a task that a request has started may run short jobs for days.
+"""
+
+import asyncio
+import sys
+from collections.abc import Iterator
+from contextvars import Context
+from functools import partial
+from math import inf
+from time import monotonic
+from types import FrameType
+from typing import NamedTuple
+
+from balancer.text.units import format_duration_s
+from balancer.worker.app.exchange import Exchange, own_exchange
+from balancer.worker.lanes.stacks import log_stack, stack_of
+from balancer.worker.lanes.thread_jobs import is_entered, outer_frames
+from balancer.worker.lifetime.recycling import RecycleLimits
+
+LOOK_EVERY_S = 1.0
+WARNING_PAUSE_S = 60.0
+
+
+class _Job(NamedTuple):
+    """A job whose request has ended."""
+
+    context: Context
+    """It is kept so that no other job's context gets the same ``id``."""
+    late_at: float
+    """Infinite once the job has been reported."""
+
+
+class LateThreads:
+    """Looks at the threads every LOOK_EVERY_S, until it is closed or the worker is recycled."""
+
+    def __init__(self, limits: RecycleLimits | None) -> None:
+        self._limits = limits
+        self._timeout_s = limits.background_timeout_s if limits else None
+        self._jobs: dict[int, _Job] = {}
+        """The jobs of the latest look, by the ``id`` of their contexts."""
+        self._may_warn_at = -inf
+        self._timer = asyncio.get_running_loop().call_later(LOOK_EVERY_S, self._look)
+
+    def close(self) -> None:
+        self._timer.cancel()
+
+    def _look(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(LOOK_EVERY_S, self._look)
+        now = monotonic()
+        earlier, self._jobs = self._jobs, {}
+        for context, frame in _jobs_of_threads():
+            exchange = context.get(own_exchange)
+            if exchange is None or not (exchange.is_ended or exchange.client_has_left):
+                continue
+            # The clock starts at the first look after both the job's start and the request's end.
+            # So a job is reported up to two looks late, but never early.
+            limit_s = self._timeout_s or exchange.first_limit_s
+            job = earlier.get(id(context)) or _Job(context, now + limit_s)
+            if now >= max(job.late_at, self._may_warn_at) and is_entered(context):
+                self._report(exchange, frame)
+                self._may_warn_at = now + WARNING_PAUSE_S
+                job = _Job(context, inf)
+            self._jobs[id(context)] = job
+
+    def _report(self, exchange: Exchange, frame: FrameType) -> None:
+        request = exchange.task.id
+        limit = format_duration_s(self._timeout_s or round(exchange.first_limit_s, 1))
+        why = f"a thread still works for request {request!r}, {limit} after that request has ended"
+        if self._limits is None or self._timeout_s is None:
+            option = "--background-timeout (in a Cluster, background_timeout=)"
+            advice = f"if it hangs, set {option} to have such a worker recycled"
+            log_stack(f"{why}; {advice}. The thread is here", stack_of(frame), request)
+        else:
+            log_stack(
+                f"{why}, so the worker is recycled. The thread is here", stack_of(frame), request
+            )
+            self._limits.record_exceeded(f"a thread has passed background_timeout ({limit})")
+            self.close()
+
+
+def _jobs_of_threads() -> Iterator[tuple[Context, FrameType]]:
+    """Yield the context of each thread's job, and the thread's innermost frame. An idle thread may
+    still have the context of its last job."""
+    for innermost in sys._current_frames().values():
+        values = (value for frame in outer_frames(innermost) for value in _values_of_pool(frame))
+        if context := next((value for value in values if type(value) is Context), None):
+            yield context, innermost
+
+
+def _values_of_pool(frame: FrameType) -> list[object]:
+    """Return the values of a thread pool's frame among which the context of its job may be.
+
+    Return none for a frame of other code. Before Python 3.13, reading the variables of a frame
+    changes its ``locals()`` and keeps deleted objects alive, so the user's frames are left alone.
+    """
+    module = str(frame.f_globals.get("__name__"))
+    if module.startswith("anyio."):
+        return list(frame.f_locals.values())
+    if module != "concurrent.futures.thread" or frame.f_code.co_name != "run":
+        return []
+    # ``asyncio.to_thread`` submits ``partial(context.run, …)``. Since Python 3.14, the pool has
+    # that function in a variable, and before in an attribute of its work item.
+    variables = frame.f_locals
+    function = variables.get("fn", getattr(variables.get("self"), "fn", None))
+    return [getattr(function.func, "__self__", None)] if type(function) is partial else []
