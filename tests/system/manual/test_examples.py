@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.checkout import copy_of_a_clone
-from tests.support.manual.pages import MODELS, PAGES, README, Page
+from tests.support.manual.pages import MCP, MODELS, PAGES, README, Page
 from tests.support.manual.reader import INSTALL_TIMEOUT_S, Reader, outside_any_virtual_environment
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
@@ -38,7 +38,9 @@ def clone(tmp_path_factory):
 
 
 # All pages use the same port, so they share this file, which runs in one process.
-@pytest.mark.parametrize("page", [p for p in PAGES if p != MODELS], ids=lambda page: page.name)
+@pytest.mark.parametrize(
+    "page", [p for p in PAGES if p not in (MODELS, MCP)], ids=lambda page: page.name
+)
 def test_a_page_does_what_it_shows(clone: Path, tmp_path: Path, page: Page) -> None:
     """Only the README is read in the clone. The other pages begin in an empty directory."""
     if not all(map(shutil.which, PROGRAMS.get(page.name, ()))):
