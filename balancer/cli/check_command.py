@@ -25,6 +25,11 @@ def check_handlers(config: Config) -> int:
     width = max(map(len, lines))
     for name, line in lines.items():
         print(short_message(f"{name:<{width}}  {line}"), flush=True)
+    for error in filter(None, (result.error_of_views for result in results)):
+        tolerated = "this does not fail the check, because it may work where it is deployed"
+        print(
+            f"but Django's views have not loaded ({printable_line(error)}): {tolerated}", flush=True
+        )
     # Two handlers of the same module fail with the same traceback, so print each text only once.
     for trace in dict.fromkeys(result.traceback for result in results if result.traceback):
         print(printable_block(trace), file=sys.stderr)

@@ -15,11 +15,12 @@ request                                       reply
 ``restart``: ``worker``, or all without       the same
 ``restart_older``: ``worker``, ``since``;     ``done``; ``since``: an instant, with which to ask
 both may be null                              again until ``done`` is true; perhaps ``left_out``
+                                              and ``error_of_views``
 ``scale``: ``pool``, ``workers``, which is    ``did`` and ``changed``
 a number or a range like ``"1..8"``
 ``endpoints``: ``pool``, ``endpoints``        ``did`` and ``changed``
-``reload``: ``begins``, which is true to      ``done``; perhaps ``left_out``
-start a reload, and false to ask again
+``reload``: ``begins``, which is true to      ``done``; perhaps ``left_out`` and
+start a reload, and false to ask again        ``error_of_views``
 ``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.reports.traces``
 ``troubled``
 ``events``: ``last``, ``follow``              an ``event`` for each; then ``events`` with ``count``,

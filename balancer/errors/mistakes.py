@@ -13,7 +13,9 @@ EVERYWHERE = "everywhere"
 """A mistake that shows on any machine: a syntax error, or a missing name or module."""
 HERE = "here"
 """A mistake that a machine with other variables or files may not show, such as a missing key."""
-SEVERITY = {"": 0, HERE: 1, EVERYWHERE: 2}
+UNCLEAR = "unclear"
+"""An error of Django's views that is neither a known mistake nor known to pass by itself."""
+SEVERITY = {"": 0, UNCLEAR: 1, HERE: 2, EVERYWHERE: 3}
 
 _HERE = (
     ArithmeticError,
@@ -26,7 +28,6 @@ _HERE = (
     TypeError,
 )
 """Not ValueError or AssertionError, with which some libraries report that a GPU is full."""
-_HERE_IN_DJANGO = {"FieldError", "ImproperlyConfigured", "NoReverseMatch"}
 
 
 def kind_of_mistake(error: BaseException) -> str:
@@ -37,7 +38,8 @@ def kind_of_mistake(error: BaseException) -> str:
     """
     if isinstance(error, SyntaxError | NameError | ModuleNotFoundError) or _lacks_name(error):
         return EVERYWHERE
-    return HERE if isinstance(error, _HERE) or _is_misuse_of_django(error) else ""
+    is_known = isinstance(error, _HERE) or type(error).__name__ == "ImproperlyConfigured"
+    return HERE if is_known else ""
 
 
 def mistake_in(report: "Report") -> str:
@@ -45,22 +47,6 @@ def mistake_in(report: "Report") -> str:
     Django's views, and the report's fields have its "error" and "traceback"."""
     kind = EVERYWHERE if report.kind == "unknown_handler" else report.fields.get("mistake", "")
     return kind if kind in SEVERITY else ""
-
-
-def _is_misuse_of_django(error: BaseException) -> bool:
-    """Return True if Django or its REST framework has objected to the project's code, such as to a
-    model of an application that is not installed."""
-    if type(error) in (AssertionError, RuntimeError):
-        return _module_that_raised(error).startswith(("django.", "rest_framework."))
-    classes = (one for one in type(error).__mro__ if one.__module__.startswith("django."))
-    return any(one.__name__ in _HERE_IN_DJANGO for one in classes)
-
-
-def _module_that_raised(error: BaseException) -> str:
-    name, entry = "", error.__traceback__
-    while entry:  # not with the module traceback, whose import would slow down each worker's start
-        name, entry = str(entry.tb_frame.f_globals.get("__name__")), entry.tb_next
-    return name
 
 
 def _lacks_name(error: BaseException) -> bool:
