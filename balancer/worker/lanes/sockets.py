@@ -48,8 +48,6 @@ class LaneSockets:
         router = RouterSocket(context, address, max_body_bytes, _announce_lanes)
         self._routers = (router,)
         self._descriptors.register(router, POLLIN)
-        if router.refusals is not None:
-            self._on_readable(router.refusals.fileno(), router.refusals.write)
         return router.endpoint
 
     def _on_readable(self, descriptor: int, callback: Callable[[], object]) -> None:
@@ -60,8 +58,8 @@ class LaneSockets:
         return self._descriptors.fileno()
 
     def handle_events(self) -> None:
-        """Handle everything but messages that has made the descriptor readable: signals, refused
-        peers, and the authentication of peers with a key."""
+        """Handle everything but messages that has made the descriptor readable: signals, and the
+        authentication of peers with a key."""
         for descriptor, _ in self._descriptors.poll(0):
             if descriptor in self._callbacks:
                 self._callbacks[descriptor]()

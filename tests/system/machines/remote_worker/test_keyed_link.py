@@ -63,10 +63,9 @@ def test_an_idle_connection_with_a_removed_key_is_closed(tmp_path):
         cluster.wait_for_log("it has a wrong or an old key")
 
 
-def test_a_worker_without_a_key_is_named_at_both_ends(tmp_path):
+def test_a_worker_without_a_key_is_named_in_the_log_of_the_cluster(tmp_path):
     with Worker(tmp_path, secrets=()) as worker, cluster_for(tmp_path, worker.address) as cluster:
-        cluster.wait_for_log("cannot be used: it has no key")
-        worker.wait_for_log("start this worker with --key")
+        cluster.wait_for_log("cannot be used: it has no key: give it the key file of this cluster")
 
 
 def test_the_log_says_that_a_refused_file_removes_no_key(tmp_path):
