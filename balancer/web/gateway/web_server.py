@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 
 from balancer.control.channel import Message
 from balancer.web.access import Access
-from balancer.web.connection_limits import HttpServer
+from balancer.web.connection_limits import HttpServer, LimitedProtocol
 from balancer.web.gateway import own_errors
 from balancer.web.gateway.app_requests import AppRequests
 from balancer.web.gateway.cluster_paths import ClusterPaths
@@ -15,10 +15,31 @@ from balancer.web.gateway.connection_pool import ConnectionPool
 from balancer.web.gateway.documentation import Documentation
 from balancer.web.gateway.function_requests import FunctionRequests
 from balancer.web.gateway.health import RESERVED_PATHS, SHORT_PATHS, Health, is_probe
-from balancer.web.gateway.http_connection import GatewayProtocol, refuse
+from balancer.web.gateway.http_response import Refusal, draining
 from balancer.web.guards import Guard
-from balancer.web.http_exchange import Handler, HttpExchange, Response
+from balancer.web.http_exchange import Handler, HttpExchange, RawHeaders, Response
 from balancer.web.server_process import Commands
+
+
+def refuse(status: int, error: str, headers: RawHeaders | None) -> Response:
+    return Refusal(status, error, "refused", headers=headers).response()
+
+
+class GatewayProtocol(LimitedProtocol):
+    """An HTTP connection of the gateway. Compared with the defaults, its limits allow more clients,
+    and give slow clients more time for large bodies."""
+
+    connections_max = 4000
+    request_timeout_s = 60.0
+    stalled_reader_timeout_s = 60.0
+    keep_alive_s = 75.0
+    """How long an idle connection stays open. If a client reuses a connection just as we close it,
+    its request is lost. So this is longer than most clients keep an idle connection."""
+
+    refusal = staticmethod(refuse)
+
+    def refusal_at_stop(self) -> Response:
+        return draining().response()
 
 
 async def serve(

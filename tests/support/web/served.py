@@ -13,7 +13,7 @@ from balancer.net.listener import listen_tcp, listen_unix
 from balancer.web import connection_limits, http_protocol
 from balancer.web.connection_limits import HttpServer
 from balancer.web.dashboard.asgi_handler import answer_with
-from balancer.web.gateway.http_connection import GatewayProtocol
+from balancer.web.gateway.web_server import GatewayProtocol
 from tests.support.waiting import PATIENCE_S
 
 

@@ -16,7 +16,7 @@ from starlette.responses import Response
 
 from balancer.net import listener
 from balancer.web import connection_limits
-from balancer.web.gateway.http_connection import GatewayProtocol
+from balancer.web.gateway.web_server import GatewayProtocol
 from balancer.web.guards import Guard
 from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, ResponseAborted
 from balancer.web.request_parser import HEAD_BYTES_MAX

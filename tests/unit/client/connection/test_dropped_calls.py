@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.client.connection.dropped_calls import DroppedCalls
+from balancer.client.connection.dealer import DroppedCalls
 from balancer.wire.reply_encoding import encode_welcome
 from tests.support.fakes.fake_balancer import answered
 
