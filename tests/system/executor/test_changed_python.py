@@ -130,11 +130,6 @@ CHANGES_OUTSIDE = {
         "asyncio.BaseEventLoop.create_future = lambda loop: Future(loop=loop)",
         "asyncio tells a task in another way",
     ),
-    "balancer.web.gateway.http_response": (
-        "import json; original = json.encoder.c_make_encoder\n"
-        "json.encoder.c_make_encoder = lambda *args: original(*args[:-1], not args[-1])",
-        "c_make_encoder takes other arguments",
-    ),
 }
 
 
