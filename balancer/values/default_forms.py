@@ -7,7 +7,8 @@ from typing import Any
 
 from balancer.values import registry
 
-ALL_PLAIN = {type(None), bool, int, float, str, bytes, list, dict, tuple}
+SCALARS = {type(None), bool, int, float, str, bytes}
+ALL_PLAIN = SCALARS | {list, dict, tuple}
 
 
 def entry_for(cls: type) -> registry.Registered | None:

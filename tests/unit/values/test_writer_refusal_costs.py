@@ -1,21 +1,22 @@
-"""A refusal costs in proportion to the value's size, at any depth.
+"""Refusing a JSON body costs in proportion to its size, and a good value does not pay for that.
 
-The cost is counted as the bytes that msgpack is made to pack, or as the peak of allocated memory.
+The cost is counted as what msgpack is made to pack, or as the peak of allocated memory.
 """
 
 import tracemalloc
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from datetime import date
+from types import SimpleNamespace
 from typing import Any
 
 import msgpack
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pydantic import BaseModel
+from pydantic import BaseModel, field_serializer
 
-from balancer.values import registry, writer
+from balancer.values import record_writer, registry, writer
 from balancer.values.chunked_items import ItemPacker
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.values.unsendable import Unsendable
@@ -68,8 +69,94 @@ def test_a_value_beyond_the_depth_of_msgpack_is_not_packed_at_each_level():
     assert good.times < 20
 
 
+def count_parts(value):
+    count, level = 0, [value]
+    while level:
+        count += len(level)
+        lists = [one for one in level if type(one) in (list, tuple)]
+        lists += [one.values() for one in level if type(one) is dict]
+        level = [part for one in lists for part in one]
+    return count
+
+
+@pytest.fixture
+def attempts(monkeypatch):
+    """The values that msgpack is asked to pack whole."""
+    values = []
+
+    def new_packer(**options):
+        pack = msgpack.Packer(**options).pack
+        return SimpleNamespace(pack=lambda value: values.append(value) or pack(value))
+
+    monkeypatch.setattr(registry, "new_packer", new_packer)
+    monkeypatch.setattr(record_writer, "Packer", new_packer)
+    return values
+
+
+BAD_JSON = {
+    "a big int": (1 << 70, "more than 64 bits"),
+    "a surrogate": ("\ud800", "a surrogate"),
+    "a bad key": ({"\ud800": [1]}, "the key .* a surrogate"),
+    "many bad parts": ([[1 << 70, "\ud800"]] * 50, "more than 64 bits"),
+    "too deep": (nest([], 1090, WRAPS["dicts"]), "nested too deeply"),
+}
+JSON_WRAPS = {
+    "lists": WRAPS["lists"],
+    "dicts": WRAPS["dicts"],
+    "long lists": WRAPS["long lists"],
+    "records": lambda inner: [{"next": None}] * 16 + [{"next": inner}],
+    "wide at each level": lambda inner: {"before": [[1]] * 5, "next": inner, "after": [[1]] * 5},
+}
+
+
+@pytest.mark.parametrize("levels", [3, 95])
+@pytest.mark.parametrize("wrap", JSON_WRAPS.values(), ids=JSON_WRAPS)
+@pytest.mark.parametrize(("bad", "problem"), BAD_JSON.values(), ids=BAD_JSON)
+def test_refusing_json_packs_each_part_a_few_times(attempts, bad, problem, wrap, levels):
+    good = [[0] * 500, nest([0] * 500, 150, WRAPS["lists"])]
+    body = nest([good, nest(bad, 150 if "deep" in problem else 0, WRAPS["lists"])], levels, wrap)
+    with pytest.raises(Unsendable, match=problem):
+        pack_value(body)
+    assert sum(map(count_parts, attempts)) < 30 * count_parts(body)
+
+
+def test_a_good_part_that_is_deeper_than_the_writer_walks_is_not_blamed():
+    value = nest([nest([], 300, WRAPS["lists"]), 1 << 70], 10, WRAPS["lists"])
+    with pytest.raises(Unsendable, match=r"\[1\]: an int of more than 64 bits"):
+        pack_value(value)
+
+
+def features():
+    """Return records that differ in their fields, each with a date and a large plain part."""
+    return [{"ring": [[n, n] for n in range(100)], f"day {number}": DAY} for number in range(20)]
+
+
+@pytest.mark.parametrize("levels", [1, 9, 100])
+def test_each_dict_around_a_good_value_adds_only_its_own_attempts(attempts, levels):
+    pack_value(features())
+    bare = len(attempts)
+    attempts.clear()
+    pack_value(nest(features(), levels, WRAPS["dicts"]))
+    assert len(attempts) == bare + 2 * levels  # the dict and its key
+
+
 class Loose(BaseModel):
     value: Any
+
+
+class AsText(Loose):
+    @field_serializer("value", when_used="json")
+    def as_text(self, value):
+        return str(value)
+
+
+def test_a_refusal_that_a_model_overcomes_does_not_slow_the_rest(attempts):
+    ring = [[1, 2], [3, 4]]
+    value = nest([AsText(value=1 << 70), ring], 10, WRAPS["lists"])
+    assert unpack_value(pack_value(value)) == nest(
+        [{"value": str(1 << 70)}, ring], 10, WRAPS["lists"]
+    )
+    assert attempts[-1] is ring
 
 
 def test_the_dump_of_a_model_is_not_written_at_each_level(monkeypatch):
@@ -170,15 +257,14 @@ def around(inner):
 
 @pytest.mark.parametrize("is_strict", [False, True])
 @given(st.recursive(LEAVES, around, max_leaves=12))
-def test_the_search_changes_no_byte_and_no_error(is_strict, value):
-    def outcome(search):
+def test_going_piecewise_changes_no_byte_and_no_error(is_strict, value):
+    def outcome(from_depth):
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(registry, "new_packer", lambda: msgpack.Packer(strict_types=is_strict))
-            patch.setattr(writer, "SEARCH_FROM_DEPTH", 0)
-            patch.setattr(writer, "refused_containers", search)
+            patch.setattr(writer, "PIECEWISE_FROM_DEPTH", from_depth)
             try:
                 return pack_value(value)
             except Unsendable as error:
                 return str(error)
 
-    assert outcome(writer.refused_containers) == outcome(lambda *_: {})
+    assert outcome(0) == outcome(1000)
