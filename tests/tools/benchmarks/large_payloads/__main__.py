@@ -5,8 +5,8 @@ the rounds, and a ratio is the median of the rounds' ratios. Processor time is t
 and of all processes of the contestant. Growth is the peak of a process's resident memory above what
 it had before its first large request, as a multiple of the payload.
 
-Bytes, arrays and tables are sent back. This needs Linux, NumPy and the extra ``bench``.
-uvicorn uses uvloop if that is installed. mosec refuses bodies above 10 MiB.
+Bytes, arrays, tables and nested values are sent back. This needs Linux, NumPy and the extra
+``bench``. uvicorn uses uvloop if that is installed. mosec refuses bodies above 10 MiB.
 """
 
 import argparse
@@ -16,7 +16,7 @@ import tempfile
 import time
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import closing, contextmanager
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
@@ -146,6 +146,24 @@ def tables(rounds):
             compare(title, contestants, len(pickle.dumps(value)), rounds)
 
 
+def feature(number):
+    """Return a GeoJSON polygon with a date. Every other one has a further property."""
+    ring = [[number + step / 7, step / 3] for step in range(200 + number)]
+    properties = {"surveyed": date(2026, 5, 1)} | ({"note": "checked"} if number % 2 else {})
+    return {"geometry": {"type": "Polygon", "coordinates": [ring]}, "properties": properties}
+
+
+def nested(rounds):
+    value = [feature(number) for number in range(50)]
+    for _ in range(9):
+        value = {"data": value}
+    with echoing() as (here, in_pool):
+        contestants = {"here": here(value), POOL: in_pool(value)}
+        assert contestants["here"][0]() == value
+        title = "50 GeoJSON features with a date, inside 9 dicts"
+        compare(title, contestants, len(pickle.dumps(value)), rounds)
+
+
 def post(port, body):
     with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
         connection.request("POST", "/inference", body, {"Content-Type": "application/octet-stream"})
@@ -182,7 +200,13 @@ def http(rounds):
 
 
 if __name__ == "__main__":
-    rows = {"bytes": plain_bytes, "arrays": arrays, "tables": tables, "http": http}
+    rows = {
+        "bytes": plain_bytes,
+        "arrays": arrays,
+        "tables": tables,
+        "nested": nested,
+        "http": http,
+    }
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rows", nargs="+", choices=rows, default=rows)
     parser.add_argument("--rounds", type=int, default=7)
