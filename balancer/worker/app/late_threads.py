@@ -12,21 +12,23 @@ clock of its own, because a task that a request has started may run short jobs f
 import asyncio
 import sys
 from collections.abc import Iterator
-from contextvars import Context
+from contextvars import Context, ContextVar
 from functools import partial
 from math import inf
 from time import monotonic
 from types import FrameType
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 from balancer.text.units import format_duration_s
-from balancer.worker.app.exchange import Exchange, own_exchange
+from balancer.worker.app.exchange import Exchange
 from balancer.worker.lanes.stacks import log_stack, stack_of
 from balancer.worker.lanes.thread_jobs import is_entered, outer_frames
 from balancer.worker.lifetime.recycling import RecycleLimits
 
 LOOK_EVERY_S = 1.0
 WARNING_PAUSE_S = 60.0
+_own_exchange = ContextVar[Exchange]("own_exchange")
+"""The exchange of the request for which a task or a thread works."""
 
 
 class _Job(NamedTuple):
@@ -41,9 +43,21 @@ class _Job(NamedTuple):
 class LateThreads:
     """Looks at the threads every LOOK_EVERY_S, until it is closed or the worker is recycled."""
 
+    _request_limit_s: ClassVar[float] = 0.0
+    """The longest time limit with which a request has arrived. It stands for the cluster's limit,
+    which a worker is not told: a request that has waited in the queue has only a part of it
+    left."""
+
+    @classmethod
+    def begin_request(cls, exchange: Exchange) -> None:
+        """Make the threads that the current task starts count as work for this request."""
+        _own_exchange.set(exchange)
+        cls._request_limit_s = max(cls._request_limit_s, exchange.task.remaining_s or 0.0)
+
     def __init__(self, limits: RecycleLimits | None) -> None:
         self._limits = limits
-        self._timeout_s = limits.background_timeout_s if limits else None
+        # After an upgrade on disk, ``limits`` may come from the template of an older version.
+        self._timeout_s: float | None = getattr(limits, "background_timeout_s", None)
         self._jobs: dict[int, _Job] = {}
         """The jobs of the latest look, by the ``id`` of their contexts."""
         self._may_warn_at = -inf
@@ -57,12 +71,12 @@ class LateThreads:
         now = monotonic()
         earlier, self._jobs = self._jobs, {}
         for context, frame in _jobs_of_threads():
-            exchange = context.get(own_exchange)
+            exchange = context.get(_own_exchange)
             if exchange is None or not (exchange.is_ended or exchange.client_has_left):
                 continue
             # The clock starts at the first look after both the job's start and the request's end.
             # So a job is reported up to two looks late, but never early.
-            limit_s = self._timeout_s or exchange.first_limit_s
+            limit_s = self._timeout_s or self._request_limit_s or inf
             job = earlier.get(id(context)) or _Job(context, now + limit_s)
             if now >= max(job.late_at, self._may_warn_at) and is_entered(context):
                 self._report(exchange, frame)
@@ -72,7 +86,7 @@ class LateThreads:
 
     def _report(self, exchange: Exchange, frame: FrameType) -> None:
         request = exchange.task.id
-        limit = format_duration_s(self._timeout_s or round(exchange.first_limit_s, 1))
+        limit = format_duration_s(self._timeout_s or round(self._request_limit_s, 1))
         why = f"a thread still works for request {request!r}, {limit} after that request has ended"
         if self._limits is None or self._timeout_s is None:
             option = "--background-timeout (in a Cluster, background_timeout=)"

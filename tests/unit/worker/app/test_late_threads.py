@@ -1,0 +1,98 @@
+"""When a thread's job counts as late. The threads are real, and the test moves the clock."""
+
+import asyncio
+import threading
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+
+from balancer.worker.app import late_threads
+from balancer.worker.app.late_threads import WARNING_PAUSE_S, LateThreads
+from balancer.worker.lifetime.recycling import RecycleLimits
+from tests.support.waiting import NEVER_S, PATIENCE_S
+
+
+class Worker:
+    """Starts jobs for requests, and looks at them at chosen times."""
+
+    def __init__(self, monkeypatch):
+        self.logged, self.recycled = [], []
+        self._now = 0.0
+        self._gate = threading.Event()
+        self._jobs = []
+        monkeypatch.setattr(late_threads, "monotonic", lambda: self._now)
+        monkeypatch.setattr(late_threads, "LOOK_EVERY_S", NEVER_S)
+        monkeypatch.setattr(late_threads, "log_stack", lambda *told: self.logged.append(told[2]))
+        monkeypatch.setattr(LateThreads, "_request_limit_s", 0.0)
+
+    def play(self, story, timeout_s=None):
+        async def run():
+            limits = RecycleLimits(None, None, self.recycled.append, background_timeout_s=timeout_s)
+            with closing(LateThreads(limits)) as self._watch:
+                try:
+                    await story()
+                finally:
+                    self._gate.set()
+
+        asyncio.run(run())
+
+    async def start_job(self, request, remaining_s=30.0, is_ended=True):
+        task = SimpleNamespace(id=request, remaining_s=remaining_s)
+        exchange = SimpleNamespace(task=task, is_ended=is_ended, client_has_left=False)
+        has_begun = threading.Event()
+
+        async def view():
+            LateThreads.begin_request(exchange)
+            await asyncio.to_thread(lambda: has_begun.set() or self._gate.wait(PATIENCE_S))
+
+        self._jobs.append(asyncio.create_task(view()))
+        await asyncio.sleep(0)
+        assert has_begun.wait(PATIENCE_S)
+        return exchange
+
+    def look_at(self, now):
+        self._now = now
+        self._watch._look()
+        return self.logged
+
+
+@pytest.fixture
+def worker(monkeypatch):
+    return Worker(monkeypatch)
+
+
+@pytest.mark.parametrize("end", ["is_ended", "client_has_left"])
+def test_the_limit_counts_from_the_end_of_the_request(worker, end):
+    async def story():
+        exchange = await worker.start_job("a", is_ended=False)
+        assert worker.look_at(0) == worker.look_at(500) == []
+        setattr(exchange, end, True)
+        assert worker.look_at(501) == worker.look_at(600) == worker.recycled == []
+        assert worker.look_at(601) == ["a"]
+
+    worker.play(story, timeout_s=100)
+    assert worker.recycled == ["a thread has passed background_timeout (100s)"]
+
+
+def test_without_the_option_each_job_is_logged_once_and_at_most_one_a_minute(worker):
+    async def story():
+        await worker.start_job("a")
+        await worker.start_job("b")
+        assert worker.look_at(0) == worker.look_at(29) == []
+        assert len(worker.look_at(30)) == len(worker.look_at(29 + WARNING_PAUSE_S)) == 1
+        assert sorted(worker.look_at(30 + WARNING_PAUSE_S)) == ["a", "b"]
+        assert len(worker.look_at(1000)) == 2
+
+    worker.play(story)
+    assert worker.recycled == []
+
+
+def test_a_request_that_has_waited_in_the_queue_is_not_logged_earlier(worker):
+    async def story():
+        await worker.start_job("first", is_ended=False)
+        await worker.start_job("queued", remaining_s=3.0)
+        assert worker.look_at(0) == worker.look_at(29) == []
+        assert worker.look_at(30) == ["queued"]
+
+    worker.play(story)
