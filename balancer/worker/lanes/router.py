@@ -31,11 +31,11 @@ from balancer.worker.current_request import current_request
 from balancer.worker.lanes.blocked_loop import TICK_S, Watchdog
 from balancer.worker.lanes.lane import Address, Lane
 from balancer.worker.lanes.sockets import LaneSockets, Message
+from balancer.worker.lanes.stacks import REQUESTS_WRITTEN_MAX, write_only_crashed_thread
 from balancer.worker.lifetime.background_work import background_work
 from balancer.worker.lifetime.recycling import RecycleLimits
 from balancer.worker.lifetime.stop_signal import StopSignal
 from balancer.worker.sockets.keyed_inbox import HANG_GRACE_S
-from balancer.worker.stack_output import REQUESTS_WRITTEN_MAX, write_only_crashed_thread
 
 MESSAGES_PER_TURN = 64
 """The most messages that are read in one turn of the event loop, so that the requests' tasks get to

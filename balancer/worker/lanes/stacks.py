@@ -1,10 +1,17 @@
-"""Log the stack of one request in a worker with ``--concurrency``, without ending the worker."""
+"""The stacks of a worker with ``--concurrency``: that of one request, and those of a crash."""
 
+import faulthandler
 from traceback import extract_stack
 from types import FrameType
 
+from balancer.worker import stack_output
 from balancer.worker.async_handlers import FRAMES_PRINTED_MAX
 from balancer.worker.logs.error_log import log_error
+
+REQUESTS_WRITTEN_MAX = 64
+"""Most requests at once with which a crash still writes the stacks of all threads. faulthandler
+writes only the 100 newest threads. Each request may have one, and so may the worker and
+libraries."""
 
 
 def stack_of(frame: FrameType | None) -> list[str]:
@@ -18,5 +25,13 @@ def stack_of(frame: FrameType | None) -> list[str]:
 
 
 def log_stack(what: str, stack: list[str], request: str | None) -> None:
+    """Log a stack as a warning, without ending the worker."""
     text = "\n".join([f"{what} (most recent call first):", *stack])
     log_error(text, request=request, level="warning")
+
+
+def write_only_crashed_thread() -> None:
+    """Make a crash write only the stack of its own thread from now on. Call this when there may be
+    so many threads that this stack would be left out."""
+    if faulthandler.is_enabled():
+        faulthandler.enable(stack_output.descriptor, all_threads=False)
