@@ -26,7 +26,7 @@ def check_handlers(config: Config) -> int:
     for name, line in lines.items():
         print(short_message(f"{name:<{width}}  {line}"), flush=True)
     for error in filter(None, (result.error_of_views for result in results)):
-        tolerated = "this does not fail the check, because it may work where it is deployed"
+        tolerated = "the check tolerates that, because a secret or a service may be missing here"
         print(
             f"but Django's views have not loaded ({printable_line(error)}): {tolerated}", flush=True
         )

@@ -15,7 +15,6 @@ HERE = "here"
 """A mistake that a machine with other variables or files may not show, such as a missing key."""
 UNCLEAR = "unclear"
 """An error of Django's views that is neither a known mistake nor known to pass by itself."""
-SEVERITY = {"": 0, UNCLEAR: 1, HERE: 2, EVERYWHERE: 3}
 
 _HERE = (
     ArithmeticError,
@@ -46,7 +45,7 @@ def mistake_in(report: "Report") -> str:
     """Return the kind of mistake that a worker has reported, or "". With "ready", the mistake is in
     Django's views, and the report's fields have its "error" and "traceback"."""
     kind = EVERYWHERE if report.kind == "unknown_handler" else report.fields.get("mistake", "")
-    return kind if kind in SEVERITY else ""
+    return kind if kind in (EVERYWHERE, HERE, UNCLEAR) else ""
 
 
 def _lacks_name(error: BaseException) -> bool:

@@ -23,7 +23,8 @@ from balancer.worker.logs.exception_text import describe, format_traceback
 _HANDLERS = "django.core.handlers.base"
 _PASSING_CLASSES = (
     *("DatabaseError", "InterfaceError", "ObjectDoesNotExist"),
-    *("ConnectionError", "gaierror", "TimeoutError", "ClusterError", "MemoryError"),
+    *("ConnectionError", "ConnectError", "gaierror", "ClusterError"),
+    *("TimeoutError", "Timeout", "MemoryError"),
 )
 """How the names of the errors end that may pass. Each library has classes of its own for them."""
 _PASSING_ERRNOS = {
@@ -66,14 +67,16 @@ def report_on_views() -> dict[str, str]:
     return _failure
 
 
-def may_pass(error: BaseException | None) -> bool:
-    """Return True for an error of a database, a connection, a lock or memory. An HTTP client wraps
-    such an error in one of its own, so the error during which this one was raised counts, too."""
-    if error is None:
-        return False
+def may_pass(error: BaseException, depth: int = 5) -> bool:
+    """Return True for an error of a database, a connection, a lock or memory.
+
+    A library may wrap such an error in one of its own, so its cause and its arguments count, too.
+    An error that was only being handled does not: the code that handles it may have a mistake.
+    """
     has_name = any(one.__name__.endswith(_PASSING_CLASSES) for one in type(error).__mro__)
     has_number = isinstance(error, OSError) and error.errno in _PASSING_ERRNOS
-    return has_name or has_number or may_pass(error.__context__)
+    wrapped = [one for one in (error.__cause__, *error.args) if isinstance(one, BaseException)]
+    return has_name or has_number or any(depth and may_pass(one, depth - 1) for one in wrapped)
 
 
 def _name_of_urls() -> object:
@@ -82,18 +85,19 @@ def _name_of_urls() -> object:
 
 def _import(urls: str) -> None:
     django_urls = import_module("django.urls")
-    _load_patterns(django_urls.get_resolver(urls))
+    _load_patterns(django_urls.get_resolver(urls), set())
     django_urls.clear_url_caches()  # the application may still assign other patterns
 
 
-def _load_patterns(entry: Any) -> None:
+def _load_patterns(entry: Any, seen: set[int]) -> None:
     """Raise what a request would raise for an entry of a URLconf, or for those that it includes."""
     entry.pattern.regex  # noqa: B018 (Django compiles it only now)
-    if hasattr(type(entry), "url_patterns"):
+    if hasattr(type(entry), "url_patterns") and id(entry) not in seen:
+        seen.add(id(entry))  # a list of patterns may include itself
         # A resolver keeps the patterns that it has read, and the application may still assign
         # others. So a copy reads them.
         for included in copy(entry).url_patterns:
-            _load_patterns(included)
+            _load_patterns(included, seen)
 
 
 def _serves_django(app: object) -> bool:

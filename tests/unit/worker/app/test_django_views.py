@@ -15,13 +15,26 @@ def raised_during(error, earlier):
     return error
 
 
+def raised_from(error, cause):
+    error.__cause__ = cause or error
+    return error
+
+
+def of_class(name):
+    return type(name, (Exception,), {})()
+
+
 @pytest.mark.parametrize(
     "error",
     [
         sqlite3.OperationalError("no such table"),
         ConnectionRefusedError(),
         socket.gaierror(socket.EAI_AGAIN, "no answer"),
-        raised_during(URLError("refused"), ConnectionRefusedError()),
+        URLError(ConnectionRefusedError()),
+        raised_from(RuntimeError("given up"), sqlite3.OperationalError("no such table")),
+        sqlite3.InterfaceError("closed"),
+        TimeoutError(),
+        *map(of_class, ["ObjectDoesNotExist", "ClusterError", "ConnectError", "ReadTimeout"]),
         OSError(errno.EWOULDBLOCK, "locked"),
         OSError(errno.EADDRINUSE, "taken"),
         type("OutOfMemoryError", (RuntimeError,), {})(),
@@ -39,7 +52,8 @@ def test_an_error_that_may_pass(error):
         type("UndefinedValueError", (Exception,), {})(),
         OSError("SECRET is not set"),
         OSError(errno.EACCES, "the key file may not be read"),
-        raised_during(RuntimeError("no secret"), KeyError("SECRET")),
+        raised_during(ValueError("no secret in the fallback"), ConnectionRefusedError()),
+        raised_from(RuntimeError("its own cause"), None),
     ],
     ids=repr,
 )
