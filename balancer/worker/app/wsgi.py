@@ -23,13 +23,13 @@ from balancer.worker.app.request_span import span_of
 from balancer.worker.current_request import current_request
 from balancer.worker.request_loop import Listen
 from balancer.worker.sockets.inbox import POLL_TIMEOUT_MS
-from balancer.worker.sockets.polls import poll_for_main_thread
+from balancer.worker.sockets.polls import poll_for_any_thread
 from balancer.worker.unwinding import exit_if_unwinding
 
 
 def serve(app: WSGIApplication, listen: Listen) -> None:
     """Answer HTTP requests until the worker stops."""
-    with listen(poll_for_main_thread()) as setup:
+    with listen(poll_for_any_thread()) as setup:
         lane = Lane(setup)
         while not lane.is_stopped:
             if (exchange := lane.begin_exchange(POLL_TIMEOUT_MS)) is not None:

@@ -5,6 +5,8 @@ of this file to run them.
 """
 
 import http.client
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -117,3 +119,43 @@ def test_the_module_of_an_asgi_application_may_patch(library, options, tmp_path)
     (tmp_path / "shop.py").write_text(PATCHES[library] + JOBS)
     with cluster("shop:app", *LONG_TIMEOUTS, *options, workers=1, cwd=tmp_path) as server:
         assert server.get("/").text == "patched"
+
+
+MANY_FILES = """
+FILES = [open(__file__) for _ in range(1100)]
+
+def count(request):
+    return len(FILES)
+
+def app(environ, start_response):
+    start_response("200 OK", [])
+    return [b"%d" % len(FILES)]
+"""
+
+
+@pytest.mark.parametrize("library", PATCHES)
+def test_a_patched_module_may_hold_more_files_than_select_takes(library, tmp_path, monkeypatch):
+    (tmp_path / "shards.py").write_text(PATCHES[library] + MANY_FILES)
+    monkeypatch.syspath_prepend(tmp_path)
+    with Cluster("shards:count", workers=1, restart=False) as workers:
+        assert workers.call(0, timeout=PATIENCE_S) == 1100
+    with cluster("shards:app", *LONG_TIMEOUTS, workers=1, cwd=tmp_path) as server:
+        assert server.get("/").text == "1100"
+
+
+WAITING_REQUEST = f"""
+from balancer.worker.sockets.polls import poll_for_plain_function
+{PATCHES["gevent"]}
+import gevent, os, select
+
+request, sender = os.pipe()
+os.write(sender, b"request")
+poll = poll_for_plain_function()
+poll.register(request, select.POLLIN)
+greenlet = gevent.spawn(int)
+assert poll.poll(1000) and greenlet.ready()
+"""
+
+
+def test_a_greenlet_that_is_ready_runs_before_a_request_that_already_waits():
+    subprocess.run([sys.executable, "-c", WAITING_REQUEST], check=True, timeout=PATIENCE_S)
