@@ -17,7 +17,7 @@ PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS, SECCOMP_MODE_FILTER = 22, 38, 2
 
 
 def refuse(limit):
-    """Add a seccomp filter to this process. The limit can still be read."""
+    """Make the kernel refuse to set the limit. The limit can still be read."""
     steps = [
         (LOAD, 0, 0, 0),  # the system call
         (JUMP_IF_EQUAL, 0, 5, PRLIMIT),
@@ -28,6 +28,11 @@ def refuse(limit):
         (RETURN, 0, 0, FAIL | errno.EPERM),
         (RETURN, 0, 0, ALLOW),
     ]
+    add_filter(steps)
+
+
+def add_filter(steps):
+    """Add the seccomp filter with these BPF instructions to this process and its children."""
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
     program = struct.pack("HP", len(steps), ctypes.addressof(code))
     prctl = ctypes.CDLL(None).prctl

@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from balancer import BadRequest, Client, Unavailable
-from tests.support.cluster import Cluster
+from tests.support.cluster import Cluster, command_here
 from tests.support.clusters.steps import balancer_pid, worker_pids
 from tests.support.http import HttpClient
 from tests.support.ports import free_address, free_port
@@ -28,6 +28,7 @@ RELEASES = {
     "0.25.0": "7d4b4f4",
     "0.32.0": "5982e1ed",
     "0.36.0": "efc9825b",
+    "0.41.0": "e300ad86",
 }
 RELEASES_WHOSE_EXECUTORS_MIX = [*RELEASES][[*RELEASES].index("0.36.0") :]
 """The releases whose running Executor must work with today's workers, and the reverse. The page
@@ -82,6 +83,34 @@ def test_calls_go_on_after_an_upgrade_under_a_running_cluster(release, steps):
                 assert client.call(payload) == payload
             assert http.post("/", 21).json == 21
             assert worker_pids(cluster) == pids
+
+
+NOTES_ITS_END = """
+import atexit, os, pathlib
+
+def pid(request):
+    atexit.register(pathlib.Path(f"ended-{os.getpid()}").touch)
+    return os.getpid()
+"""
+
+
+@pytest.mark.parametrize("options", [[], ["--preload"]], ids=["plain", "preload"])
+@pytest.mark.parametrize("release", ["0.41.0"], indirect=True)
+def test_new_workers_obey_the_stop_signal_of_an_earlier_launcher(release, options):
+    (release / "jobs.py").write_text(NOTES_ITS_END)
+    with (
+        Cluster("jobs:pid", "-w", "1", *options, project=release, cwd=release) as cluster,
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+    ):
+        upgrade(release)
+        ended = set()
+        for _ in range(2):
+            assert command_here("restart", "--wait", "--name", cluster.name).returncode == 0
+            ended.add(f"ended-{client.call(0)}")
+        cluster.launcher.terminate()
+        assert cluster.launcher.wait(PATIENCE_S) == 0
+    assert len(ended) == 2
+    assert {file.name for file in release.glob("ended-*")} == ended
 
 
 @pytest.mark.parametrize("release", ["0.7.2", "0.13.0"], indirect=True)
