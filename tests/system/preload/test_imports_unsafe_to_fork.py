@@ -115,6 +115,15 @@ HAZARDS = {
         ctypes.CDLL(None).mmap(None, 1, mmap.PROT_WRITE, mmap.MAP_SHARED, memory, ctypes.c_long())
         os.close(memory)""",
     ),
+    "file that is named like a lock of musl": (
+        "for writing",
+        """
+        import mmap
+        with open(path := f"/dev/shm/tmp-{time.time_ns()}", "x+b") as file:
+            os.unlink(path)
+            file.truncate(1)
+            counters = mmap.mmap(file.fileno(), 1)""",
+    ),
     "alarm": (TIMER, "import signal; signal.alarm(600)"),
     "setitimer": (TIMER, "import signal; signal.setitimer(signal.ITIMER_PROF, 600, 600)"),
     "timer_create": (

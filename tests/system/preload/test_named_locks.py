@@ -40,6 +40,17 @@ LOCKS = """
             inodes = {int(line.split()[4]) for line in maps if "/dev/shm/" in line}
         return [one.path for one in os.scandir("/dev/shm") if one.inode() in inodes]
 """
+LIKE_MUSL = """
+    import ctypes, mmap
+    lock = multiprocessing.Lock()
+    # musl maps a new semaphore from a temporary file, and then removes that name of the file.
+    with open(path := f"/dev/shm/tmp-{time.time_ns()}", "x+b", buffering=0) as file:
+        os.unlink(path)
+        file.write(ctypes.string_at(address := lock._semlock.handle, 32))
+        access, shared_and_fixed = mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_SHARED | 0x10
+        where, offset = (ctypes.c_void_p(address), ctypes.c_size_t(32)), ctypes.c_long(0)
+        ctypes.CDLL(None).mmap(*where, access, shared_and_fixed, file.fileno(), offset)
+"""
 
 
 @pytest.fixture
@@ -47,7 +58,7 @@ def prefix():
     """The start of the names of the template's locks, to tell them from those of other tests."""
     prefix = f"test-{os.urandom(6).hex()}"
     yield prefix
-    assert [*Path("/dev/shm").glob(f"sem.{prefix}*")] == []
+    assert [*Path("/dev/shm").glob(f"*{prefix}*")] == []
 
 
 @pytest.mark.parametrize(
@@ -77,6 +88,13 @@ def test_a_worker_shares_its_locks_only_with_its_own_children(tmp_path, prefix, 
         wait_until(lambda: not any(map(is_alive, processes)))
         assert "resource_tracker" not in cluster.log()
     assert not any(map(os.path.exists, files))
+
+
+def test_each_worker_gets_its_own_copy_of_a_lock_of_musl(tmp_path, prefix):
+    top, setup = START.format("fork", prefix) + LIKE_MUSL, "self.got = lock.acquire(False)"
+    with preloaded(tmp_path, top=top, setup=setup) as cluster:
+        found = cluster.in_every_worker("self.got, LOADED_IN")
+        assert [list(one) for one in found.values()] == [[True, cluster.template_pid()]] * 2
 
 
 def test_killed_workers_and_templates_leave_no_lock_taken_and_no_file(tmp_path, prefix):
