@@ -36,5 +36,16 @@ def crash_first(path):
     return "second"
 
 
+def machine(_=None):
+    return os.environ["MACHINE"]
+
+
+def fail_at_first(record, failures, kind="raise"):
+    """Add this machine's name to the record. Fail if it had fewer than ``failures`` entries."""
+    with open(record, "a") as file:
+        print(os.getenv("MACHINE", "unnamed"), file=file)
+    return work(kind if len(Path(record).read_text().split()) <= failures else "good")
+
+
 def pids_in(record):
     return [*map(int, record.read_text().split())] if record.exists() else []

@@ -18,7 +18,7 @@ from tests.support.machines.dask_site import dask_site
 from tests.support.processes import is_alive, python_path
 from tests.support.programs import program
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.engines.dask_calls import crash_first, hold, pids_in, work
+from tests.system.engines.dask_calls import crash_first, fail_at_first, hold, pids_in, work
 
 pytestmark = pytest.mark.oldest_dask
 
@@ -206,6 +206,13 @@ def test_a_dask_cluster_that_hides_in_a_module_is_refused_with_advice_that_works
     assert "queue_site.py makes a Dask cluster when it is imported" in done.stderr
     done = run_script(tmp_path, f"{ASKS_FOR_MAKER}    import queue_site", site)
     assert done.stdout == "False\n", done.stderr
+
+
+def test_a_failed_first_start_is_tried_again(site, tmp_path):
+    options = {"initializer": fail_at_first, "initargs": [tmp_path / "starts", 1]}
+    with Executor(on=site.on, **options) as executor:
+        assert executor.submit(abs, -1).result() == 1
+    assert len((tmp_path / "starts").read_text().split()) == 2
 
 
 def test_a_library_that_the_machine_lacks_breaks_the_executor(site, tmp_path):
