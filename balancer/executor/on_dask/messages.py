@@ -22,6 +22,9 @@ from balancer.executor.errors import CallTimedOut, WorkerDied
 BEGIN, STOP, END = "begin", "stop", "end"
 """The orders. BEGIN, the ticket, and STOP have a task's key. END has no arguments, or those of
 ``Manager.abort``."""
+AS_WORKER = "worker"
+"""The name under which a Dask client uses the TLS certificate of a Dask worker. A machine may have
+no other certificate."""
 
 
 class Limits(NamedTuple):

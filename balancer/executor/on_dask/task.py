@@ -13,13 +13,21 @@ from functools import cache, partial
 from typing import Any
 
 import cloudpickle
+import dask
 from distributed import get_worker
 
 from balancer import __version__
+from balancer.executor.on_dask.annotations import NO_ANNOTATIONS, Annotations
 from balancer.executor.pickling import Deferred, plain_dumps, plain_loads
 
 RUN: Callable[[bytes], Any] = plain_loads
 """What Dask calls with the result of ``pickled_task``."""
+
+
+def current_annotations() -> Annotations:
+    """Return the annotations that a task would get if this thread submitted it now."""
+    values = dask.get_annotations()
+    return Annotations(cloudpickle.dumps(values)) if values else NO_ANNOTATIONS
 
 
 def pickled_task(program_id: str, key: str, call: list[bytes], timeout_s: float) -> bytes:

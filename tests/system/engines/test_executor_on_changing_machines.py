@@ -1,6 +1,7 @@
 """``Executor(on=…)`` while the machines of Dask come, go, or cannot serve it."""
 
 import os
+import re
 import shutil
 import signal
 from concurrent.futures.process import BrokenProcessPool
@@ -11,9 +12,9 @@ from distributed import Client, LocalCluster
 
 from balancer import Executor, WorkerDied
 from tests.support.machines.dask_site import dask_site, end_job
-from tests.support.processes import is_alive, python_path
+from tests.support.processes import PROJECT, is_alive, python_path
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.engines.dask_calls import hold, pids_in
+from tests.system.engines.dask_calls import hold, machine, pids_in
 
 pytestmark = pytest.mark.oldest_dask
 
@@ -73,6 +74,39 @@ def test_the_repeats_of_a_retired_call_are_limited_and_a_higher_limit_helps(site
     assert type(calls[0].exception()) is WorkerDied
     assert "raise that limit, or Dask's allowed-failures" in str(calls[0].exception())
     assert (calls[1].result(), len(pids_in(held[0]))) == ("whole", 3)
+
+
+@pytest.mark.exhaustive
+def test_with_the_allowed_failures_of_the_guide_a_call_outlasts_six_retirements(site, held):
+    guide = (PROJECT / "balancer/docs/guides/batch.md").read_text()
+    [line] = re.findall(r"`(dask.config.set\(.*allowed-failures.*\))`", guide)
+    with eval(line), Client(site.on, set_as_default=False) as client, Executor(on=client) as pool:
+        call = pool.submit(hold, *held)
+        for runs in range(1, 7):
+            job = site.start_job()
+            wait_until(lambda runs=runs: len(pids_in(held[0])) == runs or call.done())
+            client.retire_workers([*client.nthreads()], close_workers=True)
+            job.wait(PATIENCE_S)
+        held[1].touch()
+        site.start_job()
+    assert (call.result(), len(pids_in(held[0]))) == ("whole", 7)
+
+
+@pytest.mark.exhaustive
+def test_a_call_that_dask_has_given_up_keeps_its_annotations(tmp_path, held):
+    with dask_site(tmp_path, **{ALLOWED_FAILURES: "0"}) as site, Executor(on=site.on) as executor:
+        site.start_job(MACHINE="plain")
+        job = site.start_job(options=["--resources", "GPU=1"])
+        with dask.annotate(resources={"GPU": 1}):
+            begun = executor.submit(hold, *held)
+            wait_for_runs(held, 1)
+            waiting = executor.submit(machine)
+        with Client(site.on, set_as_default=False) as client:
+            wait_until(lambda: sum(map(len, client.processing().values())) == 2)
+        end_job(job, signal.SIGKILL)
+        assert type(begun.exception(PATIENCE_S)) is WorkerDied
+        site.start_job(options=["--resources", "GPU=1"], MACHINE="gpu")
+        assert waiting.result(PATIENCE_S) == "gpu"
 
 
 @pytest.mark.exhaustive

@@ -1,6 +1,7 @@
 """How many calls Dask gets, and how often one may run."""
 
 from balancer.executor.executor_pool import SubmittedCall
+from balancer.executor.on_dask.annotations import NO_ANNOTATIONS
 from balancer.executor.on_dask.task_table import (
     KEYS_MAX,
     WAITING_BYTES_MAX,
@@ -12,7 +13,7 @@ from balancer.executor.on_dask.task_table import (
 
 def fill(table, size_bytes):
     tasks = []
-    while table.has_room:
+    while table.has_room(NO_ANNOTATIONS):
         tasks.append(Task(SubmittedCall(1.0, None, None), str(len(tasks)), size_bytes))
         table.add(tasks[-1])
     return tasks
@@ -30,11 +31,11 @@ def test_a_call_makes_room_once_whether_it_begins_begins_again_or_ends():
     for machine in "ab":
         table.on_ticket(first, machine)
     table.remove(first)
-    assert (table.has_room, table.needs_refill) == (True, False)
+    assert (table.has_room(NO_ANNOTATIONS), table.needs_refill(NO_ANNOTATIONS)) == (True, False)
     table.remove(others[0])
-    assert not table.needs_refill
+    assert not table.needs_refill(NO_ANNOTATIONS)
     table.remove(others[1])
-    assert table.needs_refill
+    assert table.needs_refill(NO_ANNOTATIONS)
 
 
 def test_a_call_runs_once_more_than_the_repeats_allow():

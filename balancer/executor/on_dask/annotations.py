@@ -1,0 +1,41 @@
+"""The annotations of Dask under which a call was submitted. This imports no Dask."""
+
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+from balancer.executor.pickling import plain_loads
+
+
+@dataclass(frozen=True)
+class Annotations:
+    """The arguments of ``dask.annotate``. They are kept as a pickle, which can be hashed, and which
+    stays the same if the program changes its values while the call waits."""
+
+    pickled: bytes = b""
+
+    @cached_property
+    def values(self) -> dict[str, Any]:
+        return plain_loads(self.pickled) if self.pickled else {}
+
+    @property
+    def priority(self) -> Any:
+        """The priority, or 0 if it is a function of the task's key, which is made only later."""
+        priority = self.values.get("priority", 0)
+        return 0 if callable(priority) else priority
+
+    def retries(self, key: str) -> Any:
+        retries = self.values.get("retries", 0)
+        return retries(key) if callable(retries) else retries
+
+    @cached_property
+    def restrictions(self) -> str:
+        """A text that names the resources and workers which the call needs; empty if none."""
+        return " and ".join(
+            kind if callable(names) else f"{kind} ({', '.join(sorted(map(str, names)))})"
+            for kind in ("resources", "workers")
+            if (names := self.values.get(kind))
+        )
+
+
+NO_ANNOTATIONS = Annotations()
