@@ -2,8 +2,11 @@
 
 Both use the same LocalCluster of 2 processes with one thread each. All workers run already, and the
 contestants take turns. A time is the median of the rounds, and a ratio is the median of the rounds'
-ratios. With --growth, a new cluster gets one map of each size instead, and the processor time of
-all processes and the scheduler's peak memory are printed.
+ratios.
+
+With --growth, a new cluster gets one map of tiny calls of each size instead. Its scheduler and its
+two Dask workers each have a process of their own, with Dask's profiler off. Printed are the
+processor time per call, as user plus system time, and the scheduler's peak memory.
 """
 
 import argparse
@@ -49,7 +52,7 @@ def seconds_of(run, work_s, count, **options):
     return time.perf_counter() - began_at
 
 
-def compare(rounds):
+def compare(rounds, titles):
     with contestants() as (client, executor):
 
         def plain(*arguments):
@@ -57,7 +60,8 @@ def compare(rounds):
 
         for run in (executor.map, plain):
             seconds_of(run, 0.2, 10)
-        for title, (work_s, count, size) in ROWS.items():
+        for title in titles:
+            work_s, count, size = ROWS[title]
             turns = [
                 (
                     seconds_of(executor.map, work_s, count, chunksize=size),
@@ -70,31 +74,40 @@ def compare(rounds):
             print(f"{title}: {here:.1f} calls a second here, {there:.1f} there, ratio {ratio}")
 
 
-def processor_s():
-    processes = [psutil.Process(), *psutil.Process().children(recursive=True)]
-    return sum(sum(one.cpu_times()[:2]) for one in processes)
+def processor_s(site):
+    """Return the processor time so far of the program, the scheduler, and all processes."""
+    program, scheduler = psutil.Process(), psutil.Process(site.scheduler.pid)
+    groups = [program], [scheduler], [program, *program.children(recursive=True)]
+    return [sum(sum(one.cpu_times()[:2]) for one in group) for group in groups]
 
 
 def measure_growth(count):
-    """The scheduler has a process of its own here, so that its memory is measured alone."""
+    """The scheduler has a process of its own here, so that it is measured alone."""
     with tempfile.TemporaryDirectory() as folder, dask_site(Path(folder)) as site:
         site.start_job(), site.start_job()
         with Executor(on=site.on) as executor:
             seconds_of(executor.map, 0.2, 10)
-            before_s = processor_s()
+            before_s = processor_s(site)
             seconds_of(executor.map, 0, count)
-            each_ms = 1000 * (processor_s() - before_s) / count
+            program_ms, scheduler_ms, all_ms = (
+                1000 * (after - before) / count
+                for before, after in zip(before_s, processor_s(site), strict=True)
+            )
             status = Path(f"/proc/{site.scheduler.pid}/status").read_text()
             peak_mib = int(status.partition("VmHWM:")[2].split()[0]) >> 10
-    print(f"{count} calls: {each_ms:.2f} ms of processor time each, scheduler {peak_mib} MiB")
+    print(
+        f"{count} calls, processor time of each: program {program_ms:.1f} ms, scheduler "
+        f"{scheduler_ms:.1f} ms, all processes {all_ms:.1f} ms; scheduler's memory {peak_mib} MiB"
+    )
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--growth", type=int, nargs="+", metavar="CALLS", default=[])
+    parser.add_argument("--only", choices=ROWS, help="measure only this row")
     options = parser.parse_args()
     for calls in options.growth:
         measure_growth(calls)
     if not options.growth:
-        compare(options.rounds)
+        compare(options.rounds, [options.only] if options.only else ROWS)
