@@ -115,7 +115,6 @@ class Request:
         "stream",
         "suspicion",
         "timeout_s",
-        "wait_cause",
         "wait_log",
         "waits",
     )
@@ -145,10 +144,8 @@ class Request:
         """Which pools and workers may get the request."""
         self.waits = NO_WAITS
         """The timers that limit the request's wait while it is QUEUED."""
-        self.wait_cause: WaitCause | None = None
-        """Why the request has no worker now, or None if it does not wait for one."""
         self.wait_log: WaitLog = ()
-        """When ``wait_cause`` has changed. It is kept for the error text."""
+        """What the request has waited for, and when. It is kept for the error text."""
         self.runs = Runs()
         """How many attempts the request has had, and which workers run it now."""
         self.history = NO_FAILURES
@@ -164,8 +161,8 @@ class Request:
         """Record that the request was sent to this worker, and return the number of the attempt.
         ``was_shared`` means that the request is part of a batch."""
         self.move(FORWARDED)
-        if self.wait_cause is not None:
-            self.record_wait(None, now)
+        if self.wait_log:
+            self.wait_log += ((now, None),)
         runs = self.runs
         runs.worker = worker_id
         runs.workers += (worker_id,)
@@ -175,10 +172,14 @@ class Request:
         return runs.attempts
 
     def record_wait(self, cause: WaitCause | None, now: float) -> None:
-        """Record why the request waits for a worker from now on. None ends the wait."""
-        if cause is not self.wait_cause:
-            self.wait_cause = cause
+        """Record why the request waits from now on. None means that a worker still runs it."""
+        if not self.wait_log or cause is not self.wait_log[-1][1]:
             self.wait_log += ((now, cause),)
+
+    @property
+    def wait_cause(self) -> WaitCause | None:
+        """Return why the request waits now, or None if it does not."""
+        return self.wait_log[-1][1] if self.wait_log else None
 
     # --- how long a request can wait for its next attempt -----------------------------------------
 

@@ -83,8 +83,9 @@ class Scheduler:
             # Requests are queued as a group only if they are new and have no session key. In a pool
             # with workers and without a ``queue_timeout``, such requests need no timer besides
             # their deadline.
+            first_wait = ((now, BUSY_WORKERS),)
             for request in requests:
-                request.record_wait(BUSY_WORKERS, now)
+                request.wait_log = first_wait
             return
         for request in requests:
             if request.placement.affinity is not None:
