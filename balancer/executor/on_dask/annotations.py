@@ -20,19 +20,17 @@ class Annotations:
 
     @property
     def priority(self) -> Any:
-        """The priority, or 0 if it is a function of the task's key, which is made only later."""
-        priority = self.values.get("priority", 0)
-        return 0 if callable(priority) else priority
+        return self.values.get("priority", 0)
 
-    def retries(self, key: str) -> Any:
-        retries = self.values.get("retries", 0)
-        return retries(key) if callable(retries) else retries
+    @property
+    def retries(self) -> Any:
+        return self.values.get("retries", 0)
 
     @cached_property
     def restrictions(self) -> str:
         """A text that names the resources and workers which the call needs; empty if none."""
         return " and ".join(
-            kind if callable(names) else f"{kind} ({', '.join(sorted(map(str, names)))})"
+            f"{kind} ({', '.join(sorted(map(str, names)))})"
             for kind in ("resources", "workers")
             if (names := self.values.get(kind))
         )

@@ -24,9 +24,22 @@ RUN: Callable[[bytes], Any] = plain_loads
 """What Dask calls with the result of ``pickled_task``."""
 
 
-def current_annotations() -> Annotations:
-    """Return the annotations that a task would get if this thread submitted it now."""
-    values = dask.get_annotations()
+def current_annotations(key: str, on_unusable: Callable[[str, Exception], None]) -> Annotations:
+    """Return the annotations that a task with this key would get if this thread submitted it now.
+
+    An annotation may be meant for other tasks, such as a function of the keys of an array's chunks.
+    If it does not work for this task, it is left out, and ``on_unusable`` gets its name.
+    """
+    values = {}
+    for name, given in dask.get_annotations().items():
+        try:
+            value = given(key) if callable(given) else given
+            with dask.annotate(**{name: value}):  # Dask checks the value's type
+                cloudpickle.dumps(value)
+        except Exception as error:
+            on_unusable(name, error)
+        else:
+            values[name] = value
     return Annotations(cloudpickle.dumps(values)) if values else NO_ANNOTATIONS
 
 

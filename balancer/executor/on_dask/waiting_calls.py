@@ -12,7 +12,7 @@ from balancer.executor.on_dask.task_table import TaskTable
 
 
 class WaitingCalls:
-    """A queue for each set of annotations, so that calls which wait for a GPU hold up no others.
+    """A queue for each set of annotations, so that other calls can pass those that wait for a GPU.
 
     The queue with the highest priority comes first, and among equals the one with the oldest call.
     """

@@ -116,7 +116,13 @@ def test_one_warning_names_what_no_worker_has_while_other_calls_go_on(site, monk
     ]
 
 
-def test_an_annotation_that_cannot_be_pickled_fails_only_its_submit(executor):
-    with dask.annotate(note=threading.Lock()), pytest.raises(TypeError, match="cannot pickle"):
-        executor.submit(int)
-    assert executor.submit(abs, -1).result() == 1
+@pytest.mark.parametrize(
+    "unusable", [{"note": threading.Lock()}, {"priority": lambda key: key[1] * 4 + key[2]}]
+)
+def test_a_call_runs_without_an_annotation_that_cannot_work_for_it(executor, unusable, caplog):
+    with dask.annotate(**unusable, **GPU):
+        assert [executor.submit(machine).result(PATIENCE_S) for _ in range(2)] == ["gpu"] * 2
+    [warning] = caplog.messages
+    assert warning.startswith(
+        f"calls run without the annotation {next(iter(unusable))} (TypeError)"
+    )

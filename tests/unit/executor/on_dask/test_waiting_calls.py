@@ -39,7 +39,7 @@ def test_the_highest_priority_comes_first_and_then_the_oldest_call():
     waiting, order = WaitingCalls(table := TaskTable(1, 3)), []
     add(waiting, "last", priority=-1)
     add(waiting, "second")
-    add(waiting, "third", priority=len)
+    add(waiting, "third", retries=1)
     add(waiting, "fourth")
     add(waiting, "first", priority=0.5)
     while waiting:
