@@ -32,7 +32,15 @@ def site(tmp_path_factory):
 
 def test_a_negative_n_jobs_counts_dasks_threads_and_never_means_the_program(site):
     with parallel_config(backend="balancer", on=site.on):
-        assert [effective_n_jobs(n_jobs) for n_jobs in (-1, -2, -5, 3, 1)] == [5, 4, 2, 3, 1]
+        counts = [effective_n_jobs(n_jobs) for n_jobs in (None, -1, -2, -5, 3, 1)]
+    assert counts == [5, 5, 4, 2, 3, 1]
+
+
+@pytest.mark.exhaustive
+def test_the_workers_stay_if_an_estimator_resolves_n_jobs_itself(site):
+    with parallel_config(backend="balancer", on=site.on), dask.annotate(resources={"GPU": 1}):
+        runs = [Parallel(n_jobs)([delayed(os.getpid)()] * 2) for n_jobs in (-1, 5, -1)]
+    assert len({pid for pids in runs for pid in pids}) == 1
 
 
 def test_the_later_calls_have_the_annotations_too(site):
