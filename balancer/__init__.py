@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from balancer.worker.task import task
 
 # Raise it for each release: pip does not replace a package by one with the same version.
-__version__ = "0.45.0"
+__version__ = "0.46.0"
 
 __all__ = [
     "AsyncClient",
