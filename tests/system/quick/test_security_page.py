@@ -12,7 +12,8 @@ from balancer.config.loading import load
 from tests.support.manual.pages import page
 
 PAGE = page("balancer/docs/reference/security.md")
-ROWS = re.findall(r"^\| (.*?) \| (.*?) \|", PAGE.text, re.M)
+INTRODUCTION = PAGE.text.partition("\n## ")[0]
+ROWS = re.findall(r"^\| (.*?) \| (.*?) \|", INTRODUCTION, re.M)
 DEFAULTS = {what: re.findall(r"`([^`-][^` ]*)`", default) for what, default in ROWS[1:]}
 
 
