@@ -12,10 +12,11 @@ Errors in a row may also come from bad requests, so the worker is tested first:
    A failed test counts only a third if some requests of its round failed in other workers, too, and
    not at all if most of them did.
 
-A worker that fails quickly would take all requests that wait for the busy others. So while another
-worker is healthy, the worker on probation is paused after each error, until its next test is due.
-The first pause lasts at most 125 ms, so a few bad requests delay no good request for long. Each
-further pause may last twice as long, up to ``ejection``.
+A worker that fails quickly is soon idle again, so it would take all requests that wait while the
+other workers are busy. So while another worker is healthy, the worker on probation is paused after
+each error, until its next test is due. The first pause lasts at most 125 ms, so a few bad requests
+delay no good request for long. Each further pause may last twice as long, up to the value of the
+option ``ejection``.
 
 If the other workers are still busy when a pause ends, no request could pass, and the worker's next
 request counts as a test all the same. So the worker is replaced after nine errors, however long the
@@ -69,12 +70,15 @@ class FailingWorkers:
             self._record_error(worker, now)
 
     def record_attempt(self, request: Request, chosen: Worker) -> None:
-        """Note that the request goes to ``chosen``, and so passes the free workers on probation.
+        """Note that the request goes to the worker ``chosen``. For each other worker that is on
+        probation and has no request, this counts as one of the requests that must pass it before
+        its next test.
 
-        The request does not count as passing them if it is the test of ``chosen``. If a worker's
-        latest request was of a session that prefers this worker, requests of other workers'
-        sessions do not count as passing it either. Otherwise one session of bad requests would have
-        a healthy worker replaced.
+        There are two exceptions. First, the request does not count if it is itself a test of
+        ``chosen``. The second concerns session keys, which send related requests to the same
+        worker. If the latest request of a worker on probation had a key that prefers this worker,
+        then requests whose keys prefer other workers do not count. Otherwise one session of bad
+        requests would get a healthy worker replaced.
         """
         streaks = chosen.pool.streaks
         affinity = request.placement.affinity
@@ -93,8 +97,9 @@ class FailingWorkers:
         pool = worker.pool
         streak = pool.streaks.setdefault(worker, ErrorStreak())
         for other, its_streak in pool.streaks.items():
-            # An error in another worker's round suggests that the requests are bad. A failed test
-            # is not counted as such an error, or two failing workers would excuse each other.
+            # This error falls into the current round of each other worker on probation. It counts
+            # in their favour, because it suggests that the requests are bad. A failed test does not
+            # count in this way, or two broken workers would excuse each other.
             if other is not worker and not streak.is_test_due:
                 its_streak.round_errors += 1
         was_failing = streak.is_failing
@@ -108,7 +113,9 @@ class FailingWorkers:
             self._core.actions.append(failing)
             if (failing.is_ours or failing.is_supervised) and not is_repeat:
                 pool.replaced_slots.add(worker.slot)
-                streak.is_replaced = worker.is_ours  # a remote restart may fail its import test
+                # Only a local worker is certain to be replaced. A remote worker is not restarted if
+                # the test import of its handler fails.
+                streak.is_replaced = worker.is_ours
         if worker.state is State.IDLE and pool.serving > 1:
             self._pause(worker, streak, now)
         streak.was_paused = worker.state is State.EJECTED

@@ -6,8 +6,8 @@ resets the worker's count, and a new process starts with a count of zero.
 
 A process with *lanes* runs several requests at once. If one of them hangs, only that request is
 cancelled, so a process in which every request hangs would never be killed. Such a process is
-replaced when three attempts have been ended for taking too long, and the process has given no valid
-reply since the first of them began.
+replaced when three attempts have been cancelled for taking too long, and the process has given no
+valid reply since the first of them began.
 """
 
 from balancer.core.core_state import CoreState
@@ -52,9 +52,9 @@ def count_timeout(worker: Worker, assignment: Assignment) -> None:
 
 
 def record_end(core: CoreState, worker_or_lane: Worker, limits: AttemptLimits) -> None:
-    """Count against a process with lanes that one of its attempts is ended for taking too long.
-    After several such attempts in a row, have the process replaced. Do nothing for a worker without
-    lanes.
+    """Record that an attempt in a lane has reached the *kill* step of its time limit ("end" in this
+    function's name), and count that against the lane's process. After several such attempts in a
+    row, have the process replaced. Do nothing for a worker without lanes.
 
     The attempt is not counted if the client has shortened its time, if the event loop is blocked,
     if ejection is off, or if the process has given a valid reply since the attempt began.
