@@ -49,8 +49,8 @@ class Cancellation:
         begun."""
         runs = request.runs
         hedged = (runs.other_attempt.worker,) if runs.other_attempt is not None else ()
-        # The pools list neither lanes nor the replaced processes that still finish a request. So
-        # the workers that the request knows of are looked up by their ids, too.
+        # ``pools.workers()`` yields neither lanes nor old processes that have been replaced but
+        # still finish a request. So also look up the worker ids that the request has recorded.
         ids = (*runs.overdue, *hedged, runs.worker)
         known = [self._core.pools.find(worker_id) for worker_id in ids if worker_id]
         workers = dict.fromkeys([*known, *self._core.pools.workers()])

@@ -28,8 +28,9 @@ def share_out_blame(
     is_shared = concerns_all and len(lanes.running) > 1 and lane is not lanes.blocker
     request.runs.was_shared = is_shared
     if is_blocked and is_shared:
-        # Only two workers may run a request at once. A run that is stuck behind a neighbour does
-        # not count, or two blocked loops would keep a harmless request from a third worker.
+        # Normally at most two workers may run a request at once. This run may be stuck only because
+        # another request blocks the loop, so allow one more. Otherwise two blocked loops would keep
+        # a harmless request from a third worker.
         request.runs.limit += 1
     suspicion = request.suspicion
     is_found = concerns_all and not is_shared and suspicion.endangers_neighbours
@@ -40,8 +41,10 @@ def share_out_blame(
 
 
 def avoid_running_lane(request: Request, lane: Worker, *, is_overdue: bool) -> None:
-    """Keep the next attempt from running beside the failed one, which may still go on."""
-    # A worker without lanes takes no request while it is overdue, but this process still does.
+    """Restrict where the request may go next, because its failed attempt may still be running in
+    this lane. ``is_overdue`` means that the attempt has timed out, but may still answer."""
+    # A worker without lanes takes no new request while it runs a timed-out attempt, but a process
+    # with lanes does. So exclude this process, or it could run the request twice.
     if is_overdue and lane.process.state is not State.DRAINING:
         request.placement.excluded |= {lane.slot}
     # An exclusive request must never run twice at once. A killed worker has certainly stopped, but

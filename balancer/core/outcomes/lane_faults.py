@@ -4,12 +4,13 @@ A worker with ``--concurrency`` runs several requests in one process, each in a 
 
 - The worker's event loop is **blocked**. The worker gets no new requests until the loop runs again.
   If the worker names the request that blocks the loop, its other requests fail over at once,
-  provided that they may run twice and another worker has room for them. The times at which the
-  process is replaced and its runs are ended stay the same (``time_limits.py``).
+  provided that they may run twice and another worker has room for them. The early failover does not
+  bring forward the *replace* and *kill* steps of their time limits (``time_limits.py``).
 - A request **ignores its cancellation**, as it must if it runs in a thread or blocks the loop. The
   process is replaced, and is killed when its other requests have ended. A process that cannot be
   killed goes on with its remaining lanes.
-- A remote worker is **silent**. It keeps its requests, and gets no new ones until it answers again.
+- A remote worker is **silent**: nothing arrives from it, not even the answer to a heartbeat. It
+  keeps its requests, and gets no new ones until it answers again.
 - The worker is **closing**: it takes no new request, and exits when its running requests are done.
 
 A loop counts as blocked after 2 s, or after half of ``try_timeout`` if that is shorter.
@@ -53,7 +54,9 @@ class LaneFaults:
         lanes.was_blocked_at = now
         lanes.blocker = next((one for one in lanes.running if one.id.lane == event.lane), None)
         self._withdraw(worker)
-        if worker.can_be_killed:  # background work may block it while no attempt's timer runs
+        # Background work may block the loop while the worker runs no request. No request's timeout
+        # would then get the worker killed, so the blocked loop has a timer of its own.
+        if worker.can_be_killed:  # the timer can only lead to a kill
             ends_at = now + worker.pool.limits.first_ping_timeout_s
             worker.timer = self._core.timers.set(ends_at, HangConfirmed(event.worker))
         for lane in worker.at_work() if lanes.blocker is not None else ():

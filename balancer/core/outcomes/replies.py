@@ -11,9 +11,9 @@
 A reply is *late* if its attempt has timed out. A late answer still counts if its request is open.
 
 A worker's *assignment* is the request or batch that it runs. In a process that runs several
-requests at once, a reply comes from a *lane*, which has a ``Worker`` record of its own. So
-``worker`` below may be a lane. ``worker.process`` is the process of a lane, and otherwise the
-worker itself.
+requests at once, each request has a *lane*, which has a ``Worker`` record of its own. So ``worker``
+below may be a lane. For a lane, ``worker.process`` is the process that the lane belongs to. For any
+other worker, it is the worker itself.
 """
 
 from dataclasses import replace
@@ -168,7 +168,8 @@ class Replies:
             self._core.actions.append(ReplyDropped(worker.id, request.id, started_at))
 
     def _answer_if_done(self, request: Request, pool: Pool, now: float) -> bool:
-        """Answer None to a request that a handler without a return value has run, and return True.
+        """Handle a request that was run by a handler that never returns a value. Normally, answer
+        the client with None and return True.
 
         Return False instead if a pool with another handler may still give a result, because one of
         its workers runs the request or can still be asked.
@@ -203,7 +204,9 @@ class Replies:
     def on_cancelled(self, lane: Worker, now: float) -> None:
         """Free a lane that has replied after it was told to cancel its request. The reply is
         dropped, because it may be the result of unfinished work."""
-        # A lane that is kept occupied on purpose stays cancelled, so that its process is killed.
+        # To get a remote process replaced in which every request hangs, one of its lanes is left in
+        # the cancelled state on purpose (``Lanes.kept``). That leads to a kill of the process, so
+        # this lane must not be freed.
         if lane.process.lanes is not None and lane is lane.process.lanes.kept:
             return
         self._core.timers.cancel(lane.attempt_timer)
@@ -224,11 +227,13 @@ class Replies:
         pool = worker.pool
         elapsed_s = now - assignment.limits.started_at
         if assignment.counts_as_sample:
-            # A worker that is not our own program may report a wrong time. So its time is used only
-            # if it is no longer than the time that the balancer has measured.
+            # ``took_s`` comes from the worker, which may be a third-party implementation and report
+            # a wrong time. So it is used only if it is no longer than the time that the balancer
+            # has measured.
             needed_s = elapsed_s if took_s is None or took_s > elapsed_s else took_s
             pool.service.record(needed_s, len(assignment.requests))
-        if elapsed_s > assignment.limits.configured.try_timeout_s:  # saves quick replies a call
+        # ``record`` ignores quick replies anyway. Checking here saves a function call for each.
+        if elapsed_s > assignment.limits.configured.try_timeout_s:
             pool.longest_job.record(assignment.limits, now)
         if pool.hedge_rules is not None and len(assignment.requests) == 1:
             pool.hedge_rules.record(elapsed_s)
@@ -256,8 +261,8 @@ class Replies:
         self._failing.judge(worker, replies, now)
 
     def _serve_next(self, worker: Worker, now: float) -> None:
-        """Send waiting requests to the worker. If the worker was retired and has just finished its
-        last request, disconnect from it instead."""
+        """Send waiting requests to the worker. If the worker is leaving its pool and has just
+        finished its last request, disconnect from it instead."""
         if worker.state is DOWN:
             self._workers.release(worker)
         elif not self._core.pools.must_reschedule:  # else the dispatcher schedules all requests
@@ -267,9 +272,14 @@ class Replies:
 def _avoid_worker(
     request: Request, worker: Worker, assignment: Assignment, reply: WorkerReply
 ) -> None:
-    """Keep the request away from a worker that gave no answer, because it would reply the same
-    again, unless the process has turned the request away without running it. If the
-    handler has run and returned None, the request may avoid whole pools."""
+    """Keep the request away from a worker that gave no answer, because the worker would give the
+    same reply again.
+
+    The exception is a process that has not begun the request, because the process is about to exit
+    or one of its lanes has read the request too late. That process or its replacement may get the
+    request again. If the handler has run and returned None, the request may also have to skip whole
+    pools (``record_returned_none``).
+    """
     lanes = worker.process.lanes
     is_turned_away = lanes is not None and (lanes.is_closing or assignment.has_timed_out)
     is_turned_away |= isinstance(reply, TurnedAway)

@@ -40,9 +40,9 @@ from balancer.core.time_limits import limits_of_closing, time_to_move_on
 from balancer.core.timers import Timer
 
 ENDED_KEPT_MAX = 64
-"""A stream can end without its client, as when its worker dies, and its record then stays behind.
-Such records are removed when the number of all records exceeds twice the number of workers and
-lanes by this many."""
+"""If a stream ends without an action of its client, as when its worker dies, its entry stays in
+``Streams._streams``. Such stale entries are removed once that table has more entries than this
+number plus twice the number of workers and lanes."""
 
 
 class Stream:
@@ -224,9 +224,9 @@ class Streams:
         the client asks for the next chunk."""
         self._core.timers.cancel(worker.attempt_timer)
         worker.attempt_timer = None
-        # A good reply resets the worker's count of bad attempts. But an old stream in one lane may
-        # go on while every new request of its process hangs. So in a lane, only the first chunk of
-        # a stream counts as a good reply.
+        # A valid reply resets the worker's count of timeouts and invalid replies in a row. But an
+        # old stream in one lane may go on while every new request of its process hangs. So in a
+        # lane, only the first chunk of a stream resets the count.
         if not worker.is_streaming:
             is_late = worker.state is State.OVERDUE
             update_record(worker.process, {Outcome.ANSWER}, now, is_late=is_late)

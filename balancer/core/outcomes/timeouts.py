@@ -1,23 +1,27 @@
-"""Act on the three instants of an attempt that takes too long: move on, replace and end.
+"""Act on the three instants of an attempt that takes too long: fail over, replace and kill.
+
+An *attempt* is one request, or one batch of requests, sent to one worker. Names in the code say
+"move on" for *fail over* (``move_on``, ``move_on_at``), and "end" for *kill* (``end_at``,
+``_replace_or_end``).
 
 ``time_limits.py`` computes the instants. Each worker has one timer, which is due at the next
 instant of its attempt. A process that runs several requests at once has a *lane* for each, and each
 lane has such a timer. So ``worker`` below may be a lane.
 
-1. At *move on* the attempt fails, and its request goes to the next worker. The slow worker is now
-   *overdue*: it still runs the request, and gets no other. With ``overtime``, the client also waits
-   for this worker's late answer.
+1. At *fail over* the attempt fails, and its request goes to the next worker. The slow worker is now
+   *overdue*: it still runs the request, and gets no other. With the setting ``overtime``, the
+   client also waits for this worker's late answer.
 2. At *replace* a new process is requested, if the slow process can take no other request. The slow
    process may still finish. A pool has at most as many such replaced processes as it has workers,
    and further slow workers are not replaced until there is room.
-3. At *end* the worker is killed, or the request in the lane is cancelled. Without ``overtime`` this
-   happens instead of *replace*. With it, the end waits until no client waits for the run any more.
-   A worker that the cluster cannot kill is neither replaced nor ended, and stays overdue until it
-   replies.
+3. At *kill* the worker is killed, or the request in the lane is cancelled. Without ``overtime``
+   this happens instead of *replace*. With ``overtime``, the kill is postponed until no client waits
+   for the worker's answer any more. A worker that the cluster cannot kill is not replaced either,
+   and stays overdue until it replies.
 
-If a function exceeds its own ``@task(try_timeout=…)``, its run is ended at once, if the worker can
-be killed. The attempt fails as ``timeout``, and the error names that limit. While the balancer is
-down, such a worker ends itself with SIGALRM 1 s after that limit, unless it has lanes.
+If a function exceeds its own ``@task(try_timeout=…)``, the *kill* step comes at once, if the worker
+can be killed. The attempt fails as ``timeout``, and the error names that limit. While the balancer
+is down, such a worker ends itself with SIGALRM 1 s after that limit, unless it has lanes.
 """
 
 from dataclasses import replace
@@ -74,8 +78,11 @@ class Timeouts:
         if not worker.can_be_killed:
             return  # somebody else has started the worker, so it stays overdue until it replies
         if assignment.is_superseded and worker.has_supervisor:
-            # The supervisor knows of no other run, and would let this one unwind a second after the
-            # limit that the worker was told. The kill order must reach it before that.
+            # Another worker has answered the request, so this worker's ``finally`` blocks must not
+            # run: they could delete that result. But the supervisor of this remote worker does not
+            # know about the answer. One second after the limit that the worker was told, it would
+            # stop the handler and let those blocks run. So the balancer's kill order must reach the
+            # supervisor before then.
             limits = assignment.limits
             limits.ends_by = given_up_at(
                 limits, assignment.move_on_at, is_ours=False, has_supervisor=True
@@ -87,10 +94,11 @@ class Timeouts:
             self._replace_or_end(worker, assignment, now)
 
     def move_on(self, worker: Worker, assignment: Assignment, now: float) -> None:
-        """Mark the worker as overdue, and fail the attempts of its requests as timed out.
+        """Carry out the *fail over* step: mark the worker as overdue, and fail the attempts of its
+        requests as timed out.
 
         ``lane_faults.py`` calls this before the attempt's time is over, if another request blocks
-        the worker's event loop. The instants *replace* and *end* do not come earlier because of
+        the worker's event loop. The instants *replace* and *kill* do not come earlier because of
         that.
         """
         limits = assignment.limits
@@ -123,8 +131,8 @@ class Timeouts:
         return True
 
     def _replace_or_end(self, worker: Worker, assignment: Assignment, now: float) -> None:
-        """Kill an overdue worker if its *end* has come. Otherwise have it replaced if that is due,
-        and set the timer for the next check.
+        """Kill an overdue worker if the instant of its *kill* has come. Otherwise have it replaced
+        if that is due, and set the timer for the next check.
 
         The instants are computed again from what is known now: whether a client still waits for the
         run, and how long the pool's longest job took. This can only put off the *replace* that was

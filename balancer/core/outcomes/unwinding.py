@@ -1,10 +1,13 @@
-"""Decide whether a run may *unwind* before its worker is killed: run its ``finally`` and ``with``
-blocks.
+"""Decide whether a handler may *unwind*, that is, run its ``finally`` and ``with`` blocks, before
+its worker is killed.
 
-A run may unwind only if each of its requests has ended or cannot run again. Otherwise a ``finally``
-block could delete the input that the next run needs. Nor may it unwind if it is *superseded*:
-another run has answered, and the block could delete that run's result. A process with lanes never
-unwinds. Neither does one whose request an earlier balancer has sent.
+A *run* is one worker's work on a request or batch. A run may unwind only if each of its requests
+has ended or cannot run again. Otherwise a ``finally`` block could delete the input that the next
+run needs. Nor may a run unwind if it is *superseded*: another run has answered, and the block could
+delete that run's result.
+
+Two kinds of process never unwind: a process that runs several requests at once (``--concurrency``),
+and a process that still runs a request from before a restart of the balancer.
 """
 
 from balancer.core.pools.pool import Worker

@@ -1,8 +1,8 @@
 """Handle worker processes that come and go.
 
-A *slot* is a worker's place in its pool, and one process after another fills it. A process comes in
-two steps: it connects, and its link reports it ready, usually after a first ping. It goes in one of
-two ways:
+A *slot* is a worker's place in its pool, and one process after another fills it. A process joins in
+two steps: it connects, and is then reported as ready, usually after it has answered a first ping.
+It leaves in one of two ways:
 
 - It is *retired*, because it is not needed any more. It finishes its requests, and is then
   *released*: the balancer disconnects from it.
@@ -163,7 +163,8 @@ class Workers:
 
     def _offer_slot_to_neighbours(self, worker: Worker) -> None:
         """Let the slot's next process take the requests that have timed out in this retiring
-        process through no fault of their own, because another request blocked the event loop."""
+        process through no fault of their own, for example because another request blocked the event
+        loop."""
         for lane in worker.at_work():
             assert lane.assignment is not None
             for request in self._requests.open_of(lane.assignment):
