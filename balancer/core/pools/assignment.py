@@ -1,4 +1,9 @@
-"""What a worker is busy with: one request or a batch, and how long that may take."""
+"""What a worker is busy with: one request or a batch, and how long that may take.
+
+An *attempt* is one request or batch sent to one worker. If it takes too long, the balancer acts in
+three steps: the request fails over to another worker, a replacement for the slow worker is started,
+and the slow worker is killed (``time_limits.py``).
+"""
 
 from dataclasses import dataclass
 from math import inf
@@ -14,9 +19,10 @@ class Assignment:
     requests: tuple[RequestId, ...]
     """The ids of what the worker runs: one request, or the requests of a batch in their order."""
     limits: AttemptLimits
-    """The start time of the attempt, and the settings from which its instants are computed."""
+    """The start time of the attempt, and the settings that determine when the three steps are
+    due."""
     move_on_at: float
-    """When the attempt times out."""
+    """When the attempt times out, so that its requests fail over ("move on") to another worker."""
     counts_as_sample: bool = True
     """True if the duration of this attempt goes into the pool's estimate of the time per
     request."""
@@ -32,9 +38,13 @@ class Assignment:
     """True if the attempt takes so long that a new process was requested to replace the worker. The
     worker may still finish the attempt."""
     is_superseded: bool = False
-    """True if another run has answered one of the requests, so that this run must not unwind."""
+    """True if another worker has answered one of the requests. If this worker is killed, its
+    handler must then not run its ``finally`` blocks, which could delete the other worker's
+    result."""
     rivals: tuple[WorkerId, ...] = ()
-    """The workers of those requests that have ended. An answer still supersedes their runs."""
+    """All workers that were sent a request of this assignment which has since ended without an
+    answer, for example at its deadline. If this worker still answers, and some of them still run
+    the request, their assignments are marked ``is_superseded``."""
 
     @property
     def has_timed_out(self) -> bool:

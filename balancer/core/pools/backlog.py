@@ -4,8 +4,9 @@ Such a pool refuses the requests that have waited too long. ``scheduling/overloa
 """
 
 SIMILAR = 2
-"""A pool that is behind refuses only requests whose timeout is at most this many times the missed
-timeout. So a client with a short timeout does not get the requests of patient clients refused."""
+"""A pool falls behind when a request misses its deadline after a long wait. The pool then refuses
+only requests whose timeout is at most this many times the timeout of that request. So a client with
+a short timeout does not cause refusals for clients with much longer timeouts."""
 
 
 class Backlog:

@@ -9,10 +9,11 @@ replaced. ``health/failing_workers.py`` has the whole rule.
 PROBATION_FROM = 3
 """After this many errors in a row, a worker is on probation."""
 CLEAN_ROUND, MIXED_ROUND, FAILING_FROM = 3, 1, 18
-"""A failed test gives the worker CLEAN_ROUND points if no other request of its round has failed,
-and MIXED_ROUND points if at most half of them have. With FAILING_FROM points the worker is failing.
-If both kinds of round gave the same points, bad requests would get healthy workers replaced. If a
-mixed round gave none, bad requests would hide a failing worker."""
+"""The points by which a worker on probation is judged. A failed test gives CLEAN_ROUND points if no
+other request of its round has failed, and MIXED_ROUND points if at most half of them have. With
+FAILING_FROM points the worker is failing. If both kinds of round gave the same points, bad requests
+would get healthy workers replaced. If a mixed round gave none, bad requests would hide a failing
+worker."""
 
 
 class ErrorStreak:
@@ -32,7 +33,8 @@ class ErrorStreak:
         error. A failed test of another worker on probation is not counted as an error."""
         self.key_hash: bytes | None = None
         """The hash of the session key of the worker's latest request, or None if that request had
-        no key."""
+        no key. Requests with the same session key prefer the same worker, the key's *usual
+        worker*."""
         self._tested_hash: bytes | None = None
         """The value that ``key_hash`` had when the current round began."""
         self.has_own_session = False

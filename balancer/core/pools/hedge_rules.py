@@ -39,8 +39,8 @@ class HedgeRules:
         attempt becomes slow."""
 
     def begin_attempt(self, pool: str, now: float, timers: Timers) -> None:
-        """Note a new attempt: it adds to the budget for sending slow requests to a second worker,
-        and sets the timer that checks whether it is slow."""
+        """Note that a request was sent to a worker of the pool. This adds to the budget for hedges,
+        and makes sure that the timer fires by the time at which the request would count as slow."""
         self._unspent = min(self._unspent + 1, BURST * self.tries_per_hedge)
         self.watch(now + self.after_s, pool, timers)
 

@@ -36,9 +36,9 @@ class Lanes(Generic[Lane]):
         """True if a lane has ignored the cancellation of its request, and the process therefore
         gets no further request until a cancelled lane replies."""
         self.streams_end_at = inf
-        """The instant from which the streams of this process are ended, because the process is to
-        stop. Infinity while the process stays. A stream may be endless, so without this limit old
-        processes would pile up."""
+        """If the process is shutting down, the instant from which its streamed results are cut off.
+        Otherwise infinity. A stream may be endless, so without this limit old processes would pile
+        up."""
         self.is_blocked = False
         """True while the event loop of the process is blocked."""
         self.is_silent = False

@@ -6,6 +6,9 @@ process still works. A process with ``--concurrency`` runs several requests at o
 *lane*. A pool with a *range* starts and stops workers on demand, and its slots without a worker are
 *spare*. A worker is *in rotation* while it is idle or busy. An *ejected* worker is paused because
 of its failures. ``worker_states.py`` explains all states.
+
+An *attempt* is one request or batch sent to one worker. A *retired* worker finishes its requests
+and gets no new ones. The *launcher* is the cluster's main process, which starts the local workers.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -249,9 +252,11 @@ class Pool:
         self.serving = 0
         """How many workers are in rotation, idle or busy."""
         self.outage_since: float | None = None
-        """When the pool's present outage began (``scheduling/item_clock.py``), or None."""
+        """Since when the pool has had no usable worker and none that is expected soon, or None if
+        there is no such outage (``scheduling/item_clock.py``)."""
         self.failing: set[str] = set()
-        """The removed slots in which the launcher keeps trying to start a worker."""
+        """The slots that were removed from the pool because their processes fail to start, but in
+        which the launcher keeps trying to start a worker."""
         self.own = 0
         """How many of the pool's workers the cluster starts itself. The bounds of a range apply to
         these workers only, and not to workers that somebody else runs at an endpoint."""
@@ -266,9 +271,10 @@ class Pool:
         """The workers whose latest answers were errors of the handler, each with the record of its
         errors in a row (``health/failing_workers.py``)."""
         self.harmless_errors = 0
-        """The longest series of errors after which a worker of this pool has succeeded again,
-        counting only series that put the worker on probation. A series up to this length is by
-        itself no reason to pause a worker."""
+        """The longest series of handler errors after which a worker of this pool has succeeded
+        again. Series shorter than ``PROBATION_FROM`` (``error_streak.py``) are not counted. A
+        series up to this length may well come from bad requests, so it is by itself no reason to
+        pause a worker."""
         self.replaced_slots: set[str] = set()
         """The slots whose worker was replaced because its handler kept failing, and that have had
         no success since. If the new worker fails in the same way, it is not replaced again."""
@@ -339,7 +345,8 @@ class Pools:
         them may have changed. Every change of the pools sets this flag, except when a worker only
         changes between idle and busy. The dispatcher acts on the flag after each event."""
         self.loading: Mapping[str, bool] = {}
-        """The content of the latest ``EndpointsLoading``."""
+        """For each slot whose worker the launcher does not start: True if a process is known to be
+        starting there. The event ``EndpointsLoading`` sets this."""
         self.arrange(names, settings)
         self._workers: dict[str, Worker] = {}
         """The current worker of each slot, for all pools."""
@@ -555,9 +562,9 @@ class Pools:
 
     def update_room(self, worker: Worker) -> None:
         """Update the state of a process with lanes after its lanes have changed. The process is
-        IDLE while it has room for a request, and BUSY while it has none. A process that was
-        withdrawn returns when its fault is over, and a retired process goes DOWN when its last lane
-        is free."""
+        IDLE while it has room for a request, and BUSY while it has none. A process that was taken
+        out of rotation for a fault, such as a blocked event loop, returns when the fault is over. A
+        retired process goes DOWN when its last lane is free."""
         lanes = worker.lanes
         assert lanes is not None
         if worker.state is IDLE:

@@ -6,9 +6,10 @@ the first slot is the key's *home*. If the worker there is down, the key goes to
 its order. So the keys of a dead worker spread over all other workers, and no other key moves. A new
 slot takes its share of the keys from all slots.
 
-A reply tells the client ``hit`` if it comes from the key's home, and otherwise ``moved``, as it
-does if it comes from another pool. A worker that was drained has left its pool. Other slots are the
-homes of its keys until it is back, so their replies say ``hit``.
+The home is also called the key's *usual worker*. A reply tells the client ``hit`` if it comes from
+the key's home. It says ``moved`` if it comes from another slot or another pool. A worker that was
+drained (told to finish its work and take no more) has left its pool, unlike a worker that is down.
+Until it is back, other slots are the homes of its keys, so their replies say ``hit``.
 
 A key has a home in each pool. Pools with weights divide the keys among them. If the weights change,
 only as many keys move as the new shares need.
