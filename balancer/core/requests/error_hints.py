@@ -3,10 +3,13 @@
 A hint is a list of *causes*, and each cause is taken from the request's records:
 
 - Each error names the workers that have timed out or died, and the latest invalid reply.
-- A 503 after the last worker also names the pools that had no worker up, and a result of None.
+- A 503 that is sent because no worker is left to try also names the pools that had no worker up,
+  and a handler that has returned None.
 - A 504 also names the workers that still ran the request, and what it has waited for.
 
 A cause comes with advice only if following that advice can get the request answered.
+
+A *slot* is a worker's place in its pool. Error messages name each worker by its slot.
 """
 
 from collections.abc import Iterable, Sequence
@@ -73,7 +76,9 @@ def _slots_with(failure: AttemptFailure, tried: Iterable[FailedAttempt]) -> list
 
 
 def _faults(request: Request, tried: Sequence[FailedAttempt], core: CoreState) -> list[Cause]:
-    """Return the timeouts and deaths among these attempts, and the request's other faults."""
+    """Return the causes for the timeouts and worker deaths among the attempts in ``tried``. Also
+    include an invalid reply, a kill at the memory limit, and a worker that could not receive the
+    request, if the request's history has any of these."""
     history = request.history
     causes = _timeouts(request, _slots_with(AttemptFailure.TIMEOUT, tried), core)
     slot, why = history.invalid_reply
@@ -115,7 +120,8 @@ def _timeouts(request: Request, slots: Sequence[str], core: CoreState) -> list[C
 
 
 def _fix_for_timeout(request: Request, slot: str, core: CoreState) -> str:
-    """Return the advice for the ``try_timeout`` that holds for the request in this slot."""
+    """Return the advice for a request that has exceeded ``try_timeout`` in this slot. It says which
+    setting to raise: the call's own ``try_timeout``, or the limit of the slot's pool."""
     if request.arrival.try_timeout_s is not None:
         return "set the call's try_timeout above your longest job"
     pool = _pool_of(slot, core)
@@ -127,7 +133,7 @@ def _pool_of(slot: str, core: CoreState) -> Pool | None:
     return next((pool for pool in core.pools if slot in pool.workers), None)
 
 
-# --- a 503 after the last worker ------------------------------------------------------------------
+# --- a 503 because no worker is left to try -------------------------------------------------------
 
 
 def _no_worker_left(request: Request, core: CoreState) -> list[Cause]:
@@ -154,8 +160,10 @@ def _unasked_pools(request: Request) -> list[Cause]:
 def _none_results(request: Request) -> list[Cause]:
     """Name the last handler that has returned None.
 
-    The advice to take None as a result switches off the failover after empty replies. So it is
-    given only if every pool has declined. Otherwise a pool that has failed may have had the answer.
+    By default, a handler that returns None declines the request, and the next worker is asked. The
+    hint can advise ``--on-empty answer``, which makes None a result and so switches that failover
+    off. This advice is given only if every pool has declined. Otherwise a pool that has failed
+    might have had the real answer.
     """
     history = request.history
     if not history.returned_nothing:
@@ -183,7 +191,8 @@ def _missed_deadline(request: Request, core: CoreState, now: float) -> list[Caus
     causes = _faults(request, ended, core)
     waits = _waits(request, now)
     if busy:
-        # If the request got its worker late, nothing shows that the job is too slow.
+        # If the request spent much of its time waiting, and no attempt has timed out, the job
+        # itself may be quick enough. So give no advice about slow jobs then.
         advice = "" if waits and not overdue else _fix_for_slow_job(request, busy[0], core)
         were = "was" if len(busy) == 1 else "were"
         causes.append(Cause(f"{_names(busy)} {were} busy with it", advice))
@@ -198,7 +207,8 @@ def _missed_deadline(request: Request, core: CoreState, now: float) -> list[Caus
 
 def _waits(request: Request, now: float) -> list[Cause]:
     """Return the waits that have used up a request's time."""
-    # The timeout of a map's item begins with an attempt, so its earlier waits do not count.
+    # Count only the waits since the request's timeout began. For a job of ``map``, the timeout
+    # begins when a worker starts on the job, and not when the job arrives.
     since = request.deadline - request.timeout_s
     causes = []
     for cause in WaitCause:
@@ -234,8 +244,9 @@ def _fix_for_slow_job(request: Request, slot: str, core: CoreState) -> str:
     fix = _fix_for_timeout(request, slot, core)
     if request.arrival.timeout_s is None or _has_longest_timeout(request, core):
         return fix
-    # A client without a timeout asks for the deadline, less the time that it has waited. Its call
-    # looks the same as one whose own timeout is that long, so the advice must fit both.
+    # If the user has set no timeout, the Python client sends the cluster's ``deadline`` as the
+    # timeout, minus the time that the call has already waited in the client. The balancer cannot
+    # tell this from a user's timeout of about the same length, so the advice must fit both cases.
     if isclose(request.timeout_s, core.limits.deadline_s, rel_tol=0.05):
         return f"{fix}, and if the call has a timeout, raise that too"
     return _LONGER_TIMEOUT

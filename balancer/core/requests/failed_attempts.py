@@ -38,7 +38,8 @@ def record_failure(
     """Record that the request's current attempt has failed.
 
     The request is not blamed if the worker's host has stopped answering (``is_silent``). It gets no
-    strike yet if the worker has timed out, but has overtime (``is_overdue``).
+    strike yet if the attempt has timed out, but the worker is allowed to finish and may still
+    answer (``is_overdue``).
     """
     runs = request.runs
     _add_to_history(request, FailedAttempt(worker_id.slot, failure, took_s))
@@ -90,16 +91,18 @@ def _narrow_placement(
     # run twice at once, so it gets no further attempt.
     if is_silent and request.arrival.exclusive and failure is AttemptFailure.DIED:
         placement.is_final = True
-    # After a timeout the request normally avoids the slot. It does not if another request may have
-    # caused the timeout, or if the limit of a task has ended the process: the slot's next process
-    # may then succeed.
+    # After a timeout the request normally avoids the slot. It does not if another request or a
+    # network outage may have caused the timeout. Nor does it if the process was killed for
+    # exceeding ``@task(try_timeout=…)``, because the slot's next process may succeed.
     may_succeed_later = request.runs.was_shared or is_silent or bool(request.history.overrun)
     if failure in EXCLUDES_SLOT and not (failure is AttemptFailure.TIMEOUT and may_succeed_later):
         placement.excluded |= {slot}
 
 
 def explain_failure(request: Request, slot: str, failure: AttemptFailure) -> str:
-    """Return the cause of the attempt that has just failed in this slot, if it needs a text."""
+    """Return the details of the failure that has just happened in this slot: why the reply was
+    invalid, or why the worker could not receive the request. Return an empty string for any other
+    failure."""
     history = request.history
     if failure is AttemptFailure.GARBLED:
         return history.invalid_reply[1]

@@ -14,8 +14,9 @@ from balancer.core.pools.pool import Worker
 from balancer.core.requests.request_lifecycle import Request
 
 SHARE = 16
-"""Each of the two lower priorities is served first in one of this many turns, so that its requests
-do not wait for ever behind a higher priority."""
+"""Normally the highest priority is served first. But out of every SHARE times that a worker takes
+requests from the queue, the normal priority goes first once, and so does the low priority. Their
+requests therefore do not wait forever behind a higher priority."""
 
 _PRIORITIES = 3
 
@@ -34,8 +35,8 @@ class PoolQueue:
         orders[SHARE // 2 - 1] = parts[2:4] + parts[:2] + parts[4:]
         orders[SHARE - 1] = parts[4:6] + parts[:4]
         self.orders = cycle(orders)
-        """The endless sequence of the values of ``order``, which advances whenever a worker is
-        served."""
+        """An endless iterator that yields the next value of ``order`` each time a worker takes
+        requests from this queue."""
         self.order = next(self.orders)
         """The parts of the queue in the order in which the next idle worker searches them."""
         self.length = 0

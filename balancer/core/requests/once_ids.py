@@ -11,9 +11,9 @@ from balancer.core.requests.request_lifecycle import Request
 class OnceIds:
     """The ids of recent at-most-once requests that are open or may have run, to refuse duplicates.
 
-    The launcher keeps a copy of these ids for the next balancer process. The launcher is not told
-    when an id is forgotten here. At worst, the next balancer process therefore refuses a request
-    that this process would have accepted.
+    The launcher, which restarts the balancer process if it dies, keeps a copy of these ids for the
+    next balancer process. The launcher is not told when an id is forgotten here. At worst, the next
+    balancer process therefore refuses a request that this process would have accepted.
     """
 
     def __init__(self, core: CoreState) -> None:

@@ -28,7 +28,8 @@ class OpenCalls:
         self.changed.append(outer)
 
     def take_changes(self) -> list[tuple[RequestId, bool]]:
-        """Return and forget the changed requests, each with True if it has an open call now."""
+        """Return the outer requests whose inner calls have begun or ended, and clear that list.
+        Each request is paired with True if it has an open inner call now."""
         changes = [(RequestId(outer), outer in self._counts) for outer in self.changed]
         self.changed.clear()
         return changes

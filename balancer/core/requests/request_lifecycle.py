@@ -19,9 +19,10 @@ may be *hedged*, which sends it to a second worker. It then stays RUNNING until 
 failed.
 
 QUEUED means that the request has no such attempt. It waits for a busy worker, for the replacement
-of a dead worker, or for the delay after a handler's ``Retry``. It takes an idle worker that it does
-not avoid at once, unless it waits for a batch to fill, for the usual worker of its session key or
-for a late answer, or is held back because it may kill or hang workers.
+of a dead worker, or for the delay after a handler's ``Retry``. Normally it goes to an idle worker
+at once, except to a worker that it avoids after a failed attempt. But it may also wait for a batch
+to fill, for the worker that its session key prefers, or for the late answer of a worker that has
+timed out. Or it may be held back because it may kill or hang workers.
 
 The steps, and the files that take them:
 
@@ -79,7 +80,8 @@ class Step(StrEnum):
     CLIENT_GONE = "client gone"
 
 
-# Every request uses these. On Python 3.11, a look-up in the enum would take 0.1 µs each time.
+# Shortcuts for code that runs for every request. On Python 3.11, looking a member up in the enum
+# would take 0.1 µs each time.
 QUEUED = Phase.QUEUED
 RUNNING = Phase.RUNNING
 FORWARDED = Step.FORWARDED
@@ -185,7 +187,8 @@ class Request:
 
     @property
     def awaits_clock(self) -> bool:
-        """Return True for a waiting item whose timeout begins with its next attempt."""
+        """Return True if the request is an item, such as a job of ``map``, that is waiting and will
+        get its full timeout when its next attempt begins (``scheduling/item_clock.py``)."""
         return self.arrival.is_item and self.phase is QUEUED and not self.history.keeps_deadline
 
     def is_too_late_to_try(self, now: float, limits: Limits) -> bool:

@@ -3,6 +3,11 @@
 A *slot* is a worker's place in its pool. A worker is *overdue* if its attempt has timed out, but it
 still runs the request. A request is *hedged* if it was sent to a second worker because the first is
 slow.
+
+An *attempt* is one forwarding of a request to a worker. An *item* is a job of ``map`` or
+``submit``, whose timeout begins when a worker starts on it. A *lane* is the place of one request in
+a worker that runs several at once. A request marked ``once`` must never run twice, and an
+*exclusive* request must never run on two workers at the same time.
 """
 
 from dataclasses import dataclass
@@ -44,9 +49,9 @@ class Placement:
         """The request's session key and its wait for the usual worker of that key, or None if the
         request has no key."""
         self.must_run_alone = must_run_alone
-        """True if the request must not share a batch. That holds if it is marked ``once`` or
-        ``exclusive``, or begins a stream. It also holds once the request may have run in a failed
-        attempt, so that no other request can be the cause if it fails again."""
+        """True if the request must not share a batch. This applies if it is marked ``once`` or
+        ``exclusive``, or begins a stream. It also applies after the request may have run in a
+        failed attempt, so that no other request can be the cause if it fails again."""
         self.excluded = _NONE
         """The slots that the request avoids, because their workers would only fail or decline it
         again."""
@@ -209,9 +214,11 @@ class History:
     not_received: tuple[str, str] = ("", "")
     """The latest slot whose worker could not receive the request, and the text that says why."""
     lost_hosts: tuple[tuple[str, float], ...] = ()
-    """For an item: each host that fell silent during one of its attempts, and when."""
+    """For an item: each host that stopped responding while it ran the item, and when the loss was
+    recorded."""
     keeps_deadline: bool = False
-    """True for an item whose timeout never begins anew (``scheduling/item_clock.py``)."""
+    """True for an item whose deadline is now fixed. Until then, an item gets its full timeout again
+    after a failure that was not its fault (``scheduling/item_clock.py``)."""
 
 
 NO_FAILURES = History()

@@ -60,10 +60,10 @@ class RetryBudget:
 def costs_budget(request: Request, failure: AttemptFailure) -> bool:
     """Return True if a retry after this failure counts against the retry budget.
 
-    A timeout counts. The death of a worker counts, too, unless it is the first worker that this
-    request has cost: a single death must never lose an answer, however many workers other requests
-    have killed lately. Exceeding a ``@task(try_timeout=…)`` is treated like a death. A failure that
-    several requests share, as in a batch, does not count.
+    A timeout counts. The death of a worker counts, too, unless it is the first death or hang that
+    is blamed on this request. A single death must never make a request fail, however many workers
+    other requests have killed lately. Exceeding a ``@task(try_timeout=…)`` is treated like a death.
+    A failure that several requests share, as in a batch, does not count.
     """
     if request.runs.was_shared:
         return False

@@ -35,7 +35,8 @@ class Suspicion:
 
     @property
     def endangers_neighbours(self) -> bool:
-        """Return True if the request may take a whole process with lanes down."""
+        """Return True if the request may crash or block a process with lanes, which would also harm
+        the other requests in that process."""
         return self.deaths >= SUSPECT_FROM or self.may_have_blocked
 
     @property
