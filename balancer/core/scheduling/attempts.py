@@ -82,8 +82,9 @@ class Attempts:
         record_slow(request, slow.id, slow_s)
         assignment = self._new_assignment((request,), worker, now, counts_as_sample=False)
         [forward] = self._begin((request,), worker, assignment)
-        # The slow attempt stays the current one. If the request is refused while both attempts run,
-        # the client's list of attempts then has the earlier attempt first.
+        # ``_begin`` has made the new attempt the request's current one, so switch back to the slow
+        # attempt. If the request is refused while both attempts run, the error for the client then
+        # lists the earlier attempt first.
         request.runs.select_attempt(slow.id)
         self._core.actions.append(Hedge(forward, slow.id, slow_s, request.arrived_at))
         self._occupy(worker, assignment)

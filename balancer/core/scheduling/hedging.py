@@ -93,8 +93,9 @@ def _may_be_hedged(request: Request) -> bool:
     """Return True if this request may go to a second worker while the first still runs it.
 
     It may not if it is hedged already, if a worker that has timed out still runs it, or if it may
-    have killed or hung workers. Nor may a request with ``once``, ``exclusive`` or a session key, or
-    a request for the next chunk of a stream.
+    have killed or hung workers. Nor may a request that must not run on two workers at once
+    (``once`` or ``exclusive``), a request whose session key ties it to one worker, or a request for
+    the next chunk of a streamed result.
     """
     history = request.history
     arrival = request.arrival

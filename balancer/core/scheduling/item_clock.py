@@ -1,12 +1,15 @@
 """The deadline of an *item*: one of many jobs that a client sends together, as with ``map``.
 
-An item pays only for its own time. Its clock starts with an attempt, and is reset if that attempt
-fails through no fault of the item. While the clock stands, the item waits without a deadline for a
-worker that is busy or loading, and for one timeout if it has no such worker.
+An item may wait long behind the other jobs, so its timeout does not begin when it arrives. The
+timeout (the item's *clock*) starts with an *attempt*, when the item is sent to a worker. It is
+reset if that attempt fails through no fault of the item. While the clock is not running, the item
+waits without a deadline if it has a worker that is busy or still loading its handler. If it has no
+such worker, it waits for the length of one timeout.
 
-A pool without such a worker has an *outage*, during which plain requests are refused early. An item
-is refused like them only once the outage is one timeout old. So a batch outlasts a short outage,
-and a broken cluster ends it after one timeout in all.
+A pool without such a worker has an *outage*, during which ordinary requests are refused before
+their deadlines. An item is refused in that way only once the outage has lasted as long as the
+item's timeout. So a ``map`` survives a short outage. And if the cluster stays broken, the whole
+``map`` fails after one timeout, instead of each item waiting for a timeout of its own.
 """
 
 from dataclasses import replace
@@ -20,8 +23,9 @@ from balancer.core.requests.request_lifecycle import Request
 from balancer.core.timers import Timers
 
 LOST_HOSTS_MAX = 3
-"""How many lost hosts reset an item's clock. Such a loss is no strike, so without this limit an
-item that freezes every machine would never end."""
+"""How many times an item's clock is reset because the machine that ran it stopped responding. Such
+a loss is not blamed on the item, so without this limit an item that freezes every machine would be
+retried forever."""
 _NOT_ITS_TIME = {AttemptFailure.EMPTY, AttemptFailure.UNDELIVERED, AttemptFailure.DIED}
 
 
@@ -33,15 +37,20 @@ def start_clock(item: Request, timers: Timers, now: float) -> None:
 
 
 def count_lost_host(item: Request, worker: Worker, now: float) -> None:
-    """Record that the host of the item's worker fell silent. The item may go from one worker of
-    that host to the next, so the host counts again only if this worker was heard of since."""
+    """Record that the machine on which the item ran has stopped responding.
+
+    During a single outage, the item may be sent to several workers of that machine in turn. So the
+    same machine is counted again only if this worker has become ready or has finished a request
+    since the machine was last counted.
+    """
     host, lost = worker.host or worker.slot, item.history.lost_hosts
     if not any(name == host and worker.idle_since <= at for name, at in lost):
         item.history = replace(item.history, lost_hosts=(*lost, (host, now)))
 
 
 def charge_attempt(item: Request, failure: AttemptFailure) -> None:
-    """Reset the item's clock after a failed attempt, or let it run from now on for good."""
+    """After a failed attempt, reset the item's timeout if the failure was not its fault. Otherwise
+    keep its present deadline for all later attempts."""
     lost_hosts = len(item.history.lost_hosts)
     is_neighbours = failure is AttemptFailure.TIMEOUT and item.runs.was_shared
     is_excused = (failure in _NOT_ITS_TIME or is_neighbours) and lost_hosts <= LOST_HOSTS_MAX
@@ -52,8 +61,12 @@ def charge_attempt(item: Request, failure: AttemptFailure) -> None:
 
 
 def limit_wait(item: Request, core: CoreState, now: float) -> None:
-    """Set the deadline of an item that has to wait. While the item also waits for the late answer
-    of a blocked worker, it keeps the deadline of that attempt."""
+    """Set the deadline of an item that has to wait: none if a worker can be expected to take it,
+    and otherwise one timeout from the time at which no worker could be expected any more.
+
+    If a worker has timed out on the item but may still answer, as when another request blocks its
+    event loop, the item keeps the deadline of that attempt.
+    """
     if not item.awaits_clock or item.runs.overdue:
         return
     placement = item.placement
@@ -65,8 +78,9 @@ def limit_wait(item: Request, core: CoreState, now: float) -> None:
 
 
 def record_outages(pools: Pools, now: float) -> None:
-    """Note when the outage of each pool began. Only a ready worker ends it, or processes that load
-    and fail again and again would hold a batch for ever."""
+    """Note when the outage of each pool began. An outage ends only when a worker is ready, and not
+    when a process begins to load. Otherwise processes that keep failing to load would keep the
+    items waiting forever."""
     for pool in pools:
         if pool.serving:
             pool.outage_since = None
@@ -76,14 +90,16 @@ def record_outages(pools: Pools, now: float) -> None:
 
 
 def bears_outage_until(item: Request) -> float:
-    """Return when the latest outage among the item's pools is one timeout old."""
+    """Return until when the item waits if its pools have an outage: the start of the latest outage
+    among these pools, plus the item's timeout."""
     starts = [pool.outage_since for pool in item.placement.pools_left()]
     return max([at for at in starts if at is not None], default=-inf) + item.timeout_s
 
 
 def _will_serve(worker: Worker, pools: Pools) -> bool:
-    """Return True if the worker is idle, busy or loading. A worker that does not reply counts only
-    if it can be killed, because it will then reply or be replaced."""
+    """Return True if the worker can be expected to take requests: it is idle, busy or loading. A
+    worker that does not reply counts only if it can be killed, because it will then either reply or
+    be replaced."""
     if worker.state is State.DOWN:
         return pools.loading.get(worker.slot, worker.is_ours)
     if worker.state is State.OVERDUE:

@@ -17,9 +17,9 @@ finish.
   last waiting request of a priority.
 - A request that may already have run is never refused in this way. Nor is an *item*, such as a job
   of ``map``, whose timeout begins only with its work.
-- If ``sticky_wait`` lets a request wait more than half of the timeout for the worker of its
-  session, an idle worker is no sign that the pool has caught up. The pool then stays behind while
-  any request waits.
+- A request with a session key may wait for the worker that its key prefers, although other workers
+  are idle. If the option ``sticky_wait`` allows that for more than half of the timeout, an idle
+  worker is no sign that the pool has caught up. The pool then stays behind while any request waits.
 
 The rule has a price: each time that a pool falls behind, it may refuse quick requests that would
 just have finished in time.

@@ -2,7 +2,7 @@
 
 A worker with *lanes* runs several requests in one process. If the process dies or its event loop is
 blocked, any of these requests may be the cause. The requests that may be to blame are *suspects*
-(``suspects.py``). A suspect is *proven* once it is known to have cost a process.
+(``suspects.py``). A suspect is *proven* once it is known to have killed, hung or blocked a process.
 
 One process of the pool is *reserved* for the suspects. It finishes its running requests, and then
 takes the suspects one at a time. Among suspects with the same kind of evidence, the newest goes
@@ -10,14 +10,17 @@ first, because most requests that crash a process do so at once.
 
 Other requests matter more than the suspects, which may therefore miss their deadlines:
 
-- If a pool has several processes, and only one of them can take requests, it is not reserved.
-- The reservation ends once another request has waited a quarter of its time for the process.
-- A request that may have blocked a pool's only process does not run in that pool again. An item
-  does until it is proven, because a batch must not lose its healthy items.
+- If a pool has several processes, but only one of them can take requests now, that process is not
+  reserved.
+- The reservation ends once another request has spent a quarter of its timeout waiting for the
+  process.
+- A request that may have blocked a pool's only process does not run in that pool again. The
+  exception is an *item*, a job of ``map`` or ``submit``. An item runs there again until it is
+  proven, so that one bad job does not make the harmless jobs of a ``map`` fail.
 
-A stream may never end, so a process with a stream is not reserved. A *late* request, whose attempt
-has timed out or was cancelled, may never end either. So a suspect does not wait for a late request,
-but runs in the same process. Only a proven suspect stays away from such a process.
+A streamed result may never end, so a process that sends one is not reserved. A *late* request,
+whose attempt has timed out or was cancelled, may never end either. So a suspect does not wait for a
+late request, but runs in the same process. Only a proven suspect stays away from such a process.
 """
 
 from collections.abc import Mapping

@@ -152,10 +152,12 @@ class Scheduler:
             elif not sheds(request, choice.pool, _going_to(choice, left), self._requests, now):
                 self.schedule(request, now, has_room=True)
                 if request.runs.worker is not None:
-                    # The priorities take turns. Count the request as served from the queue.
+                    # Lower priorities go first once in a fixed number of served requests. This
+                    # request went to its worker without being queued again, so count it here.
                     self._queue.pass_turn(choice.pool)
-            # Starting an attempt has ended the pause of a worker. Put the remaining requests back,
-            # and the dispatcher calls this method again.
+            # Scheduling this request has changed which workers are available, for example by ending
+            # the pause of a worker that had errors. So put the remaining requests back into the
+            # queue. The dispatcher then calls this method again.
             if self._core.pools.must_reschedule:
                 for other in left:
                     self._queue.add(other, None)

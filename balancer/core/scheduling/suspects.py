@@ -1,22 +1,30 @@
-"""Hold back the requests that may kill or hang workers, so that they cannot take a whole pool.
+"""Hold back the requests that may kill or hang workers, so that they cannot take down a whole pool.
 
 The rule:
 
-1. A request is a *suspect* once it has hung or blocked a worker, or two workers have died with it.
-2. For one ``try_timeout`` of its next pool, but at most half of its remaining time, a suspect lets
-   other requests go first. During this wait it gets only an idle worker, and all suspects together
-   get at most a quarter of the pool, but at least one worker. In the first tenth of the wait, a
-   suspect does not get the last idle worker of a busy pool.
-3. While a worker that has timed out still runs the suspect, its second run keeps to the quarter
-   even after the wait.
+1. A request is a *suspect* once it has hung or blocked a worker, or two workers have died while
+   running it.
+2. A suspect lets other requests go first for a while: for the ``try_timeout`` of the pool that
+   would get it next, but at most for half of its remaining time. During this wait it gets only an
+   idle worker, and all suspects together get at most a quarter of the pool, but at least one
+   worker. In the first tenth of the wait, a suspect does not get the last idle worker of a busy
+   pool.
+3. While a worker that has timed out still runs the suspect, the limit of a quarter of the pool
+   applies to the suspect's second run even after the wait.
 4. A worker with *lanes* runs several requests in one process. There, a suspect that may kill or
-   block the process runs alone. If the only evidence is the death of two shared processes, this
-   holds only during the wait, because two kills from outside make suspects of all their requests.
+   block the process runs alone. If the only evidence is that two processes died while they ran the
+   suspect among other requests, it must run alone only during the wait. The reason is that two
+   kills from outside can make suspects of all requests in those processes.
 
-Without the quarter, a few bad requests take one worker after another, and good ones fail. The last
-idle worker may be free only between two requests, so it is kept at first; but not for long, or a
-good request whose worker has frozen would wait although a worker is idle. Without an end of the
-wait, good requests that have hung together would run one after another, and miss their deadlines.
+The reasons for the parts of rule 2:
+
+- Without the limit of a quarter, a few bad requests would take one worker after another, and good
+  requests would fail.
+- The last idle worker of a busy pool may be free only for the moment between two requests, so at
+  first it is kept for other requests. It is not kept for long, or a good request whose worker has
+  frozen would wait although a worker is idle.
+- If the wait never ended, good requests that have hung at the same time would run one after
+  another, and miss their deadlines.
 
 A suspect waits here, but counts towards the limits of the queue. When its turn comes, it is
 scheduled like any retry. ``requests/suspicion.py`` records the evidence for rule 1, and
@@ -41,8 +49,7 @@ from balancer.core.scheduling.worker_choice import AwaitWorker, GiveUp, choose
 from balancer.core.timers import Timer
 
 SHARE = 4
-"""Suspects may occupy the number of a pool's workers or lanes divided by this number, but at least
-one."""
+"""Suspects together may occupy 1/SHARE of a pool's workers or lanes, but at least one."""
 
 
 class _Wait(NamedTuple):
@@ -64,9 +71,9 @@ class Suspects:
         self._own_process = own_process
         self._waiting: dict[Request, _Wait] = {}
         self._admitted: dict[Request, Pool] = {}
-        """The suspects that were let go, each with its pool, while they wait in the queue or run
-        without having timed out. They are kept in order to count how much of a pool suspects
-        occupy."""
+        """The suspects that were handed to the scheduler, each with its pool, while they wait in
+        the queue or run without having timed out. They are kept in order to count how much of a
+        pool suspects occupy."""
         self._timer: Timer | None = None
         self.is_active = False
         """True while a suspect waits or a process is reserved for suspects. The dispatcher must
@@ -92,12 +99,13 @@ class Suspects:
         return True
 
     def clear_all_but(self, culprit: Request) -> None:
-        """Stop suspecting the other requests, because ``culprit`` has taken down a process on its
-        own.
+        """Stop suspecting the other requests, because ``culprit`` has been identified as the
+        request that crashed or blocked a process.
 
-        The culprit explains why the earlier, shared processes were lost. A request that is known to
-        have cost a process stays a suspect. A cleared request becomes a suspect again if it loses
-        one more process.
+        The culprit probably also caused the earlier failures of processes that ran several
+        requests. A request that is itself known to have killed, hung or blocked a process stays a
+        suspect. A cleared request becomes a suspect again if one more process dies while running
+        it.
         """
         for request in [*self._waiting, *self._own_process.running]:
             suspicion = request.suspicion

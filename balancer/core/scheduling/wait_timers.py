@@ -1,8 +1,8 @@
 """Set the timers that limit how long a request waits, and act when they are due.
 
-The start of an attempt cancels the request's timers, except for its deadline. An *item* is one of
-many jobs, as of a ``map``, and has no deadline while it waits for a busy or loading worker
-(``item_clock.py``).
+The start of an *attempt*, when a request is sent to a worker, cancels the request's timers, except
+for its deadline. An *item* is one of many jobs that a client sends together, as with ``map``. It
+has no deadline while it waits for a busy or loading worker (``item_clock.py``).
 """
 
 from math import inf
@@ -99,13 +99,20 @@ class WaitTimers:
         self._attempts = attempts
 
     def on_deadline_passed(self, event: DeadlinePassed, now: float) -> None:
-        """Refuse a request with a 504, because its time is over. An item that has waited in vain
-        for a worker gets a 503 instead, and an item that a neighbour holds up goes on."""
+        """Refuse a request with a 504, because its time is over.
+
+        Items have two exceptions. An item that has waited in vain for a worker gets a 503 instead.
+        And an item gets another attempt if it may have been delayed by another request in the same
+        batch or process.
+        """
         request = self._requests[event.request]
         if now < request.deadline:
             return  # the request is an item whose deadline was removed or put off meanwhile
         if request.awaits_clock and request.runs.overdue:
-            # The blocked worker is killed only when no request waits for its late answer.
+            # The item's attempt has timed out, probably through another request's fault, and the
+            # late answer has not come. The worker is killed only when no request waits for its late
+            # answer. So stop waiting, and let the item go to any worker, including the replacement
+            # of that one.
             request.placement.excluded -= {worker.slot for worker in request.runs.overdue}
             self._requests.recall_overdue(request)
             request.deadline = inf
@@ -117,8 +124,9 @@ class WaitTimers:
             self._requests.refuse(request, Reason.DEADLINE, now)
 
     def _is_held_up(self, item: Request, now: float) -> bool:
-        """Return True if the item's attempt times out at this very instant, and a neighbour may be
-        the cause. The worker's timer then fails the attempt, which resets the item's clock."""
+        """Return True if the item's attempt times out at this very instant, and another request in
+        the same batch or process may be the cause. The worker's timer then fails the attempt, and
+        the item gets its full timeout again."""
         worker = self._core.pools.find(item.runs.worker) if item.runs.worker else None
         if worker is None or worker.assignment is None or item.runs.other_attempt:
             return False
@@ -131,7 +139,9 @@ class WaitTimers:
         self._requests.refuse(self._requests[event.request], Reason.QUEUE_TIMEOUT, now)
 
     def on_grace_ended(self, event: GraceEnded, now: float) -> None:
-        """Give up a request whose worker has not come back. An item outlasts a short outage."""
+        """Give up a request that has waited in vain for a dead worker to come back. Unless
+        ``revive_grace`` is set, an item waits longer: until its pools have been without a usable
+        worker for as long as the item's timeout."""
         request = self._requests[event.request]
         is_patient = request.arrival.is_item and self._core.limits.revive_grace_s is None
         ends_at = bears_outage_until(request)
