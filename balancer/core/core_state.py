@@ -12,9 +12,9 @@ class CoreState:
 
     Each part of the core has a reference to this object, and reads a value from it whenever it
     needs the value. No part keeps a copy, so a reload of the configuration only has to assign
-    ``limits`` here. There are two exceptions. A running attempt keeps the limits with which it
-    began (``AttemptLimits``). And each pool has ``limits`` and ``HedgeRules`` that are derived from
-    the limits here, so a reload derives them again.
+    ``limits`` here. There are two exceptions. A request that a worker is already running keeps the
+    time limits with which that run began (``AttemptLimits``). And each pool has ``limits`` and
+    ``HedgeRules`` that are derived from the limits here, so a reload derives them again.
     """
 
     __slots__ = ("actions", "limits", "open_requests", "pools", "timers")

@@ -34,15 +34,15 @@ class Limits:
     """An attempt starts only if the request has at least this much time left until its deadline."""
     queue_limit: int = 1024
     """How many requests may wait for a worker, in all pools together. Retries, and requests for a
-    pool with a range, get some extra room (``requests/queue.py``)."""
+    pool that starts workers on demand, get some extra room (``requests/queue.py``)."""
     queue_limit_bytes: int = 64 * 1024 * 1024
     """The limit for the total size of the requests that wait for a worker."""
     queue_timeout_s: float | None = None
     """How long a request may wait for its first attempt. None means until its deadline."""
     sticky_wait_s: float | None = 0.05
-    """How long a request with a session key waits for the busy worker that the key prefers,
-    although other workers may be idle. None means for as long as the preferred worker is in
-    rotation."""
+    """Requests with the same session key prefer the same worker. This is how long such a request
+    waits if that worker is busy, although other workers may be idle. None means for as long as the
+    preferred worker is in rotation."""
     stream_idle_s: float = 60.0
     """How long a worker that streams a result waits for the client to ask for the next chunk. After
     that time the stream is ended."""
@@ -52,8 +52,8 @@ class Limits:
     """The size of the largest payload that is accepted."""
     retry_budget: float = 0.2
     """How many retries are allowed within ``retry_budget_window_s``, as a share of the first
-    attempts in that time. Only the retries after a timeout, or after a request has lost its second
-    worker, are counted."""
+    attempts in that time. A retry is counted only after a timeout, or after the death of a worker
+    if the request has already killed or hung another worker (``requests/retry_budget.py``)."""
     retry_budget_window_s: int = 10
     """Over how many recent seconds the retry budget counts first attempts and retries."""
     retry_budget_per_worker: int = 2
@@ -69,8 +69,8 @@ class Limits:
     """How long a worker may go on after its attempt has timed out. The worker is then killed. With
     ``overtime``, a new process is started instead, and the slow worker may finish."""
     scale_down_after_s: float = 60.0
-    """How long a worker must be idle before it is stopped, in a pool whose number of workers is a
-    range."""
+    """How long a worker must be idle before it is stopped, in a pool that starts and stops workers
+    on demand."""
     ejection_tries: int = 3
     """After this many invalid replies or timeouts in a row, a worker is ejected."""
     ejection_s: float | None = 5.0
@@ -112,9 +112,10 @@ class Limits:
 
     @property
     def first_ping_timeout_s(self) -> float:
-        """Return how long a worker may take to answer its first ping. It may still be busy with a
-        request of an earlier balancer. The same time applies to a blocked event loop, and to the
-        question whether an idle worker can stop."""
+        """Return how long a worker may take to answer its first ping. The time is long because the
+        worker may still be busy with a request from before a restart of the balancer. The same time
+        limits how long a worker's event loop may be blocked, and how long an idle worker may take
+        to say whether it can be stopped."""
         if self.keeps_slow_workers:
             return self.deadline_s + self.hang_kill_after_s
         return self.reclaim_after_s
@@ -127,7 +128,8 @@ class Limits:
 
 
 ITEMS_SHARE_OF_DRAIN = 0.8
-"""A stop normally begins items only in this first part of its time, so that they can finish."""
+"""While the cluster shuts down, jobs of ``map`` and ``submit`` (*items*) are normally started only
+during this fraction of ``drain_timeout``. The remaining time lets the started jobs finish."""
 UNSEEN_GRACE_S = 1.0
 """How long a request waits by default for a dead worker that our launcher does not start. The
 balancer cannot see whether anybody restarts such a worker."""

@@ -9,8 +9,8 @@ and gets no request until it has answered.
 
 - A range counts only the pool's *own* workers, which the cluster starts itself. A worker that
   somebody else runs at an endpoint is never stopped, and is not expected back when it is down.
-- Above the lower bound, no more workers are started than requests wait for them. None is started to
-  hedge a slow request.
+- Above the lower bound, no more workers are started than requests wait for them. No worker is
+  started only to *hedge* a slow request, that is, to run a second copy of it.
 - If each worker takes several requests at once (it has *lanes*), the workers up to the lower bound
   share the requests. Each further worker gets a request only if all workers before it are full.
 - The queue has extra room for the requests that the workers of the spare slots would run.
@@ -227,8 +227,8 @@ def _has_surplus(pool: Pool) -> bool:
 
 
 def _idle_workers(pool: Pool) -> list[Worker]:
-    """Return the pool's own workers that run no request. ``pool.idle`` alone does not tell that,
-    because it includes each worker with lanes that has room for a further request."""
+    """Return the pool's own workers that run no request. Being in ``pool.idle`` is not enough,
+    because a worker with lanes is listed there as long as it has room for one more request."""
     return [worker for worker in pool.idle.values() if worker.is_ours and not worker.load]
 
 
