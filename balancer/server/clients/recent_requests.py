@@ -8,15 +8,16 @@ from balancer.wire.http_messages import METHOD_AND_PATH_BYTES, method_and_path_o
 from balancer.wire.request_names import suffix_for
 
 ENDED_KEPT = 4096
-"""For how many of the latest requests the details are kept, even if they have ended. The number is
-larger than that of the stored traces of successful requests, which look their details up here."""
+"""For how many of the latest requests the details are kept, even if the requests have ended. The
+stored traces of successful requests look up their details here, so this number must be larger than
+the number of those traces (``TRACES_MAX`` in ``reports/traces.py``)."""
 
 
 class RecentRequests:
     """Keeps two details of open and recently ended requests: the id that the caller has given the
     request, and the first bytes of its payload, which hold the method and path of an HTTP request.
-    The frontend stores only requests that have such an id or begin a stream, as every request to a
-    web application does."""
+    A request is stored only if it has such an id or asks for a streamed result. Every request to a
+    web application asks for a streamed result."""
 
     def __init__(self, open_requests: Mapping[Any, object]) -> None:
         self._open_requests = open_requests

@@ -7,9 +7,12 @@ each other with the same identity are one client.
 Two connections that have the same identity at the same time are two clients. Each gets only its own
 replies, and no replies are kept for either after it has disconnected.
 
-A REQ socket takes any reply for that to its latest request. Its identity does not tell whether it
-is the old socket, which still waits, or a new one, as in a script that was started again. Only a
-request tells that. So a REQ socket gets a reply of an earlier connection only while it is silent.
+Clients with a REQ socket need care, because such a socket treats whatever reply arrives as the
+reply to its latest request. When a known identity reconnects, it may be the old socket, which still
+waits for its reply. Or it may be a new socket, as in a script that was started again, which must
+not get the old reply. The only visible difference is that a new socket sends a request. So a REQ
+socket gets a reply from an earlier connection only as long as it has sent no request over the new
+one.
 """
 
 import select
@@ -28,10 +31,14 @@ AWAY_ANSWERS_MAX = 65_536
 CHECK_INTERVAL_S = 1.0
 """Interval at which disconnected clients are checked for expired replies."""
 REQ_SILENCE_S = 0.7
-"""For how long a REQ socket must be silent after its handshake to get an earlier connection's
-reply. libzmq drops that reply if it arrives before the socket's next request, so only a request
-that crosses the reply on the wire can get it. This wait lets the request of a new script come
-first. It is no round number, because a script may sleep for one before it sends."""
+"""How long a REQ socket that has reconnected must go without sending a request before it gets the
+reply that was kept from its earlier connection.
+
+The wait gives a restarted script the time to send its first request, which makes the balancer drop
+the old reply. If the old reply is sent and arrives before that request, libzmq discards it. So the
+script can get the wrong reply only if its request and the old reply cross on the wire. The value is
+deliberately not round, because a script may sleep for a round time before it sends.
+"""
 _HUNG_UP = getattr(select, "POLLRDHUP", 0) | select.POLLHUP | select.POLLERR
 
 Identity = tuple[bool, bytes]
@@ -65,8 +72,9 @@ class IdentifiedClient:
         self.connected_at = monotonic()
         self.reconnects = 0
         self.oldest_wanted = 0
-        """The number of the latest connection over which a REQ socket has sent a request. Replies
-        to the requests of earlier connections are dropped."""
+        """For a client with a REQ socket: the ``number`` of the latest connection over which it has
+        sent a request. The client no longer waits for replies to the requests of earlier
+        connections, so those replies are dropped."""
 
     def has_missed(self, ends_at: float) -> bool:
         """Return True if the client has not come back before a reply expires at ``ends_at``."""
@@ -211,8 +219,10 @@ class ReturningClients:
         """Send the kept replies over the client's new connection as soon as that is safe."""
 
         def send_in_next_turn() -> None:
-            # The rest of the handshake has to be sent first, and requests that were read together
-            # with a PONG have to be handled first.
+            # Send the replies only in the next iteration of the main loop, for two reasons. Our
+            # part of the handshake must go out before them. And a new request, which would make the
+            # replies obsolete, may have been read together with the heartbeat answer (PONG) that
+            # ``when_caught_up`` has waited for. Such a request must be handled first.
             self._after(0.0, lambda: self._send_kept(client, connection))
 
         def send_if_silent() -> None:
