@@ -2,6 +2,11 @@
 
 Three sources tell that: the monitor of the ZeroMQ socket, the kernel's counters of a TCP
 connection, and the launcher's report that the process has ended.
+
+A *link* is the balancer's connection to one worker process. ``Connection`` is the base class of
+``Link`` (``link.py``), which has the methods ``send`` and ``read``. The *launcher* is the process
+that starts local workers. A remote worker may run under a *supervisor*, which relays its
+connection, and sends a last *notice* on it to say why the worker has ended.
 """
 
 from collections.abc import Callable
@@ -24,7 +29,8 @@ this protocol error on purpose, by sending ``kill_order.STOP_NOTICE``."""
 
 
 class Connection:
-    """The socket of a link, and whether it can be used. ``Link`` adds the messages."""
+    """Holds the ZeroMQ socket to one worker, and tracks whether the socket is connected or lost.
+    The subclass ``Link`` sends and receives the messages."""
 
     def __init__(self, context: zmq.SyncContext, target: Target, max_body_bytes: int) -> None:
         self.target = target
@@ -70,12 +76,14 @@ class Connection:
                 self._track_last_replies(event)
 
     def _track_last_replies(self, event: int) -> None:
-        """Record whether all replies that came before a supervisor's notice can be read.
+        """After a supervisor's notice, delay the report of the loss until the worker's last replies
+        can be read.
 
-        libzmq's I/O thread reports the notice and the disconnect first. Only then does it pass on
-        the replies that it has read together with the notice, and no event tells when. So the
-        socket asks for a connection that must fail. The balancer has only one I/O thread, which
-        reports that failure after it has passed on the replies.
+        libzmq's I/O thread first reports the notice (as a protocol error) and the disconnect. Only
+        then does it pass on the replies that it has read together with the notice, and no event
+        tells when. To get such an event, this method connects the socket to an address that must
+        fail. The balancer has only one I/O thread, so that failure is reported after the replies
+        were passed on.
         """
         if event == zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL and self.is_accepted:
             self._awaits_last_replies = True
@@ -94,8 +102,9 @@ class Connection:
         allowed_s: Callable[[float], float],
     ) -> None:
         """Check every CHECK_INTERVAL_S that bytes still move on the worker's TCP connection. Each
-        check tells ``allowed_s`` for how long none have. If that is more than it allows, mark the
-        link as lost and call ``on_lost``. ``after`` schedules a delayed call."""
+        check calls ``allowed_s`` with the time for which no bytes have moved, and gets back the
+        longest silence that is allowed. Once that is reached, mark the link as lost and call
+        ``on_lost``. ``after`` schedules a delayed call."""
         if self._socket.closed or self.loss_cause is not None:
             return
         if self._liveness is not None:

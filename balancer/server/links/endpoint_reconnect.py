@@ -208,8 +208,9 @@ class Endpoints:
             must_ping=endpoint.probe or endpoint.capabilities.has_lanes,
             beside_older=endpoint.follows_another,
             capabilities=endpoint.capabilities,
-            # While a key is being changed, the key file has the old secret and the new one. Try the
-            # last secret of the file first, because a link that uses it outlasts the change.
+            # While the user rotates the encryption key, the key file has the old secret and then
+            # the new one. Try the last secret of the file first, because a link that uses the new
+            # secret stays open when the old one is removed.
             secret=endpoint.untried_secrets.pop() if endpoint.untried_secrets else None,
             configured_address=endpoint.address,
             kill_token=new_token() if endpoint.capabilities.takes_kill_orders else b"",

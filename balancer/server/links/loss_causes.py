@@ -1,4 +1,4 @@
-"""The reasons why a link to a worker is lost, or cannot be opened."""
+"""The reasons why the balancer's connection to a worker is lost, or cannot be opened."""
 
 from enum import StrEnum
 
@@ -39,8 +39,9 @@ class LossCause(StrEnum):
     SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
     OVER_MEMORY = "it has passed its memory limit, and was killed"
     EXITED = "its process has ended"
-    """The launcher has reported the end of the worker's process. The WorkerLost event does not
-    carry this text, but the launcher's, which says how the process ended."""
+    """The launcher, the parent process of local workers, has reported that the worker's process has
+    ended. The WorkerLost event then carries the launcher's description of how the process ended,
+    instead of this text."""
 
     # The balancer itself has closed the connection.
     EMPTY_PONG = "it sent an empty reply to the ping"

@@ -1,7 +1,10 @@
-"""Remember when remote workers have returned from a silence, and how long it was.
+"""Remember when each remote worker began to answer again after a silence, and how long that silence
+lasted.
 
-After an outage of the network, TCP brings connections back at different times, because it resends
-at doubling intervals. So the first worker that returns is no sign that the others are lost.
+A worker is *silent* while it does not answer heartbeats. The balancer gives up a silent worker
+sooner if its requests could fail over to a worker that does answer. But after a network outage, TCP
+connections recover at different times, because TCP retransmits at doubling intervals. So when the
+first worker is back, the others may be about to follow, and should get some more time.
 """
 
 from typing import NamedTuple
@@ -15,8 +18,12 @@ class _Return(NamedTuple):
 
 
 class Outages:
-    """The latest silence of the worker in each slot. An idle worker is soon given up, so its
-    silence may end on a new connection."""
+    """Records the latest silence of each remote worker.
+
+    The records are kept by the worker's name (slot), not by connection. The balancer soon
+    disconnects from an idle worker that is silent, so a silence may begin on one connection and end
+    on the next.
+    """
 
     def __init__(self) -> None:
         self._silent_since: dict[str, float] = {}
@@ -30,15 +37,21 @@ class Outages:
             self._returns[slot] = _Return(now, now - since)
 
     def spared_deadline(self, slot: str, other_silent_s: float, now: float) -> float | None:
-        """Return the deadline after which requests wait for another, silent worker, although this
-        slot's worker is back. Return None if no request waits.
+        """Decide which requests keep waiting for a silent worker, instead of failing over to the
+        worker in ``slot``, which may have just returned from the same outage.
 
-        From the return on, the other worker gets as long again as both were silent together, but at
-        most half of the time that its request had left.
+        ``other_silent_s`` is how long the silent worker has been silent. The result is a time:
+        requests whose deadline is later keep waiting. None means that no request waits for this
+        reason.
+
+        Counted from the return of the worker in ``slot``, the silent worker gets as much extra time
+        as the two were silent together. But a request waits for at most half of the time that it
+        had left at that return.
         """
         if (latest := self._returns.get(slot)) is None:
             return None
         back_s = now - latest.at
         together_s = min(latest.after_s, other_silent_s - back_s)
-        # Each connection loses its first packet at its own next heartbeat, so add that difference.
+        # Each connection notices an outage only at its own next heartbeat, so the two silences may
+        # have begun at different times. Add MISSED_AFTER_S to allow for that difference.
         return now + back_s if together_s > 0 and back_s < together_s + MISSED_AFTER_S else None

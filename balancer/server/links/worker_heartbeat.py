@@ -3,11 +3,11 @@
 libzmq sends a PING of ZeroMQ's protocol on the connection to each worker that supports it. In the
 worker, libzmq's I/O thread answers it, not the handler. So a handler that is stuck in a loop still
 passes the heartbeat, and only the timeout of its request detects it. A connection that stays silent
-for too long counts as lost. If the worker is one of the launcher's own and its process is frozen,
-the launcher then kills it.
+for too long counts as lost. If the worker is local and its process is frozen, the launcher, which
+has started it, then kills it.
 
-The loss of a busy remote worker costs its work. So the longer that work may take, the longer the
-worker may be silent.
+If the balancer gives up a busy remote worker, the work that the worker has done so far is wasted.
+So the longer the time limit of its current request, the longer such a worker may be silent.
 """
 
 import zmq
@@ -18,15 +18,20 @@ from balancer.wire.zmtp.worker_handshake import Capabilities
 HEARTBEAT_IVL_MS = 500
 HEARTBEAT_TIMEOUT_MS = 1500
 SILENCE_MAX_S = (HEARTBEAT_IVL_MS + HEARTBEAT_TIMEOUT_MS) / 1000
-"""How long any worker may be silent."""
+"""How long a worker may be silent before it counts as lost. Only a busy remote worker may get more
+time, up to BUSY_SILENCE_MAX_S."""
 BUSY_SILENCE_MAX_S = 60.0
 MISSED_AFTER_S = 2 * HEARTBEAT_IVL_MS / 1000
 """A worker that has been silent for this long has missed a heartbeat."""
 
 
 def allowed_silence_s(scale_s: float) -> float:
-    """Return how long a remote worker may be silent: a fifth of the time limit of its work
-    (``core/outcomes/silence.py``), but from SILENCE_MAX_S to BUSY_SILENCE_MAX_S."""
+    """Return how long a remote worker may be silent before it counts as lost.
+
+    ``scale_s`` is the time limit of the worker's current work, or 0 if it is idle
+    (``core/outcomes/silence.py``). The result is a fifth of that, but at least SILENCE_MAX_S and at
+    most BUSY_SILENCE_MAX_S.
+    """
     return max(SILENCE_MAX_S, min(scale_s / 5, BUSY_SILENCE_MAX_S))
 
 
