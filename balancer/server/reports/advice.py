@@ -1,4 +1,13 @@
-"""Give advice in the log when a cluster is used or set up in a way that cannot work as meant."""
+"""Give advice in the log when a cluster is used or set up in a way that cannot work as meant.
+
+Each section of this file detects one such situation. Some terms that they use:
+
+- A *pool* is the group of workers that run one handler.
+- A *route* is a name in a request that selects pools.
+- A *task* is a handler with the decorator ``@task``, which can set its own ``try_timeout``, the
+  time limit of one attempt.
+- A *stream* is a result that the client fetches in chunks.
+"""
 
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -29,11 +38,16 @@ CLIENT_DEFAULT_S = Limits().deadline_s
 
 
 class IgnoredLimits:
-    """Creates one warning for all calls, and one for each task. A changed limit gets a new one."""
+    """Warns when a call or a task asks for a longer time limit than the cluster allows.
+
+    Only the first such call gets a warning, and each task gets one. If the cluster's limit is
+    changed, the warnings can appear again.
+    """
 
     def __init__(self) -> None:
         self.timeout_max_s = math.inf
-        """Pass each timeout above this one to ``about_timeout``."""
+        """The caller must pass each request's timeout that is above this value to
+        ``about_timeout``. The value is infinite once the warning has been given."""
         self._config = Config()
         self._reported_max_s: float | None = None
         self._task_timeouts_s: dict[str, Mapping[str, float]] = {}
@@ -62,7 +76,9 @@ class IgnoredLimits:
         self._task_timeouts_s[slot.rpartition("-")[0]] = timeouts_s or {}
 
     def about_tasks(self) -> list[LogMessage]:
-        """Return the new warnings about tasks whose runs end before their ``try_timeout``."""
+        """Return a warning for each task whose own ``try_timeout`` cannot take effect, because a
+        shorter limit of its pool ends the work first. Warnings that were already given are left
+        out."""
         messages = []
         for pool in self._config.pools:
             for method, task_s in self._task_timeouts_s.get(pool.name, {}).items():
@@ -173,23 +189,30 @@ def _could_help(idle: Pool, busy: Pool, dispatcher: Dispatcher) -> bool:
 
 
 # --- a pool's handler raises for every request ----------------------------------------------------
-# No worker is replaced for this reason, because a run of bad inputs looks the same.
+# The balancer only warns, and replaces no worker, because a series of bad inputs looks the same as
+# broken workers.
 
 ERRORS_IN_A_ROW = 20
 
 
 class FailingPools:
-    """Counts each pool's errors since its latest success. It learns of successes from the pool's
-    counters at the next error, so a successful request costs nothing here."""
+    """Warns when a pool's handler has raised an exception for ERRORS_IN_A_ROW requests in a row.
+
+    It is called only for errors, so a successful request costs nothing here. To find out whether
+    there was a success between two errors, it compares the pool's counter of successes.
+    """
 
     def __init__(self, counters: Counters) -> None:
         self._counters = counters
         self._runs: dict[str, tuple[int, int]] = {}
-        """For each pool: its successes before the latest run of errors, and the run's length."""
+        """For each pool: its total number of successes when its latest series of errors began, and
+        the number of errors in that series."""
         self._once_a_minute = LogThrottle()
 
     def messages(self, now: float, answer: Answer) -> list[LogMessage]:
-        """Return the advice, once for a run of errors. The answer must be counted already."""
+        """Return the warning if this answer brings the pool's series of handler errors to
+        ERRORS_IN_A_ROW, at most once a minute for each pool. Call this after the answer was added
+        to the counters."""
         if reason_of(answer.reply) != HANDLER_ERROR or answer.route == APP_ROUTE:
             return []
         pool = answer.worker.slot.rpartition("-")[0]
@@ -279,7 +302,9 @@ STREAMS_NAMED_MAX = 5
 
 
 class UnreadStreams:
-    """Finds the streams for which no client has asked between two checks, and names each once."""
+    """During a shutdown, warns about streams that delay it because their clients have stopped
+    reading. A stream counts as unread if its client has asked for no chunk between two checks. Each
+    stream is reported only once."""
 
     def __init__(
         self, streams: Mapping[WorkerId, OpenStream], request_name: Callable[[RequestId], str]
@@ -287,7 +312,9 @@ class UnreadStreams:
         self._streams = streams
         self._request_name = request_name
         self._waiting: set[RequestId] = set()
-        """The latest request of each stream that waited for its client at the last check."""
+        """The streams that were waiting for their clients at the previous check. Each is stored as
+        the id of the request for its latest chunk, which changes when the client asks for another
+        chunk."""
         self._reported: set[OpenStream] = set()
 
     def check(self) -> list[LogMessage]:

@@ -1,12 +1,13 @@
-"""With ``--otel``: pass the caller's trace to each attempt, and lost attempts to other workers.
+"""OpenTelemetry tracing (``--otel``): send workers the caller's trace context, and have them record
+the spans that dead workers could not.
 
-Normally a worker records the OpenTelemetry span of its own attempt. An attempt is *lost* if it ends
-without a usable reply, as when the worker dies. The balancer cannot export that span itself,
-because it runs no user code and so has no exporter.
+An *attempt* is one request sent to one worker. Normally a worker records the span of its own
+attempt. An attempt is *lost* if it ends without a usable reply, as when the worker dies. The
+balancer cannot export that span itself, because it runs no user code and so has no exporter.
 
 A lost attempt therefore waits here until another worker can record it. It is sent along with the
-next request for any worker, which is usually its own failover, or with the first ping of a new
-worker. If the attempt that carries it is lost too, both wait again.
+next request to any worker, which is usually the retry of the same request, or with the first ping
+of a new worker. If the attempt that carries it is lost too, both wait again.
 """
 
 import time
@@ -46,7 +47,8 @@ Waiting = tuple[RequestId, LostAttempt]
 
 class Sent(NamedTuple):
     """The details of a request that are needed for the span of a lost attempt. They are copied when
-    the request goes to a worker, because a stream may fail after its first message is gone."""
+    the request goes to a worker, because a streamed result may fail later, when the balancer no
+    longer has the client's message that began the stream."""
 
     traceparent: str
     tracestate: str
@@ -76,8 +78,8 @@ class LostAttempts:
 
     def record(self, now: float, event: Event | None, actions: Sequence[Action]) -> None:
         """Note which attempts fail and which requests end in these actions. Call this before the
-        actions are performed, so that a failover among them can carry the attempt that was just
-        lost."""
+        actions are performed, so that an action that sends the request to the next worker can carry
+        the attempt that was just lost."""
         # Forget the requests that ended in the previous call only now. One list of actions may both
         # forward a request and end it, and the forwarding stores its entries after ``record``.
         for request in self._ended:
