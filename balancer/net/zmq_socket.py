@@ -34,7 +34,8 @@ _POLLIN = int(zmq.POLLIN)
 
 def enable_zero_copy() -> None:
     """Let ``ZmqSocket`` send a last frame of ZERO_COPY_BYTES or more without copying it. This
-    starts pyzmq's thread that frees such frames, while there are still descriptors for it."""
+    starts pyzmq's thread that frees such frames. Call it early, because that thread needs file
+    descriptors, and they may run out later."""
     zmq.Frame(b"start", copy=False, copy_threshold=0)
 
 
@@ -73,7 +74,8 @@ class ZmqSocket:
         self._send: Callable[..., None] = MethodType(Socket.send, socket)
         self._poll_items = [(socket, _POLLIN)]
         self.peer_socket_type = b""
-        """The socket type of the peer that has sent the first message from ``receive_all``."""
+        """The ZeroMQ socket type, such as ``b"DEALER"``, of the peer that sent the first message
+        that ``receive_all`` has returned. Empty until then."""
 
     def receive(self, frames_max: int) -> list[Part] | None:
         """Return the next message, or None. Keep only its first ``frames_max`` frames."""

@@ -1,6 +1,7 @@
 """Encrypt ZeroMQ sockets with CURVE, libzmq's encryption, and self-test that it works.
 
-Both ends use the key pair of the same secret.
+Client and server share one secret key. Each derives the same key pair from it, so no public keys
+have to be exchanged.
 """
 
 import select

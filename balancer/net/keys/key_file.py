@@ -94,7 +94,9 @@ def read_secrets(path: str) -> tuple[bytes, ...]:
 def _read_text(path: str) -> str:
     try:
         mode = os.stat(path).st_mode
-        if not stat.S_ISREG(mode):  # a pipe could be read only once, and might block
+        # Accept only a regular file. The key file is read again and again, but a pipe could be read
+        # only once, and might block.
+        if not stat.S_ISREG(mode):
             return ""
         with open(path, "rb") as file:
             data = file.read(FILE_BYTES_MAX)

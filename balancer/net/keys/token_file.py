@@ -1,4 +1,5 @@
-"""Read the token file of the web servers. Each line is one token."""
+"""Read the file with the access tokens that HTTP clients must present to the cluster's web servers.
+Each line is one token."""
 
 import os
 import re
@@ -30,7 +31,8 @@ def read_tokens(path: str, where: WhereToSet = as_flag) -> tuple[bytes, ...]:
 def _read(path: str, where: WhereToSet) -> bytes:
     try:
         mode = os.stat(path).st_mode
-        if not stat.S_ISREG(mode):  # a pipe could be read only once, and might block
+        # Accept only a regular file, because a pipe could be read only once, and might block.
+        if not stat.S_ISREG(mode):
             return b""
         if mode & (stat.S_IRWXO | stat.S_IWGRP):
             raise ValueError(f"other users can open the token file: run 'chmod 600 {path}'")
