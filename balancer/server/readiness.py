@@ -5,7 +5,9 @@ that, one usable worker in any pool is enough. The HTTP check ``/readyz`` has th
 (``control/readiness.py``), but applies it to the cluster's full status. Clients ask too often to
 build a status each time, so this module reads the pools directly.
 
-Beside a web application, clients need a worker of the functions, and HTTP one of the application.
+A cluster may serve a web application and also have pools of plain functions (``is_behind_app``).
+Clients call only the functions, so in such a cluster the usable worker must be in one of those
+pools. ``/readyz`` requires a worker of the web application instead.
 """
 
 from balancer.core.pools.pool import Pool, Pools
@@ -36,8 +38,8 @@ class Readiness:
         return any(pool.serving or _starts_on_demand(pool) for pool in behind_app or self._pools)
 
     def _is_starting(self) -> bool:
-        """Return True if some pool still waits for its first ready worker. Pools without slots, and
-        pools that start workers on demand, do not count."""
+        """Return True if some pool still waits for its first ready worker. Pools without any
+        configured worker, and pools that start workers on demand, do not count."""
         new = [pool for pool in self._pools if pool.workers and pool not in self._pools_once_ready]
         return not all(map(_starts_on_demand, new))
 

@@ -1,15 +1,20 @@
 """Restart workers on other machines, one at a time in each pool.
 
 A remote worker with a key file runs under a *supervisor*, a process on its machine that can restart
-it. The balancer sends *orders* for the supervisor over its connection (*link*) to the worker. There
-are two reasons for a restart. One is the *command*: the user has run ``restart`` or ``reload``, and
-the launcher has passed that on. The other is *recycling*: the worker has reached a limit of its
-pool, such as ``max_requests``, or its handler keeps failing.
+it. The balancer sends *orders* for the supervisor over its connection (*link*) to the worker, and
+the worker answers each order with its current state. There are two reasons for a restart. One is
+the *command*: the user has run ``restart`` or ``reload``, and the launcher (the balancer's parent
+process) has passed that on. The other is *recycling*: the worker has reached a limit of its pool,
+such as ``max_requests``, or its handler keeps failing.
 
-The restart of one worker is called its *turn*, whose steps are in ``restart_turn.py``. To *vacate*
-a worker means to give it no new requests. Each check is told the time by the timer that runs it.
+The restart of one worker is called its *turn*, whose steps are in ``restart_turn.py``. A turn
+begins with an *import test*, in which the supervisor checks that the handler's code can be
+imported. A *slot* is a worker's named place in its pool, and outlasts the restart. To *vacate* a
+worker means to give it no new requests.
 
-A worker that a command has *missed* has its turn when it is back, and gets no requests before.
+A worker that is not connected during a command has *missed* that restart, and may still run the old
+code. When it connects again, it is restarted before it gets any request. Until then, its
+``WorkerReady`` event is *held back* from the *core*, the balancer's scheduler.
 """
 
 from time import monotonic
@@ -63,7 +68,8 @@ class RemoteRestarts:
         self._skipped: dict[str, str] = {}
         """The slots that the current restart command has skipped, each with the reason."""
         self._missed: dict[str, WorkerReady | None] = {}
-        """The addresses that a command has missed, each with its held-back event, if any."""
+        """The addresses of the workers that have missed a restart command. The value is the
+        worker's held-back ``WorkerReady`` event, or None until the worker has connected again."""
         self._recycle_at: dict[str, float] = {}
         """For each pool in which a restart has failed: the earliest time for its next recycling."""
         self._warned: set[tuple[str, str]] = set()
@@ -80,8 +86,9 @@ class RemoteRestarts:
             self._check_soon()
 
     def hold_back(self, event: WorkerReady) -> bool:
-        """Return True if the core must not get this event yet, because the worker has missed a
-        restart. The event of the slot's latest process is emitted again after the restart."""
+        """Hold back the event if its worker has missed a restart, and return True in that case. The
+        caller must then not pass the event to the core. When the worker's turn has ended, the
+        latest event that was held back for its address is emitted again."""
         link = self._transport.links.open.get(event.worker)
         if link is None or link.why_no_orders or link.target.configured_address not in self._missed:
             return False
@@ -103,15 +110,16 @@ class RemoteRestarts:
                 self._log("warning", slot, f"serves on without the restart it missed: {trouble}")
 
     def recycle(self, worker: WorkerId, why: str) -> None:
-        """Restart a worker as if it had reached a limit."""
+        """Schedule the restart of a remote worker that has reached no limit, for example because
+        its handler keeps failing. ``why`` is the reason for the log."""
         if link := self._transport.links.open.get(worker):
             link.recycle_reason = why
             self._check_soon()
 
     def send_order(self, worker: WorkerId) -> None:
-        """Send a worker at an endpoint the limits of its pool. If its turn to restart has begun,
-        also ask for the import test. If the worker has no supervisor that takes orders, and its
-        pool has limits, warn once that it runs without them."""
+        """Send a remote worker the limits of its pool. If its turn to restart has begun, also ask
+        for the import test. If the worker has no supervisor that takes orders, and its pool has
+        limits, warn once that it runs without them."""
         link = self._transport.links.open.get(worker)
         config = self._slots.configs.get(worker.slot)
         if link is None or config is None or link.restarts_at_release:
@@ -213,8 +221,9 @@ class RemoteRestarts:
                 self._finish_slot(slot, problems.get(slot, "it is not connected"))
 
     def _recycle(self, limited: list[Link], failing_pools: set[str], now: float) -> None:
-        """Begin the turn of a worker that has reached a limit. Send the order again to the other
-        workers that have had requests, because the answer says if they have reached one."""
+        """Begin the turn of a worker that has reached a limit. Repeat the order to the other
+        workers that have had requests since their last order, because a worker's answer tells
+        whether it has reached a limit."""
         for link in limited:
             pool = self._pool_of(link.worker.slot)
             is_free = pool not in failing_pools and now >= self._recycle_at.get(pool, 0.0)
@@ -229,8 +238,13 @@ class RemoteRestarts:
         return all(self._queue_of(other) != queue for other in self._turns)
 
     def _queue_of(self, slot: str) -> tuple[str, bool]:
-        """Return what workers have in common that restart one at a time. Those that have missed a
-        restart serve nobody meanwhile, so they do not wait for the jobs of the others."""
+        """Return the key of the group in which this slot's worker waits for its turn. Workers with
+        the same key restart one at a time.
+
+        Each pool has two groups: the workers that have missed a restart, and all others. A worker
+        that has missed a restart gets no requests until its turn is over, so it should not wait
+        while another worker finishes a long job.
+        """
         return self._pool_of(slot), self._slots.addresses[slot] in self._missed
 
     def _begin_turn(self, link: Link, why: str, now: float) -> None:
@@ -246,7 +260,8 @@ class RemoteRestarts:
             return
         worker, answer = None, None
         if link is not None:
-            # A process that takes no orders will never answer one, and counts as ready without.
+            # A restart is complete when the new process has answered an order. A process whose
+            # supervisor takes no orders will never answer, so an empty answer stands in for it.
             worker, answer = link.worker, Answer() if link.why_no_orders else link.answer
         limits = config.strict_recycling, config.stop_grace_s, config.startup_timeout_s
         has_moved = turn.advance(Slot(worker, answer, cannot_start, *limits), now)
@@ -255,7 +270,8 @@ class RemoteRestarts:
         elif turn.step in (Step.DONE, Step.FAILED):
             self._end_turn(slot, now)
         elif link is not None and turn.step is not Step.FINISHING:
-            self.send_order(link.worker)  # the answer tells how far the worker is
+            # Repeat the order, to learn which step of its restart the worker has reached.
+            self.send_order(link.worker)
         elif link is not None and has_moved:
             self._log("info", slot, f"finishes its requests, then restarts: {turn.why}")
             link.restarts_at_release = True

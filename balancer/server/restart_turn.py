@@ -1,12 +1,17 @@
 """The steps of one remote worker's restart, which is called its *turn*.
 
-1. TESTING: the worker's supervisor tests whether the handler's code can be imported. The worker
-   keeps serving.
+A remote worker runs under a *supervisor*, a process on its machine that restarts it. The balancer
+sends *orders* for the supervisor over its connection (*link*) to the worker, and the worker answers
+each order with its current state. A turn has three steps:
+
+1. TESTING: the supervisor tests whether the handler's code can be imported. The worker keeps
+   serving.
 2. FINISHING: the worker finishes its requests, and gets no new ones. When it is idle, the balancer
    sends the order to restart, as the last message on its link.
 3. STARTING: the old process is gone, and the next one is not ready yet.
 
-This module only decides, and is told the time. ``remote_restarts.py`` acts on the steps.
+This module is only the state machine: it does no I/O, and gets the time as an argument.
+``remote_restarts.py`` acts on the steps.
 """
 
 import math
@@ -26,16 +31,18 @@ class Step(Enum):
     DONE = auto()
     FAILED = auto()
     DROPPED = auto()
-    """The worker was lost before its restart began. A command waits for it, or skips it."""
+    """The worker was lost during the import test, so this turn is abandoned. If the user has asked
+    for the restart, ``remote_restarts.py`` then waits for the worker to return, or skips it."""
 
 
 class Sign(Enum):
-    """What the balancer has learnt about the worker."""
+    """An observation about the worker that can move its turn to another step."""
 
     TEST_PASSED = auto()
     TEST_FAILED = auto()
     RECYCLED = auto()
-    """The process has ended by itself, at a limit of strict recycling."""
+    """The old process is gone, and its pool has ``strict_recycling``. With that option, a process
+    exits by itself as soon as it reaches a limit such as ``max_requests``."""
     GONE = auto()
     OTHER_LINK = auto()
     NEXT_READY = auto()
@@ -45,8 +52,9 @@ class Sign(Enum):
 
 TRANSITIONS: dict[Step, dict[Sign, Step]] = {
     Step.TESTING: {
-        # Under load, each process may reach its limit before its import test has ended. The next
-        # process loads the new code anyway, so it serves as the restart.
+        # With ``strict_recycling`` under load, every process may reach its limit and exit before
+        # its import test has ended. The next process loads the new code anyway, so its start counts
+        # as the restart.
         Sign.RECYCLED: Step.STARTING,
         Sign.GONE: Step.DROPPED,
         Sign.TEST_FAILED: Step.FAILED,
@@ -54,15 +62,18 @@ TRANSITIONS: dict[Step, dict[Sign, Step]] = {
     },
     Step.FINISHING: {Sign.GONE: Step.STARTING, Sign.OTHER_LINK: Step.STARTING},
     Step.STARTING: {
-        # Only the old process knows the test. If it has connected again, the order was lost.
+        # Only the old process can report that this turn's import test has passed. If that report
+        # arrives now, the old process has reconnected without getting the order to restart. Go back
+        # a step, so that the order is sent again.
         Sign.TEST_PASSED: Step.FINISHING,
         Sign.NEXT_READY: Step.DONE,
         Sign.CANNOT_START: Step.FAILED,
         Sign.LATE: Step.FAILED,
     },
 }
-"""For each step, the signs that end it, in the order in which they count. Only the last step needs
-a time limit here: the supervisor limits the import test, and requests have their own deadlines."""
+"""For each step, the signs that end it, each with the step that follows. If several signs apply,
+the first one listed wins. Only the last step needs a time limit here: the supervisor limits the
+import test, and requests have their own deadlines."""
 
 
 class Slot(NamedTuple):
@@ -71,7 +82,7 @@ class Slot(NamedTuple):
     worker: WorkerId | None
     """The id of the link to the ready process, old or new. None while there is no such process."""
     answer: Answer | None
-    """That process's answer to the latest order. None before the first."""
+    """The ready process's answer to the latest order. None if it has not answered any yet."""
     cannot_start: bool
     is_strict: bool
     stop_grace_s: float
@@ -109,7 +120,8 @@ class Turn:
         return True
 
     def _signs(self, slot: Slot, now: float) -> dict[Sign, str]:
-        """Return the signs that hold now, each with the trouble that it means, if any."""
+        """Return the signs that apply now. Each maps to an error message if it means that the
+        restart has failed, and otherwise to an empty string."""
         signs = {}
         is_old = slot.worker == self.old_worker
         if slot.worker is None:
