@@ -1,1 +1,5 @@
-"""Bring the program's globals to the workers, for functions that are pickled by value."""
+"""Send the globals of the user's program to an Executor's workers.
+
+This is needed for functions that workers cannot import, such as lambdas. They are pickled *by
+value*, with their code and the globals that they use. Start with ``merge_rule.py``.
+"""

@@ -4,7 +4,7 @@ A *variable* is a global, an attribute of a class, or an item or attribute of a 
 is the program that uses the Executor. It sends its value (``theirs``) with each call, and a
 *version* that counts how often it has changed the variable. The worker has *stored* something if
 the initializer or a call has changed the variable, which shows by comparison with a *snapshot*:
-hashes of the earlier content.
+hashes of the earlier content. A *quick* snapshot may cover only a part of a large value.
 
     stored by the worker   changed by the program since   the call gets
     no                     either                         the caller's value
@@ -12,20 +12,20 @@ hashes of the earlier content.
     yes                    yes                            the caller's value
     yes, in some items     either                         the same rule for each item
 
-Where the snapshots cannot tell which row holds, the variable is *in doubt*, and the caller warns.
+Where the snapshots cannot tell which row applies, the variable is *in doubt*, and the caller warns.
 It warns once, and only if the two values differ. These cases leave a doubt:
 
-- The initializer or a call has run, and the Executor had not recorded the whole global before. It
-  does not record all of a value above 1 MiB or 1,000 objects, of an object with its own pickling (a
-  DataFrame, or a model of scikit-learn, PyTorch or pydantic), or of a module that a call has
-  imported.
+- The initializer or a call has run, and the snapshot from before that run covers only a part of the
+  global. The first snapshot is incomplete for a value above 1 MiB or 1,000 objects, for an object
+  with its own pickling (a DataFrame, or a model of scikit-learn, PyTorch or pydantic), and for the
+  globals of a module that a call has imported.
 - The program and a worker have both changed one object. Even reading an object changes it if that
   fills a cache.
 - The program has assigned a new object that equals the old one, such as ``cache = {}``. The call
   gets the program's object.
 - Both have changed a dict with more than 1,000 items, or with objects as keys.
 - The worker has changed another global that shares an object with this one.
-- The function uses a ``lazy import`` of a name that is no module, and the worker has used that
+- The function uses a ``lazy import`` of something other than a module, and the worker has used that
   name, too. Such an import is resolved when the function is sent.
 """
 
@@ -92,7 +92,8 @@ class Variable:
     # --- what the worker has done ---------------------------------------------------------------
 
     def look(self) -> bool:
-        """Return True if the initializer or a call has been seen to store something here."""
+        """Compare the value with its snapshot, and update ``is_stored``. Return True if the
+        initializer or a call is known to have changed this variable."""
         value, base = self.value, self.base
         # A global that the worker has deleted does not count as stored, so it gets the caller's
         # value again.
@@ -104,7 +105,8 @@ class Variable:
         return self.is_stored
 
     def look_after_initializer(self) -> bool:
-        """Return True if the initializer has stored something here."""
+        """Check whether the initializer, which has just run, has changed this variable or any of
+        its items. Record the result, and return True if it has."""
         if not self.look() and self._attribute_ids is not None and self.is_same_object:
             self.is_stored = self._attribute_ids != _attribute_ids(self.value)
         if self.is_stored and self._has_items():
@@ -128,8 +130,9 @@ class Variable:
         worker keeps its own value, because it has stored something that is still valid."""
         seen = self._seen_before = self._seen
         is_changed = version.changes > seen.changes
-        # A call that was withdrawn from another worker may arrive late, with an older version. Keep
-        # the newest version then.
+        # Calls may arrive out of order, because the Executor can take a waiting call back from one
+        # worker and send it to another. Such a call may bring an older version than this worker has
+        # seen. Keep the newest version then.
         if version.changes >= seen.changes:
             self._seen = version
         if not self.is_stored:
@@ -143,9 +146,10 @@ class Variable:
             return True
         self.is_in_doubt |= self._is_unclear(theirs, version.doubts > seen.doubts, is_changed)
         if is_changed and is_same_object:
-            # Both sides have changed the same object, and the caller's value wins. That is doubtful
-            # for an object that the program may only have read, which can fill a cache. It is also
-            # doubtful for a dict, which should have been merged item by item.
+            # The worker and the program have both changed the same object, and the caller's value
+            # wins. That may be wrong in two cases, which leave the variable in doubt. For an object
+            # that is not plain data, the program may only have read it and so filled a cache. And a
+            # dict should have been merged item by item, which was not possible here.
             is_dict = self._by_item and isinstance(theirs, dict)
             self.is_in_doubt |= is_dict or not digest(theirs, is_quick=True).is_plain
         self.is_imported = False
@@ -158,8 +162,9 @@ class Variable:
         in which the worker has stored something."""
         if is_changed or not (has_new_doubt or self.is_imported):
             return has_new_doubt
-        # An object that has changed in place may only have been read by the worker, and have filled
-        # a cache. Its other content may then be out of date.
+        # An object may have changed in place only because the worker has read it, which filled a
+        # cache inside the object. The worker then keeps that object, although the rest of its
+        # content may be older than the caller's.
         is_in_place = self.is_same_object or not self.base.identity
         may_be_read = is_in_place and not self.base.quick.is_plain
         return (has_new_doubt or may_be_read) and not self.is_unchanged_by(theirs)

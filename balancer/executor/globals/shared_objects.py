@@ -1,8 +1,10 @@
-"""Objects that a global holds directly: its items, its attributes, or a function's defaults.
+"""Find and replace the objects that a value holds directly: its items, its attributes, or a
+function's defaults and closure.
 
-If such an object is also a global, and the worker keeps its own value of that global, the worker
-puts its own object in the place of the copy that came with the call. So the two stay one object, as
-they are in the program.
+Suppose that the user's program has the globals ``cache = {}`` and ``config = {"cache": cache}``,
+and a call brings copies of both to a worker. If the worker keeps its own ``cache``, it must also
+put that object into the copy of ``config``. Then ``config["cache"] is cache`` stays true, as it is
+in the program.
 """
 
 import gc

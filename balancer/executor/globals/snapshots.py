@@ -18,8 +18,9 @@ from balancer.executor.pickling import MAIN_NAMES
 ITEMS_MAX = 1000
 """The most items or attributes that are compared one by one."""
 SET_BY_IMPORT = ("__builtins__", "__loader__", "__spec__")
-"""The globals that ``take_all`` leaves out. Every module has them, and they may refer to much: the
-loader of pytest refers to all collected tests."""
+"""The globals that ``take_all`` leaves out. The import system sets them in every module, and
+hashing them could be slow, because they may refer to many objects. For example, pytest's loader
+refers to all collected tests."""
 _KEYS = (*ATOMS, tuple, Enum)
 _OWN_STATE = ("__reduce__", "__reduce_ex__", "__getstate__", "__setstate__", "__getattribute__")
 _PACKAGE = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
@@ -31,7 +32,8 @@ class Missing:
 
 
 class Snapshot(NamedTuple):
-    """What a value was at one moment. It does not keep the value alive."""
+    """The identity and the content hashes of a value at one moment. A snapshot has no reference to
+    the value, and so does not keep it alive."""
 
     identity: int
     """The id of the value. It is 0 where only the content counts, as for a number."""
@@ -114,7 +116,8 @@ def lazy_imports(variables: Any) -> list[str]:
 
 
 def own_modules(names: Any) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield the name and the globals of those modules that are the program's, and no library's."""
+    """Yield the name and the globals of each module in ``names`` that is the user's own code. Skip
+    the standard library, installed packages and this package."""
     for name in names:
         module = sys.modules.get(name)
         variables = vars(module) if type(module) is ModuleType else {}

@@ -1,4 +1,10 @@
-"""What an Executor tells a worker about each global that it sends."""
+"""What an Executor tells a worker about each global that it sends.
+
+The *program*, or *caller*, is the user's process. A *variable* is a global or an attribute of a
+class. A *snapshot* has hashes of a variable's content at one moment; comparing two snapshots shows
+whether the program has changed the variable. A worker uses the resulting version to choose between
+the program's value and a value that its own calls have stored (``merge_rule.py``).
+"""
 
 from typing import Any, NamedTuple
 

@@ -1,5 +1,8 @@
 """The globals of a worker, for functions that are pickled by value (with their code).
 
+The *program*, or *caller*, is the user's process, and the *script* is its main module. A *main
+guard* is ``if __name__ == "__main__":``. A *variable* is a global or an attribute of a class.
+
 A call brings an *offer* for each global that it uses: the program's value, and a version that
 counts the program's changes. While the call is unpickled, its functions report these with
 ``receive``. Some values are still incomplete then, so the decision waits until ``before_call``. The
@@ -7,30 +10,34 @@ rule is in ``merge_rule.py``: the call gets the program's value, unless the work
 (changed) the global and the program has not changed it since. Changes are found with *snapshots*,
 which are hashes of the content.
 
-The rule also holds for an attribute of the script's classes, if the function names the attribute,
-the class or a subclass. In a script with a main guard, it holds for each item of a global dict and
-each attribute of a global object. Assigning the same value is no change. Nor is clearing an empty
-cache, or setting the same seed again.
+The rule also applies to an attribute of the script's classes, if the function's code mentions the
+attribute, the class or a subclass. In a script with a main guard, the rule applies separately to
+each item of a global dict and each attribute of a global object. An operation that leaves the value
+as it was does not count as a change, such as assigning the same value, clearing an empty cache, or
+setting the same random seed again.
 
-A function that workers can import is pickled by name, even inside a lambda, and sees the worker's
-globals. The exception is a global that the lambda names itself. That global has the program's value
-for the whole call, and keeps it if the call changes it.
+A function that workers can import is pickled by name, even if a lambda calls it, and so it sees the
+worker's globals. But if the lambda's own code uses a global, too, that global has the program's
+value for the whole call, in both functions. Afterwards the worker's imported value is put back,
+unless the call has changed the global.
 
 A global is *in doubt*, and the program gets one warning that names it, if the program's value and
-the worker's differ and one of these holds:
+the worker's differ and one of these cases applies:
 
-- The initializer or a call has run, and the global was not recorded whole before. That is so over 1
-  MiB or 1,000 objects, for an object with its own pickling (a DataFrame, a model of scikit-learn,
-  PyTorch or pydantic), and in a module that a call has imported.
+- The initializer or a call has run, and the snapshot from before that run covers only a part of the
+  global. The first snapshot is incomplete for a value above 1 MiB or 1,000 objects, for an object
+  with its own pickling (a DataFrame, a model of scikit-learn, PyTorch or pydantic), and for the
+  globals of a module that a call has imported.
 - The program and a worker have both changed one object. One of them may only have read it, which
-  filled a cache. The program's next change drops what calls have stored in it. In a script with a
-  guard, there is no warning for attributes that the initializer has set.
+  filled a cache. When the program changes the object again, what calls have stored in the object is
+  lost. In a script with a guard, there is no warning for attributes that the initializer has set.
 - The program has assigned a new object that equals the old one, such as ``cache = {}``. The call
-  gets the program's.
+  gets the program's object.
 - Both have changed a dict with more than 1,000 items, or with objects as keys.
-- The worker has changed a global that shares an object with this one. It is no problem if one is
-  itself an item, an attribute or a default value of the other. Objects are told apart by their
-  address, so one that is created after a large global was replaced may count as shared.
+- The worker has changed a global that shares an object with this one. There is no doubt if one of
+  the two globals is itself an item, an attribute or a default value of the other. Objects are
+  identified by their ``id``. So after a large global was replaced, a new object that reuses one of
+  its ids may wrongly count as shared.
 """
 
 import atexit
@@ -71,7 +78,9 @@ class Namespace:
             options = {"is_imported": is_imported, "by_item": self._by_item}
             self.variables[name] = Variable(self.owner, name, base, **options)
             if base.full is None and self.calls_before == _state.calls:
-                self.variables[name].complete_snapshot()  # nothing can have changed it yet
+                # No call has begun since the first, partial snapshot was taken, so the value is
+                # still unchanged, and a snapshot of all of it can be taken now.
+                self.variables[name].complete_snapshot()
         return self.variables[name]
 
     def distrust(self) -> None:
@@ -147,7 +156,8 @@ def before_call() -> None:
 
 
 def in_doubt() -> list[str]:
-    """Return the names of the call's variables for which the rule could not be applied exactly."""
+    """Return the names of the current call's variables that are in doubt, which means that the
+    worker cannot tell whether the call should get the caller's value or the worker's."""
     return [_name_of(one) for one in _state.offers if one.is_in_doubt] if _state.offers else []
 
 
@@ -172,8 +182,9 @@ def after_call(*, restores: bool = True) -> None:
 
 def after_initializer(*, is_for_joblib: bool) -> None:
     """Note what the initializer has stored."""
-    # Keep the values that came with the initializer. Every worker runs it, so all workers still
-    # have the same globals.
+    # After a call, the worker's imported values would be put back. After the initializer, keep the
+    # caller's values that came with it instead. Every worker runs the initializer, so all workers
+    # still have the same globals.
     after_call(restores=False)
     for namespace in {*_state.namespaces.values(), *classes.values()}:
         for name, value in list(namespace.values.items()):
@@ -262,9 +273,9 @@ def _unstored_that_stay(offers: dict[Variable, Offer], stored: set[Variable]) ->
     """Return the variables that keep the worker's object although the worker has stored nothing in
     them.
 
-    Other objects of the worker may refer to such an object, and the caller's copy would break that
-    tie. If a variable must take the copy all the same, and shares an object with a variable that
-    the worker has changed, it is marked as in doubt.
+    Other objects of the worker may refer to such an object, and would still refer to the old object
+    if the variable got the caller's copy. If a variable must take the copy all the same, and shares
+    an object with a variable that the worker has changed, it is marked as in doubt.
     """
     kept: set[Variable] = set()
     equal: set[Variable] = set()
@@ -280,8 +291,10 @@ def _unstored_that_stay(offers: dict[Variable, Offer], stored: set[Variable]) ->
             kept.add(variable)
         else:
             variable.is_in_doubt |= shares_changed
-    # Variables that share an object must all take the caller's copies, or none of them. So if one
-    # takes its copy, the others leave the set ``equal``.
+    # ``equal`` has the variables that could keep the worker's object because it equals the
+    # caller's. But variables that share an object must either all take the caller's copies or all
+    # keep the worker's objects, or they would no longer share it. So if one of them takes its copy,
+    # remove the others from ``equal``.
     pairs = [{one, other} for one in offers for other in _find(offers[one].sharers)]
     while parted := [p for p in pairs if p & equal and (p & offers.keys()) - equal - kept - stored]:
         equal.difference_update(*parted)
@@ -301,7 +314,9 @@ def _find(keys: tuple[Key, ...]) -> list[Variable]:
 
 
 def namespace_of(module: str, basic_globals: dict[str, Any]) -> Namespace:
-    """Return the worker's globals for the functions of a module of the caller."""
+    """Return the namespace that holds this worker's globals for the caller's module ``module``. If
+    the worker does not track such a module, create a stand-in that has only ``basic_globals``, such
+    as ``__name__``."""
     if module not in _state.namespaces:
         _state.namespaces[module] = Namespace(dict(basic_globals), is_imported=False)
     return _state.namespaces[module]
