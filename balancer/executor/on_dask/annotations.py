@@ -1,4 +1,7 @@
-"""The annotations of Dask under which a call was submitted. This imports no Dask."""
+"""The values of ``dask.annotate`` that were in effect when a call was submitted to an Executor.
+
+This module does not import Dask.
+"""
 
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,4 +1,8 @@
-"""What a program and its machines tell each other. All of it is plain data, which Dask can carry.
+"""The messages of an Executor on Dask. All of them are plain data, which Dask can carry.
+
+They pass between the *program*, which is the user's process with the Executor, and the *machines*,
+which are the Dask workers. A machine asks for permission before it begins a call, and the program
+answers with an *order*.
 
 The program's *id* is that of its Dask client. It stores its ``Settings`` under that id in the
 scheduler's metadata. The rest travels as Dask's events:
@@ -8,7 +12,7 @@ scheduler's metadata. The rest travels as Dask's events:
 
 Dask adds the machine's address to a request, as "worker". The result of a task is one of these:
 
-    a list of bytes   the outcome of the call, as ``to_parts`` gives it
+    a list of bytes   the call's pickled result or exception, as ``to_parts`` gives it
     a dict            the call's worker has died, see ``describe_death``
     a text            why the machine can run no call
 """
@@ -20,11 +24,13 @@ from balancer.executor.channel import Message, SharedFile
 from balancer.executor.errors import CallTimedOut, WorkerDied
 
 BEGIN, STOP, END = "begin", "stop", "end"
-"""The orders. BEGIN, the ticket, and STOP have a task's key. END has no arguments, or those of
-``Manager.abort``."""
+"""The orders that the program sends to a machine. BEGIN lets a task begin its call, and STOP
+refuses or kills the call; both have the task's key as their argument. END ends the machine's
+workers. It has no arguments for a graceful shutdown, and otherwise those of ``Manager.abort``."""
 AS_WORKER = "worker"
-"""The name under which a Dask client uses the TLS certificate of a Dask worker. A machine may have
-no other certificate."""
+"""A Dask client that is created with this name connects with the TLS certificate for Dask workers,
+instead of the one for clients. Clients on a machine need that, because the machine may have no
+other certificate."""
 
 
 class Limits(NamedTuple):
@@ -36,12 +42,14 @@ class Limits(NamedTuple):
 
 
 class Settings(NamedTuple):
-    """What a machine needs to know of a program."""
+    """What a machine needs to know to start worker processes for a program."""
 
     limits: Sequence[Any]
     directory: str
     variables: dict[str, str]
-    """A digest of each environment variable that the script reads."""
+    """By name: a hash of the program's value of each environment variable that the user's script
+    reads. A machine compares these hashes with its own, so that the program can warn of
+    differences."""
     first_message: Sequence[bytes]
     """The parts of the message that makes a worker load the program, and gives it the
     initializer."""
@@ -52,7 +60,9 @@ def requests_topic(program_id: str) -> str:
 
 
 def orders_topic(address: str) -> str:
-    """Return the topic of a machine. All programs share it, because Dask never forgets a topic."""
+    """Return the event topic on which the machine at ``address`` gets its orders. All programs
+    share this topic, because the scheduler never deletes a topic, so topics for each program would
+    pile up."""
     return f"executor-orders-{address}"
 
 

@@ -1,4 +1,5 @@
-"""An event loop that pauses whenever any thread has news for the loop's own thread."""
+"""An asyncio event loop that any thread can pause, so that the loop's thread can do other work
+outside the loop."""
 
 import asyncio
 from collections.abc import Collection, Coroutine
@@ -7,14 +8,18 @@ from typing import Any
 
 
 class PausingLoop:
-    """Create it in the thread that runs it. Only ``pause`` may be called by other threads."""
+    """An event loop whose ``run`` returns when ``pause`` is called, and can then be called again.
+
+    Create it in the thread that will run it. Only ``pause`` is thread-safe.
+    """
 
     def __init__(self) -> None:
         self.loop = asyncio.new_event_loop()
         self._will_pause = False
 
     def run(self) -> None:
-        """Run the loop until ``pause`` is called, or has been since the last run."""
+        """Run the loop until ``pause`` is called. If ``pause`` was already called since the
+        previous run, return after one iteration of the loop."""
         self.loop.run_forever()
         self._will_pause = False
 
@@ -25,8 +30,9 @@ class PausingLoop:
                 self.loop.call_soon_threadsafe(self.loop.stop)
 
     def close(self, last_work: Coroutine[Any, Any, None], timeout_s: float) -> None:
-        """Run ``last_work``, and cancel the other tasks. ``asyncio.Runner`` would wait for them
-        without a limit, and some tasks of Dask ignore a cancellation."""
+        """Run ``last_work``, cancel the remaining tasks, and close the loop. Each of the two waits
+        lasts at most ``timeout_s``. ``asyncio.Runner`` is not used, because it waits for cancelled
+        tasks without a limit, and some of Dask's tasks ignore a cancellation."""
         self._wait_for([self.loop.create_task(last_work)], timeout_s)
         if left := asyncio.all_tasks(self.loop):
             for task in left:

@@ -1,8 +1,9 @@
-"""Keep a worker from making a Dask cluster while it imports the program's code.
+"""Keep an Executor's worker from creating a Dask cluster while it imports the user's code.
 
-Each worker would make one, and with a queue such as Slurm, submit jobs of its own. Workers do not
-import a script that keeps its cluster in a global. But a cluster can also hide in another module or
-inside an object, and then the worker's start must fail.
+If importing that code creates a cluster, every worker would create another one, and with a job
+scheduler such as Slurm, submit jobs of its own. The usual case is avoided elsewhere: workers do not
+import a script that keeps its cluster in a global. But the cluster may also be created in another
+module, or be stored inside an object. This module makes such an import fail.
 """
 
 import sys
@@ -25,11 +26,14 @@ def forbid_at_import() -> None:
     if _MODULE in sys.modules:
         _guard(sys.modules[_MODULE])
     else:
-        sys.meta_path.insert(0, _ClusterFinder())  # most workers never import Dask
+        # Most workers never import Dask, so do not import it here. Install a hook instead, which
+        # patches Dask's Cluster class if its module is ever imported.
+        sys.meta_path.insert(0, _ClusterFinder())
 
 
 class _ClusterFinder:
-    """An import hook that guards the base class of Dask's clusters as soon as it exists."""
+    """An import hook that patches the base class of Dask's clusters with ``_guard``, as soon as the
+    module of that class has been imported."""
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -51,7 +55,9 @@ def _guard(module: ModuleType) -> None:
 
     @wraps(initialize)
     def guarded(*arguments: Any, **keywords: Any) -> None:
-        *frames, _ = (frame.f_code for frame, _ in walk_stack(sys._getframe()))  # without our main
+        # Drop the outermost frame. It is the top-level code of the worker process itself, and would
+        # be mistaken for an import.
+        *frames, _ = (frame.f_code for frame, _ in walk_stack(sys._getframe()))
         if importing := [code.co_filename for code in frames if code.co_name == "<module>"]:
             raise RuntimeError(REFUSAL.format(importing[0]))
         initialize(*arguments, **keywords)

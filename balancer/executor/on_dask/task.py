@@ -1,8 +1,12 @@
 """The task that Dask runs for each call.
 
-A Dask worker ends if it cannot unpickle a task, and it may lack this package. So the task's
-function is pickled by value. But the code of another Python could crash the Dask worker. So Dask
-gets the function only inside a pickle, which checks the version of Python before it loads the code.
+A Dask worker exits if it cannot unpickle a task, and this package may not be installed on it. So
+the task's function is pickled by value, with its bytecode, and imports this package only when it
+runs.
+
+But bytecode from another version of Python could crash the Dask worker. So the function is wrapped
+in an outer pickle, which Dask sees only as bytes. Loading the outer pickle checks the version of
+Python first, and loads the function only if the version matches.
 """
 
 import operator
@@ -21,14 +25,16 @@ from balancer.executor.on_dask.annotations import NO_ANNOTATIONS, Annotations
 from balancer.executor.pickling import Deferred, plain_dumps, plain_loads
 
 RUN: Callable[[bytes], Any] = plain_loads
-"""What Dask calls with the result of ``pickled_task``."""
+"""The function that is submitted to Dask for every task. Its argument is the pickle from
+``pickled_task``, and loading that pickle runs the call."""
 
 
 def current_annotations(key: str, on_unusable: Callable[[str, Exception], None]) -> Annotations:
     """Return the annotations that a task with this key would get if this thread submitted it now.
 
-    An annotation may be meant for other tasks, such as a function of the keys of an array's chunks.
-    If it does not work for this task, it is left out, and ``on_unusable`` gets its name.
+    An annotation from ``dask.annotate`` may be meant for other tasks. For example, it may be a
+    function that expects the key of an array's chunk. If an annotation does not work for this task,
+    it is left out, and ``on_unusable`` is called with its name and the error.
     """
     values = {}
     for name, given in dask.get_annotations().items():
@@ -51,8 +57,12 @@ def pickled_task(program_id: str, key: str, call: list[bytes], timeout_s: float)
 
 @cache
 def _function() -> Deferred:
-    """Return what is unpickled as the task's function. In another Python, that function only
-    returns a text, and consists of the standard library and Dask."""
+    """Return an object that becomes the task's function when a Dask worker unpickles it.
+
+    If the Dask worker has another version of Python, the object becomes a substitute function that
+    only returns an error message. The substitute is built from functions of the standard library
+    and of Dask, so it contains no bytecode.
+    """
 
     def run_call(version: str, *arguments: Any) -> Any:  # a local function is pickled by value
         address = get_worker().address

@@ -1,4 +1,8 @@
-"""The calls that wait in the program, and the order in which Dask gets them. This does no I/O."""
+"""The calls that an Executor has not yet submitted to Dask, and the order in which it submits them.
+
+A call's *annotations* are the values of ``dask.annotate`` that apply to it, such as its priority or
+the resources that it needs. This module does no I/O.
+"""
 
 from collections import deque
 from collections.abc import Iterator
@@ -12,7 +16,8 @@ from balancer.executor.on_dask.task_table import TaskTable
 
 
 class WaitingCalls:
-    """A queue for each set of annotations, so that other calls can pass those that wait for a GPU.
+    """The waiting calls, in a separate queue for each set of annotations. So calls that wait for a
+    scarce resource, such as a GPU, do not delay the calls that do not need it.
 
     The queue with the highest priority comes first, and among equals the one with the oldest call.
     """
@@ -34,8 +39,9 @@ class WaitingCalls:
             self._schedule(annotations)
 
     def refills(self) -> Iterator[tuple[Annotations, Iterator[SubmittedCall]]]:
-        """Yield the calls for which Dask has room, by their annotations. The caller must add each
-        call to the table of tasks before it takes the next one."""
+        """Yield the calls that may be submitted to Dask now, as pairs of annotations and an
+        iterator of calls. The caller must add each call to the TaskTable before it takes the next
+        one, because that table decides whether there is room for more."""
         visited = []
         while self._order and self._tasks.needs_refill():
             *_, annotations = heappop(self._order)
@@ -51,7 +57,8 @@ class WaitingCalls:
             yield queue.popleft()[1]
 
     def _schedule(self, annotations: Annotations) -> None:
-        """Give a queue its place in the order, or forget it if it is empty."""
+        """Push the queue of these annotations onto the heap ``_order``, or delete the queue if it
+        is empty."""
         if queue := self._queues[annotations]:
             heappush(self._order, (-annotations.priority, queue[0][0], annotations))
         else:
