@@ -1,6 +1,11 @@
-"""What every ``Executor`` does, wherever its calls run: keep the open calls, and one thread.
+"""The base class of an ``Executor``'s *manager*, the object that does the Executor's work.
 
-``executor_thread.py`` runs the calls on this machine, and ``on_dask/dask_manager.py`` on Dask.
+A manager keeps the *open* calls, which are submitted but not finished, and runs them from one
+background thread. To *withdraw* a call is to take it back before a worker begins it. The *program*
+is the user's process, which has created the Executor.
+
+There are two subclasses: ``executor_thread.py`` runs the calls on this machine, and
+``on_dask/dask_manager.py`` runs them on Dask.
 """
 
 import logging
@@ -39,7 +44,7 @@ STILL_RUNNING = (
 )
 
 Settle = Callable[[Future[Any], Message], None]
-"""A function that completes the future of a call with its pickled outcome."""
+"""A function that completes the future of a call, given its pickled result or exception."""
 
 warn_once = cache(LOG.warning)
 
@@ -48,14 +53,15 @@ class Manager(ABC):
     """Runs an Executor's calls in a thread until it is closed. It has no reference to the Executor,
     so that the Executor can be garbage-collected while calls are open.
 
-    The lock decides whether a call is withdrawn or begins. A signal handler or the garbage
-    collector may interrupt any method here and call another one, so the user's code is never called
-    under the lock.
+    One thread may try to withdraw a call while another lets it begin. Both steps run under
+    ``_lock``, so only one of them succeeds. A signal handler or the garbage collector may interrupt
+    any method here and call another one, so the user's code is never called under the lock.
     """
 
     def __init__(self) -> None:
         self._thread: threading.Thread | None = None
-        """Created at the first call, because gevent may patch ``threading`` until then."""
+        """The manager's background thread. It is created only when the first call is submitted,
+        because the program may still let gevent patch ``threading`` before that."""
         self.open: dict[CallFuture[Any], SubmittedCall] = {}
         """The unfinished calls, oldest first. Whoever removes one must complete its future."""
         self.failure: BaseException | None = None
@@ -88,7 +94,7 @@ class Manager(ABC):
 
     @abstractmethod
     def cancel_waiting(self) -> None:
-        """Cancel the calls that do not count as begun."""
+        """Cancel the calls that still wait for a worker, for ``shutdown(cancel_futures=True)``."""
 
     @abstractmethod
     def child_processes(self) -> dict[int, BaseProcess]:
@@ -100,16 +106,18 @@ class Manager(ABC):
 
     @abstractmethod
     def _prepare(self) -> None:
-        """Prepare for the first call, in the caller's thread and before the manager's starts."""
+        """Prepare for the first call. This runs in the thread that submits that call, before the
+        manager's own thread starts."""
 
     @abstractmethod
     def _queue(self, call: SubmittedCall) -> None:
-        """Make a new call open and waiting, and wake the manager's thread."""
+        """Add a new call to ``open`` and to the queue of waiting calls, and wake the manager's
+        thread."""
 
     @abstractmethod
     def _has_not_begun(self, call: SubmittedCall) -> bool:
-        """Under the lock: take the call back from where it waits. Return False if it is too
-        late."""
+        """Take the call back from the queue or the worker where it waits. Return False if it has
+        begun already. The caller must hold the lock."""
 
     @abstractmethod
     def _wake(self) -> None:
@@ -127,8 +135,9 @@ class Manager(ABC):
         return os.getpid() != self._pid
 
     def for_forked_child(self) -> "Manager":
-        """Return the manager for the forked child that calls this. It has no calls, and has ended
-        if this one had before the fork."""
+        """Return a manager for the current process, which has inherited this manager through a
+        fork. The new manager has no calls. If this manager was closed or had failed before the
+        fork, so has the new one."""
         new = self._empty_copy()
         new._is_closed, new.failure = self._is_closed, self.failure
         # Two threads may get here at once, and both then use the first manager.
@@ -206,7 +215,8 @@ class Manager(ABC):
         self._wake()
 
     def _refuse_further_calls(self, reason: str) -> None:
-        """Do the part of ``abort`` that concerns the calls which have not begun."""
+        """Make further submissions fail with ``reason``, and cancel the calls that have not begun.
+        The subclasses call this from ``abort``."""
         self.failure = self.failure or WorkerDied(reason)
         for future in list(self.open):
             future.cancel()
@@ -248,8 +258,9 @@ class Manager(ABC):
 def _warn_if_being_imported(function: Any) -> None:
     """Warn if the calling thread is importing the module of this function.
 
-    Pickling the function waits for the end of that import. So a module that waits for such a call,
-    as for a warm-up, would hang without a word.
+    The manager's thread cannot pickle the function until that import has finished. So if the module
+    waits for the call's result during its import, for example to warm up the workers, the program
+    deadlocks without any error message.
     """
     module = getattr(function, "__module__", None)
     frames = (frame for frame, _ in walk_stack(None) if frame.f_code.co_name == "<module>")

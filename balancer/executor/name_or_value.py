@@ -1,4 +1,8 @@
-"""Pickle by name what the other process can import, and by value what it cannot."""
+"""Pickle by name what the other process can import, and by value what it cannot.
+
+A function or class that is pickled *by name* is imported by the process that loads it. One that is
+pickled *by value* travels with its code, which needs cloudpickle.
+"""
 
 import copyreg
 from collections.abc import Mapping
@@ -21,9 +25,11 @@ from balancer.executor.pickling import (
 class Sender:
     """Pickles calls or results: by name what the other process can import, else by value.
 
-    A plain Executor uses the reducers of multiprocessing, as the standard pool does. The joblib
-    backend uses the reducers of loky. It pickles as cloudpickle does without first trying by name,
-    unless loky is set to use another library, such as dill.
+    A plain Executor uses the reducers of multiprocessing, as ProcessPoolExecutor does. It first
+    tries the standard pickler, and falls back to cloudpickle.
+
+    The joblib backend uses the reducers of loky, joblib's default pool, and uses cloudpickle from
+    the start. If loky is set to use another library, such as dill, the backend uses that library.
     """
 
     def __init__(self, of_joblib: Reducers | None = None, *, is_remote: bool = False) -> None:
@@ -73,13 +79,15 @@ class Sender:
         if self.is_remote:
             from multiprocessing.connection import Connection  # a local worker does not need it
 
-            # The reducers of multiprocessing pass descriptors and shared memory, as for a tensor.
+            # Leave out the reducers of multiprocessing. They pass file descriptors and shared
+            # memory, for example for a PyTorch tensor, and neither can reach another machine.
             return {**of_pickler, Connection: _refuse_connection, **self.reducers}
         return {**reducers_of_multiprocessing(), **of_pickler, **self.reducers}
 
 
 def _refuse_connection(_: object) -> Never:
-    """Raise TypeError. Plain pickle would send the number of the descriptor."""
+    """Refuse to pickle the end of a pipe for another machine, by raising TypeError. Plain pickle
+    would send only the number of its file descriptor, which means nothing there."""
     raise TypeError("the end of a pipe cannot travel to another machine: return the data instead")
 
 

@@ -1,7 +1,9 @@
 """Complete the future of a call with its *outcome*: the pickled result or exception.
 
-A global is *in doubt* if the worker cannot tell whether the call should get the program's value or
-the worker's own.
+A function that workers cannot import, such as a lambda, is sent together with the globals that it
+uses. The worker may have changed its own copy of such a global. The global is *in doubt* if the
+worker cannot tell whether the call should get the user's value or the worker's own. An outcome also
+lists the names of these globals.
 """
 
 import logging

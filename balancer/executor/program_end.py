@@ -1,4 +1,8 @@
-"""End each ``Executor`` with the program: finish its open calls, then end its workers."""
+"""End each ``Executor`` with the program: finish its open calls, then end its workers.
+
+An *open* call is submitted but not finished. A *manager* is the object that runs the calls of one
+Executor.
+"""
 
 import os
 import sys
@@ -18,7 +22,7 @@ with assumption("multiprocessing.util.Finalize has changed") as check:
 
 
 class Endable(Protocol):
-    """What the end of the program needs of the ``Manager`` in ``manager.py``."""
+    """The members of ``Manager`` (``manager.py``) that this module uses."""
 
     open: dict[Any, Any]
 
@@ -42,9 +46,10 @@ _finalizers: dict[int, Finalize] = {}
 def end_with_program(manager: Endable) -> None:
     """Have the manager finish its calls and end its workers when the program ends."""
     _managers.add(manager)
-    # At the exit, multiprocessing waits for its child processes, so a finalizer must end the
-    # workers first. It runs no finalizer that another process has registered, and forgets all of
-    # them when a child of its own begins.
+    # When the program exits, multiprocessing waits for its child processes, so a finalizer must end
+    # the workers first. Each process needs a finalizer of its own, because multiprocessing ignores
+    # those that were inherited from another process. It also clears all finalizers when a
+    # ``Process`` begins to run, so register ours again if it is no longer active.
     if (pid := os.getpid()) not in _finalizers or not _finalizers[pid].still_active():
         _finalizers[pid] = Finalize(None, _end_all, exitpriority=_BEFORE_QUEUES_CLOSE)
 
@@ -72,7 +77,8 @@ def _end_all(keeps_open: bool = False) -> None:
 
 
 def register_exit_hook() -> None:
-    """Have the open calls finish before the exit hooks that ``threading`` has so far."""
+    """Register an exit hook with ``threading`` that waits for the open calls. These hooks run in
+    reverse order, so the calls finish before any hook that was registered earlier."""
     # ``_register_atexit`` raises RuntimeError if the program is already exiting.
     with assumption("threading has no _register_atexit"), suppress(RuntimeError):
         # This hook runs before ``atexit`` functions, and before Python waits for the other threads.

@@ -1,4 +1,8 @@
-"""Pickle functions and classes by value, with cloudpickle: lambdas, and those of a notebook."""
+"""Pickle functions and classes by value, with cloudpickle: lambdas, and those of a notebook.
+
+*By value* means that the pickle contains the code itself, and not a name to import. The *caller* is
+the program that uses the Executor. loky is the process pool that joblib uses by default.
+"""
 
 from enum import Enum
 from functools import lru_cache
@@ -20,12 +24,13 @@ Reduced = tuple[Any, ...]
 class ValuePickler(cloudpickle.Pickler):  # type: ignore[misc]
     """A cloudpickle pickler that sends by value only what the other process cannot import.
 
-    Results that go by value are pickled with this class itself, and such calls with its subclass
-    ``CallPickler``, which overrides the three ``_reduce`` methods.
+    Workers use this class for results. Calls are pickled with its subclass ``CallPickler``, which
+    overrides the three ``_reduce`` methods.
     """
 
     def __init__(self, file: Any, take_buffer: Any, sender: Any) -> None:
-        """Take the reducers of a ``Sender``, which also knows what the other process imports."""
+        """Create the pickler. ``sender`` is a ``Sender`` (``name_or_value.py``). It provides the
+        reducers, and tells which functions and classes the other process can import."""
         self.dispatch_table = sender.dispatch_table(cloudpickle.Pickler.dispatch_table)
         super().__init__(file, pickling.PROTOCOL, take_buffer)
         self._sender = sender

@@ -1,1 +1,1 @@
-"""What the workers of an Executor do at Ctrl-C and at the signal of a crash."""
+"""How the workers of an Executor handle Ctrl-C, and signals such as SIGSEGV that mean a crash."""

@@ -1,7 +1,8 @@
-"""Have an ``Executor``'s worker write its stack when it crashes, unless that harms a runtime.
+"""Have an ``Executor``'s worker write its stack with faulthandler when it crashes.
 
-A JVM or wasmtime handles SIGSEGV, SIGBUS, SIGFPE or SIGILL as part of its normal work, and a forked
-worker inherits its handlers. Switching faulthandler on or off would replace them.
+An embedded runtime such as a JVM or wasmtime handles SIGSEGV, SIGBUS, SIGFPE or SIGILL as part of
+its normal work, and a forked worker inherits these signal handlers. Switching faulthandler on or
+off would replace them and break the runtime. So in such a worker, faulthandler is left as it is.
 """
 
 import ctypes
@@ -24,6 +25,7 @@ def write_to(descriptor: int) -> None:
 
 
 def write_to_stderr() -> None:
-    """Keep the crash of a child that a call has forked from being taken for its worker's."""
+    """Redirect crash stacks to stderr. This runs in a child process that a call has forked. If that
+    child wrote its stack to the worker's pipe, the Executor would mistake it for the worker's."""
     if faulthandler.is_enabled():
         faulthandler.enable(STDERR, all_threads=False)

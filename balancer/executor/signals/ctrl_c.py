@@ -1,7 +1,9 @@
-"""Keep Ctrl-C from breaking the start of an ``Executor``'s worker, in either process.
+"""Keep Ctrl-C from breaking the start of an ``Executor``'s worker, both in the worker and in the
+user's program that starts it.
 
-``Process.start`` loses the new process if it is interrupted, and Python drops a KeyboardInterrupt
-in the hooks of a fork. So the program delays Ctrl-C until the process exists.
+If Ctrl-C interrupts ``Process.start``, the new process may be running although the user's program
+has no handle to it. And Python ignores a KeyboardInterrupt that is raised inside an at-fork hook.
+So the program delays its handling of Ctrl-C until the worker has been started.
 
 A terminal sends Ctrl-C to the starting worker, too, and the worker's exit code does not show
 whether Ctrl-C or a failed import has ended it. So until it is ready, the worker writes the number
