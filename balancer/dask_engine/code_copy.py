@@ -1,4 +1,7 @@
-"""One version of the project's code on a Dask machine, in which its workers run."""
+"""Unpack one version of the user's code on a Dask machine, and notice files that workers add to it.
+
+The unpacked folder is the workers' current directory.
+"""
 
 import io
 import os
@@ -8,7 +11,8 @@ from pathlib import Path
 
 
 class CodeCopy:
-    """A temporary folder with the code. Whatever a worker adds to it is removed with it."""
+    """A temporary folder with the unpacked code. Files that a worker writes into it are lost when
+    the folder is removed, so ``new_file`` finds them for a warning."""
 
     def __init__(self, folder: Path, archive: bytes) -> None:
         os.makedirs(folder, exist_ok=True)
@@ -23,7 +27,8 @@ class CodeCopy:
     def new_file(self) -> str | None:
         """Return the name of a file or folder that a worker has added, if there is one."""
         for path, names in self._names.items():
-            with suppress(OSError):  # a worker has removed the folder
+            # A worker may have removed the folder.
+            with suppress(OSError):
                 if added := set(os.listdir(path)) - names:
                     return min(added)
         return None

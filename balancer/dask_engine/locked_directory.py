@@ -1,4 +1,5 @@
-"""A temporary directory that lasts for months, although the machine cleans /tmp."""
+"""A temporary directory that is protected from the system's periodic cleaning of /tmp, because it
+may be needed for months."""
 
 import fcntl
 import os
@@ -11,7 +12,8 @@ from contextlib import contextmanager, suppress
 def locked_directory(prefix: str, parent: str) -> Iterator[str]:
     """Make a directory, and remove it afterwards. Meanwhile hold a lock on it, because
     systemd-tmpfiles leaves a locked directory alone."""
-    os.makedirs(parent, 0o700, exist_ok=True)  # the cleaner may have removed Dask's own folder
+    # The parent may be Dask's own temporary folder, which systemd-tmpfiles may have removed.
+    os.makedirs(parent, 0o700, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=prefix, dir=parent, ignore_cleanup_errors=True) as path:
         descriptor = os.open(path, os.O_DIRECTORY)
         try:
