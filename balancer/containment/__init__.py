@@ -1,6 +1,7 @@
-"""End what a bad request has started, together with its worker: programs, files and memory.
+"""End a worker together with its subprocesses, remove its temporary files, and limit its memory.
 
-A worker's *programs* are all processes that its handler has started, directly or not. The launcher
-and the supervisor of a remote worker each keep a ``Containment`` for every worker process. Start
-with ``containment.py``.
+In this package, a worker's *programs* are its subprocesses: all processes that its handler has
+started, directly or not. The process that starts a worker keeps a ``Containment`` for it. That
+process is the cluster's launcher, or the supervisor of a remote worker. Start with
+``containment.py``.
 """

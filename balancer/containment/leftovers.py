@@ -1,5 +1,10 @@
-"""Clean up after a worker process has ended: kill the programs that it has started, and remove its
-temporary directories."""
+"""Clean up after a worker process has ended: kill its subprocesses, and remove its temporary
+directories.
+
+The worker's *programs* are its subprocesses, direct or not. They are found by a *mark*, a number
+that they inherit from the worker. A *handover* has that mark and the path prefix of the worker's
+directories. This code runs in the worker's *supervisor*, the process that started it.
+"""
 
 import math
 import os
@@ -26,7 +31,8 @@ _EXIT_ON_EXCEPTION = 1
 
 
 class Leftovers:
-    """The programs and directories of one worker process."""
+    """Cleans up the programs and the temporary directories that one worker process leaves
+    behind."""
 
     def __init__(self, handover: Handover, log: Callable[[str], None] = lambda _: None) -> None:
         self.handover = handover
@@ -41,7 +47,8 @@ class Leftovers:
 
     def note_stop(self, signal_number: int) -> None:
         """Note that the worker was asked to stop with this signal. If it then exits normally,
-        ``clear`` does not kill the programs that it has detached."""
+        ``clear`` does not kill its programs, so those that have left its process group keep
+        running."""
         self._stop_signal = signal_number
 
     def note_failure(self) -> None:
@@ -49,7 +56,8 @@ class Leftovers:
         self._has_failed = True
 
     def note_programs(self, worker_pid: int | None) -> None:
-        """Note the programs' names for the log, before a kill. Their arguments may hold secrets."""
+        """Record the names of the worker's programs before they are killed, so that ``clear`` can
+        log them. Their command lines are not recorded, because arguments may contain secrets."""
         for pid in sorted(programs_of(worker_pid or 0, self.handover.mark)):
             with suppress(OSError), open(f"/proc/{pid}/comm", errors="replace") as file:
                 if still_runs(pid, self.handover.mark):
@@ -81,7 +89,9 @@ class Leftovers:
 
 
 def clear_after_killed_launcher(handover_texts: Iterable[str]) -> None:
-    """Clear away what the workers of an earlier launcher have left, and wait until that is done."""
+    """Clean up after the workers of an earlier launcher (the cluster's main process), which was
+    killed before it could do so. ``handover_texts`` are the handovers that it had saved. Return
+    when the cleanup is done."""
     handovers = filter(None, map(read_handover, handover_texts))
     # Skip a worker whose mark this process has: that worker has started this launcher. Its mark is
     # then also on the shell or the script that waits for this launcher, which must not be killed.

@@ -1,6 +1,7 @@
 """Reduce the stacks that ``faulthandler`` has written in a worker to the frames of the user's code.
 
-This runs in the worker's supervisor, because a worker that hangs in C code cannot run Python.
+This runs in the process that supervises the worker, and not in the worker itself, because a worker
+that hangs in C code cannot run Python.
 """
 
 import os
@@ -28,13 +29,15 @@ _LIBRARY_FRAME = re.compile(
 class CrashStack:
     """Reduces the stacks of a crash to the frame that has crashed and the user's frames.
 
-    It works line by line. It cannot wait for the worker's end, because the process that has crashed
-    may be a child of the handler.
+    It filters the lines as they arrive, instead of waiting for the worker to exit. The process that
+    has crashed may be a child that the handler has forked, and the worker then keeps running.
     """
 
     def __init__(self) -> None:
         self._heading: list[str] = []
-        """The heading of the stack that is being read, until a frame below it is shown."""
+        """The heading line of the stack that is being read. It is held back until the first frame
+        of that stack is logged, so that a stack without such frames leaves no heading in the log.
+        """
         self._frames = _OwnFrames()
         self._awaits_crashed_frame = False
         self._has_reached_python = False
@@ -58,7 +61,8 @@ class CrashStack:
 
     def _shown_of_stack(self, line: str) -> list[str]:
         if line.startswith(_C_FRAME):
-            # The C frames further out are mostly the interpreter's, and say less than Python's own.
+            # Show the C frames only up to the first one that runs Python code. The frames further
+            # out mostly belong to the interpreter, and say less than the Python stack does.
             shown = [] if self._has_reached_python else [line]
             self._has_reached_python |= _C_FUNCTION_THAT_RUNS_PYTHON in line
             return shown
@@ -77,11 +81,14 @@ class _OwnFrames:
     def __init__(self) -> None:
         self._of_libraries: list[str] = []
         self._is_outside_worker = False
-        """True from the worker's main module on. The frames further out have only started the
-        worker, like that of the script ``failover-cluster``."""
+        """True once the frame of the worker's ``__main__.py`` has been seen. That frame and those
+        further out, such as the frame of the script ``failover-cluster``, have only started the
+        worker, and are left out."""
 
     def add(self, frame: str) -> list[str]:
-        """Take the next frame, from the innermost outwards. Return the frames that it selects."""
+        """Take the next frame, from the innermost outwards. Return the frames to show now. Library
+        frames are held back until a frame of the user's code follows, which proves that the user's
+        code has called them."""
         self._is_outside_worker |= _WORKER_MAIN in frame
         if self._is_outside_worker or _is_of_this_package(frame):
             return []

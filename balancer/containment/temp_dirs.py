@@ -1,8 +1,8 @@
-"""Name and remove the directories of ``current().temp_dir``.
+"""Name and remove the temporary directories that handlers get from ``current().temp_dir``.
 
 The paths of all temporary directories of one worker process begin with the same random prefix. The
-supervisor knows the prefix, so it can find the directories after a crash, and no directory has to
-be created until a handler asks for one.
+process that supervises the worker knows the prefix, so it can find the directories after a crash,
+and no directory has to be created until a handler asks for one.
 """
 
 import os
