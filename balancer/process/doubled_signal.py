@@ -1,4 +1,9 @@
-"""Notice a stop signal that may have been sent once, but has arrived twice."""
+"""Notice a stop signal that may have been sent once, but has arrived twice.
+
+That happens if a signal is sent to a whole process group, and a parent process in the group, such
+as ``uv run``, also forwards its own copy. A second stop signal shortens the graceful shutdown, so
+the user is warned with DOUBLED_ADVICE.
+"""
 
 import math
 

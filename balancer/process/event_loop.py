@@ -27,7 +27,8 @@ class Loop:
         self.children: dict[Process, Callable[[], None]] = {}
         """The watched processes that have not ended, each with its callback."""
         self._timers = TimerQueue()
-        # Process 1, as in a container, becomes the parent of every process that loses its own.
+        # If we run as pid 1, as in a container, the kernel makes us the parent of every orphaned
+        # process, and we must reap those orphans.
         self._has_orphans = os.getpid() == 1
         self._signal_handlers: dict[int, Callable[[], None]] = {}
         self._signals, wake_up = socket.socketpair()

@@ -13,8 +13,8 @@ from balancer.process.child_process import Process
 from balancer.process.event_loop import Loop
 
 _NOT_STARTED = 1
-"""The exit code that is recorded for a process whose start has failed, or whose own exit code is
-lost.
+"""The exit code that is recorded for a process whose start has failed, or whose real exit code is
+unknown because the process was reaped before its pid was known.
 """
 
 
@@ -74,7 +74,8 @@ class ForkedProcess(Process):
         """
         try:
             self._pid_pipe, writer = os.pipe()
-            # The pipe for the stack trace must remain the last descriptor.
+            # The template identifies the descriptors by their positions, and expects the pipe for
+            # the stack trace last.
             self._their_ends.insert(-1, writer)
             os.set_blocking(self._pid_pipe, False)
             self._loop.selector.register(self._pid_pipe, selectors.EVENT_READ, self._loop.reap)

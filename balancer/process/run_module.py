@@ -2,7 +2,8 @@
 
 This script makes sure that ``balancer`` means the package that contains this file, even if the
 user's project has a module of that name or another release is installed. ``python -m`` would need
-PYTHONPATH for the same effect, and the programs that a handler starts would inherit that variable.
+PYTHONPATH for the same effect, and the subprocesses that user code starts would inherit that
+variable.
 """
 
 import importlib

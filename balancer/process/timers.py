@@ -1,4 +1,6 @@
-"""Callbacks that are due at given times. The owner reads the clock and does the waiting."""
+"""A queue of callbacks that are due at given times. The queue never reads the clock or sleeps: the
+event loop that uses it does both.
+"""
 
 import heapq
 import math

@@ -1,4 +1,9 @@
-"""Read the reports that a worker sends to its parent: JSON lines, each parsed into a Report."""
+"""Read the reports that a worker sends to its parent: JSON lines, each parsed into a Report.
+
+The parent is usually the launcher, the cluster's main process. A remote worker that encrypts its
+connections with a key file has a *supervisor* process as its parent instead. On Dask, that
+supervisor passes the worker's reports on to its own parent, and adds reports of its own.
+"""
 
 import json
 import selectors
@@ -14,28 +19,34 @@ sends.
 """
 
 Kind = Literal[
-    "ready",  # It has loaded its handler.
-    "boot_error",  # It cannot start.
-    "unknown_handler",  # It cannot start, because of its configuration.
-    "fatal_error",  # An exception ends it after it has loaded its handler.
-    "worn",  # It asks for a replacement, and serves on.
-    "signal",  # The same, because it got SIGTERM.
-    "warning",  # It has asked long ago, and has still not been replaced.
-    "ends",  # It exits now, and needs a replacement.
-    "stops",  # With a key: it was told to stop.
-    "closed",  # With a key: it has served its last request.
-    "order",  # With a key: it passes on the balancer's order.
-    "over_memory",  # From its supervisor on Dask: it is killed for its memory.
-    "interrupted",  # From its supervisor on Dask: it has died during a request.
-    "invalid",  # User code may write to a file descriptor that it does not own.
+    "ready",  # The worker has loaded its handler.
+    "boot_error",  # The worker cannot start.
+    "unknown_handler",  # The worker cannot start, because of its configuration.
+    "fatal_error",  # An exception ends the worker after it has loaded its handler.
+    "worn",  # The worker asks to be replaced, as at ``max_requests``, and serves until then.
+    "signal",  # The worker asks to be replaced because it got SIGTERM.
+    # The worker is at twice its ``max_requests`` or ``max_rss``, and still not replaced.
+    "warning",
+    "ends",  # The worker exits now, and needs a replacement.
+    "stops",  # To a supervisor: the worker was told to stop.
+    "closed",  # To a supervisor: the worker has served its last request.
+    "order",  # To a supervisor: the worker passes on a command of the balancer, such as a restart.
+    # From a supervisor on Dask: the worker is killed for exceeding its memory limit.
+    "over_memory",
+    "interrupted",  # From a supervisor on Dask: the worker has died during a request.
+    "invalid",  # The line is no valid report. User code may have written to the socket by mistake.
 ]
 _KEYS_OF_WORN: tuple[Kind, ...] = ("ends", "stops", "warning", "signal")
 _FAILURES = ("boot_error", "unknown_handler", "over_memory", "interrupted")
 
 
 class Report(NamedTuple):
-    """One report of a worker. ``text`` is its error, reason, warning or order. ``fields`` is the
-    whole JSON object, which has the details of "ready" and is passed on unchanged on Dask."""
+    """One report of a worker.
+
+    ``text`` is the error, reason, warning or command that the report carries, depending on
+    ``kind``. ``fields`` has all string values of the report's JSON object. The details of a "ready"
+    report are read from there, and on Dask ``fields`` is what gets passed on.
+    """
 
     kind: Kind
     text: str = ""
@@ -57,7 +68,8 @@ def _parse(line: bytes) -> Report:
         return Report("invalid")
     if not isinstance(fields, dict):
         return Report("invalid")
-    # Each key that we know has a text. A worker of a later version may add other values.
+    # All keys that this version knows have string values. Drop values of other types, which a
+    # worker of a later version may add.
     fields = {key: value for key, value in fields.items() if isinstance(value, str)}
     match fields:
         case {"event": "ready" | "closed" as kind}:
