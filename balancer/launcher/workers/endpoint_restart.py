@@ -1,7 +1,9 @@
 """Have the balancer restart the workers at endpoints, once the local workers are replaced.
 
-An *endpoint* is the address of a worker that the launcher has not started. Only that worker's own
-supervisor can restart it, on an order that the balancer sends.
+An *endpoint* is the address of a worker that the launcher has not started. The launcher cannot
+restart such a worker. If the worker uses a key file, it has a *supervisor* process on its own
+machine, and the balancer can send that supervisor an *order* to restart the worker. Other workers
+are left out of the restart.
 """
 
 from collections.abc import Callable
@@ -51,8 +53,8 @@ class EndpointRestart:
         return "".join(f"; left out {slot} ({why})" for slot, why in self.left_out.items())
 
     def request(self, slots: list[str]) -> int:
-        """Begin to restart these workers. Leave out those that are known to take no restart order,
-        and return the number of the others.
+        """Begin to restart these workers. Leave out the workers that are known not to accept a
+        restart order. Return how many workers will be restarted.
         """
         if self.pending and not slots:
             return 0

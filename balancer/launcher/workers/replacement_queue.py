@@ -32,9 +32,11 @@ class ReplacementQueue:
         self, *, all_at_once: Container[str] = (), held: Container[str] = ()
     ) -> Iterator[str]:
         """Yield the slots whose replacement begins now. Call ``end`` for each when it is finished.
+
         In the pools named in ``all_at_once``, all waiting slots begin together. The slots in
-        ``held`` keep their places in the queue, and the others pass them. But no slot passes one
-        for which ``is_first`` returns True: that slot then begins, although it is held.
+        ``held`` must not begin yet: they keep their places in the queue, and later slots go ahead
+        of them. The exception is a held slot for which ``is_first`` returns True. If another slot
+        would go ahead of it, the held slot begins instead.
         """
         for pool, waiting in self._waiting.items():
             while pool in all_at_once or not self.in_progress(pool):

@@ -10,10 +10,13 @@ A slot is a worker's place in its pool. These are the messages about it:
     vacate   lets the worker finish its requests, and lets others wait for the next worker
     spare    asks for a worker when a request needs one
 
-The slot's state nearly always shows which message applies. The exception is a slot that is *removed
-until boot*: the balancer expects no worker there until a process has loaded its handler, although
-the slot may keep starting processes. This class remembers that until it sends ``add`` or ``spare``.
-``WorkerSlot`` decides when each message is sent.
+An *item* is a request from a client's ``map`` or ``submit``. A slot *keeps trying* if its processes
+fail to start and the launcher goes on starting new ones.
+
+The slot's state (``slot_states.py``) nearly always shows which message a restarted balancer needs.
+The exception is a slot that is *removed until boot*: the balancer expects no worker there until a
+process has loaded its handler, although the slot may keep starting processes. This class remembers
+that until it sends ``add`` or ``spare``. ``WorkerSlot`` decides when each message is sent.
 """
 
 from balancer.launcher.context import LauncherContext
@@ -68,8 +71,9 @@ class SlotAnnouncements:
         )
 
     def offer(self, *, is_free: bool) -> None:
-        """Tell the balancer that the slot is spare, so that it asks for a worker when it needs one.
-        ``is_free`` is False while the slot's previous process is still exiting.
+        """Tell the balancer that the slot is spare: it stays empty until the balancer needs another
+        worker and asks for one. ``is_free`` is False while the slot's previous process is still
+        exiting.
         """
         self._is_removed_until_boot = False
         slot = self._slot

@@ -63,7 +63,9 @@ class SlotSignal(Enum):
     NOT_RESTARTED = auto()
     """The current process has died or could not start, and restarts are switched off."""
     RETRIED = auto()
-    """A successor could not start. Its handler is known to work, so the slot tries again."""
+    """A successor could not start in an empty slot. Its handler is known to work in this pool, so
+    the slot tries again.
+    """
     GIVEN_UP = auto()
     """A successor could not start and is not tried again, or a reload has stopped before it reached
     this slot.
