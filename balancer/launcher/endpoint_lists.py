@@ -51,8 +51,8 @@ class EndpointLists:
     def configure(self, config: Config) -> None:
         """Apply the worker addresses of a new configuration.
 
-        If a pool's list is the same as in the previous configuration, the pool keeps its current
-        addresses, which a user may have changed with a command.
+        If a pool's configured list of endpoints is the same as in the previous configuration, the
+        pool keeps its current addresses, which a user may have changed with a command.
         """
         before = _lists_of(self._config)
         after = _lists_of(config)

@@ -1,4 +1,9 @@
-"""What the supervisor of local workers and the Dask process have in common."""
+"""The interface for starting and stopping workers, which ``WorkerSupervisor`` implements for this
+machine and ``DaskProcess`` for Dask.
+
+A *slot* is a worker's place in its pool. A pool with a *range* (``-w 0..8``) grows and shrinks on
+demand. Its *spare* slots have no worker until the balancer asks for one.
+"""
 
 from typing import Protocol
 

@@ -72,7 +72,9 @@ class DaskOperations(Operations):
         return CommandResult(f"{worker} is killed")
 
     def _check_worker_or_pool(self, name: str | None) -> bool:
-        """Return True if the name means a pool."""
+        """Return True if ``name`` is the name of a pool, and False if it names one worker or is
+        None. Raise CommandRefused if the name is unknown, or the cluster is shutting down.
+        """
         pool_of = {slot: pool.name for pool in self._context.config.pools for slot in pool.slots}
         is_pool = name is not None and workers_meant(name, pool_of) not in ([], [name])
         self._check_worker(None if is_pool else name)

@@ -58,7 +58,7 @@ def reports(project: Path, folders: Sequence[Path]) -> Iterator[Message | None]:
 
     The system keeps watching a folder that is renamed or deleted, not its path. So if a deploy puts
     another folder at a watched path, watching begins again, and the watched folders are reported as
-    saved.
+    saved, which causes a reload.
     """
     is_first = True
     while True:

@@ -111,4 +111,6 @@ class BalancerProcess(SupervisedProcess[Configure | Command, Report]):
         self._once_ids.pop(once_id, None)
         self._once_ids[once_id] = None
         if len(self._once_ids) > self._context.config.limits.once_ids_limit:
-            self._once_ids.popitem(last=False)  # a plain dict would scan all its removed entries
+            # Drop the oldest id. In a plain dict this would be slow, because finding the first key
+            # means skipping all the entries that were deleted before it.
+            self._once_ids.popitem(last=False)

@@ -85,7 +85,9 @@ class DaskSpares:
                 self._tell_slot_state(slot)
 
     def record(self, slot: str, step: int) -> None:
-        """Count a start on demand (+1) or a stop for idleness (-1) for the log."""
+        """Tell the scaling log that this slot's worker was started on demand (``step`` is +1), or
+        was stopped because it was idle (-1).
+        """
         pool = self._pools[slot]
         if pool.workers_min is not None:
             self._scaling_log.record(pool.name, step, self._number_now(pool))

@@ -19,8 +19,9 @@ CHANCE_MIN = 1e-7
 when the probability of that many misses in a row falls below this value.
 """
 SHARE_MIN = 0.01
-"""The lowest probability that we assume for an existing address to appear in an answer. Without
-this floor, the known addresses of a name with new ones in every answer would grow without limit.
+"""The lowest probability that we assume for an existing address to appear in one DNS answer. Some
+names return new addresses in every answer. Without this minimum, the estimated probability would
+keep falling for such a name, and its list of known addresses would grow without limit.
 """
 REPEATS_MIN = 5
 REPEATS_AFTER_SWAP = 10
