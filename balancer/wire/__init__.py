@@ -1,6 +1,7 @@
-"""Encode and decode every message. No other package knows frames or msgpack.
+"""Encode and decode the messages between clients, the balancer and workers. Other packages leave
+the details of ZeroMQ frames and msgpack to this one.
 
-An invalid request of a client or reply of a worker is reported as a value, not as an exception:
-``Unreadable``, or a garbled reply. Most other decoders, and the code that reads byte streams and
-handshakes, raise WireError.
+If a client's request or a worker's reply is invalid, its decoder returns a value that says so, and
+raises no exception: ``Unreadable`` for a request, or a reply with the outcome GARBLED. Most other
+decoders, and the code that reads byte streams and handshakes, raise WireError.
 """

@@ -27,10 +27,12 @@ DISCARDED = bytes(256)
 """Placeholder for a large frame inside the envelope. Envelope frames are routing ids and never
 large, so the content is discarded and the message is treated as one without an envelope."""
 TOO_LARGE = b"\xc1" * 256
-"""The placeholder for a body frame that is above the size limit.
+"""The placeholder for a frame of the body (the part after the envelope) that is above the size
+limit.
 
-It is inserted twice, so that the message has too many frames to pass for a usual request. The fast
-path for usual requests therefore never has to look for it.
+The decoder inserts this placeholder twice for one such frame. The message then has too many frames
+to match the fast path for ordinary requests in ``decode_request``, so that fast path never has to
+check for the placeholder.
 """
 
 
@@ -45,8 +47,9 @@ def count_frames(sizes: Sequence[int]) -> int:
     socket puts an envelope of its own before that of its client. So take the last empty frame that
     has a routing id before it and a body after it.
     """
-    # If the message has very many frames, the decoder may have dropped its body. Then the empty
-    # frame may be the last of those that were kept.
+    # Normally at least one body frame must follow the empty frame. But if the message has very many
+    # frames, the decoder may have dropped its body. Then the empty frame may be the last frame in
+    # ``sizes``.
     body_frames = 1 if len(sizes) <= ENVELOPE_FRAMES_MAX + 3 else 0
     for at in range(len(sizes) - 1 - body_frames, 0, -1):
         if not sizes[at] and 0 < sizes[at - 1] <= ENVELOPE_FRAME_BYTES_MAX:

@@ -9,14 +9,15 @@ application is still running.
 The request's ``version`` tells the worker what the gateway understands. From version 2 on, the list
 may have a fourth item, the text of the status. It may also have a fifth item: true says that the
 body ends with this first chunk. From version 3 on, the fifth item may be false, which says that
-long pauses may come between the chunks. The gateway then asks for each chunk with ``silent``.
+long pauses may come between the chunks. The gateway then sets the header field ``silent`` when it
+asks for each chunk, which tells the balancer to tolerate such pauses.
 
-Large bodies need not travel in messages. If a request has ``files``, which only the cluster's own
-workers get, the worker may connect to FILES_SOCKET and ask the gateway for one temporary file on
-each connection. The gateway answers with a file descriptor, or refuses by closing the connection. A
-FileRange may then take the place of a later chunk, or of the complete body in the list. If the
-request has ``takes_file``, the worker may also send the gateway the descriptor of one file of its
-own, which gets the number FILE_OF_APP.
+Large bodies need not travel in messages. If a request has ``files``, which only workers on the
+gateway's machine get, the worker may connect to FILES_SOCKET and ask the gateway for one temporary
+file on each connection. The gateway answers with a file descriptor, or refuses by closing the
+connection. A FileRange may then take the place of a later chunk, or of the complete body in the
+list. If the request has ``takes_file``, the worker may also send the gateway the descriptor of one
+file of its own, which gets the number FILE_OF_APP.
 
 From version 2 on, a worker that has no answer yet may ask whether the client is still waiting, by
 replying with the header {"stream": "wait"} and the value nil. The balancer sends the same message
@@ -31,14 +32,16 @@ from typing import NotRequired, TypedDict
 
 VERSION = 3
 TELLS_VERSION = 3
-"""From this version of a request on, the balancer tells a worker that runs several requests at once
-which of their clients have left, so that the worker need not keep asking."""
+"""The lowest ``version`` of a request at which a worker that runs several requests at once can rely
+on the balancer to tell it which clients have disconnected. The worker then need not keep asking
+whether each client is still waiting."""
 
 FILES_SOCKET = "bodies.sock"
 TOKEN_BYTES = 16
 FILE_QUESTION = struct.Struct(f"!{TOKEN_BYTES}sQ")
-"""A worker's message on FILES_SOCKET: the request's token, and the size of a response for which it
-wants a file. The size 0 asks for the file with the request's body."""
+"""The layout of a worker's message on FILES_SOCKET: the token from the request's ``files``, and the
+size of a response for which the worker wants a file. The size 0 asks for the file with the
+request's body."""
 FILE_ANSWER = struct.Struct("!I")
 """The gateway's answer on FILES_SOCKET: the number by which a FileRange refers to the file."""
 
@@ -70,7 +73,8 @@ class HttpRequest(TypedDict):
     body_bytes: NotRequired[int]
     """The size of a body that is in a file."""
     files: NotRequired[tuple[bytes, bytes]]
-    """The directory of FILES_SOCKET, and the request's token."""
+    """The directory that contains FILES_SOCKET, and a random token by which the worker identifies
+    this request on that socket."""
     takes_file: NotRequired[bool]
     """True if the worker may give the gateway a file to send."""
     version: NotRequired[int]

@@ -1,4 +1,5 @@
-"""Build and parse the name of a request, which identifies it in logs, traces and ``current()``.
+"""Build and parse the name of a request, which identifies it in logs and traces, and which a
+handler can read with ``current()``.
 
 A name such as ``3fa9c1-17`` is the id of the balancer process (``boot``) and the request's number.
 If the caller has given the request an id of its own, that follows: ``3fa9c1-17@order-4711``.

@@ -1,12 +1,16 @@
-"""The size limits for headers, frames and batches."""
+"""The size limits for headers, frames and batches (several requests in one message to a worker).
+
+``max_body`` is the user's option that limits the size of a request or a result.
+"""
 
 HEADER_BYTES_MAX = 4096
 FRAME_BYTES_MAX_LEAST = 2 * HEADER_BYTES_MAX
-"""The lowest value of the limit for a client's frames. The handshake and the headers must fit, even
-if ``max_body`` is very small."""
+"""The lower bound for the result of ``frame_bytes_max``. A client's handshake and headers must fit
+into a frame, even if ``max_body`` is very small."""
 READ_BYTES = 120 * 1024
-"""The size of an ordinary read from a socket. Python allocates that much for each read, and from
-128 KiB on, an untuned malloc needs system calls for it."""
+"""The size of an ordinary read from a socket. Python allocates a buffer of this size for each read.
+It is below 128 KiB, because from that size on, malloc by default needs system calls for each
+allocation."""
 LANES_MAX = 4096
 """The most requests that a worker takes at once."""
 BATCH_MAX = 1024
@@ -17,18 +21,20 @@ EXCEPTION_BYTES_MAX = 64 * 1024
 """The size limit for the class name and the traceback of a handler's exception. ``max_body`` does
 not apply to them."""
 DESCRIPTIONS_BYTES_MAX = 200_000
-"""The size limit for the descriptions of a handler, as a text inside JSON. A local worker sends
-them in the report that it is ready, and the launcher accepts reports of up to 256 KiB."""
+"""The size limit for the descriptions of a handler (its docstrings and JSON schemas, for the HTTP
+gateway), measured after encoding them as a JSON string. A local worker includes them in the message
+that tells the launcher that it is ready, and the launcher accepts such messages up to 256 KiB."""
 PONG_BYTES_MAX = 2 * HEADER_BYTES_MAX + DESCRIPTIONS_BYTES_MAX
 ARRAY_BYTES_LEAST = 256 * 1024 * 1024
 ARRAY_GROWTH_MAX = 16
-"""The arrays of a payload may take this multiple of its size in memory, or ARRAY_BYTES_LEAST if
-that is more. NumPy pads each text to the width of its array, so a short payload can describe a huge
-array."""
+"""When a payload is decoded, its NumPy arrays may take this many times the payload's size in
+memory, or ARRAY_BYTES_LEAST if that is more. A limit is needed because NumPy pads all strings of an
+array to the same width, so a short payload can describe a huge array."""
 
 ROUTE_CHARACTERS_MAX = 200
-"""The longest route that is passed on to a worker; a request with a longer one arrives without a
-route. No method of a handler has so long a name, and the header of a batch must stay small."""
+"""The longest route (the name by which a request selects a pool or a method) that is passed on to a
+worker. A request with a longer route arrives without a route. No method of a handler has so long a
+name, and the header of a batch must stay small."""
 
 
 def frame_bytes_max(max_body_bytes: int) -> int:

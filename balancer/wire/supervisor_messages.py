@@ -2,10 +2,10 @@
 
 The supervisor is the process that starts and restarts a remote worker. It cannot decrypt the
 balancer's connection to the worker. So an order is sent to the worker itself, between two other
-messages, or in lane 0 if the worker has lanes (see ``lane_messages.py``). The worker passes the
-order on to its supervisor, and answers at once. An order and an answer each have two frames: HEADER
-and a msgpack map. A balancer sends orders only if the supervisor's greeting says that it takes
-them.
+messages, or, if the worker runs several requests at once, on its control channel ("lane 0" in
+``lane_messages.py``). The worker passes the order on to its supervisor, and answers at once. An
+order and an answer each have two frames: HEADER and a msgpack map. A balancer sends orders only if
+the supervisor has announced in its ZeroMQ handshake that it accepts orders.
 """
 
 from collections.abc import Mapping, Sequence
@@ -38,7 +38,8 @@ class Order(NamedTuple):
     """True if the worker is to end and be replaced by a new process. The balancer sends it no
     further request."""
     is_strict: bool = False
-    """True if the worker is to end by itself at ``max_requests`` or ``max_rss``."""
+    """True if the worker is to exit by itself as soon as it reaches ``max_requests`` or
+    ``max_rss``, instead of serving on until the balancer orders its restart."""
 
 
 class Answer(NamedTuple):
@@ -54,7 +55,8 @@ class Answer(NamedTuple):
     error: str = ""
     """Why that import test has failed. Empty if it has succeeded."""
     can_be_strict: bool = False
-    """False from an older worker, which ignores ``Order.is_strict``."""
+    """True if the worker supports ``Order.is_strict``. An older worker ignores that field, and does
+    not send this one."""
 
 
 _Message = TypeVar("_Message", Order, Answer)

@@ -2,6 +2,11 @@
 
 The balancer builds it in ``Link.task_for``. ``worker_messages.py`` and ``binary_task.py`` encode
 and decode it.
+
+An *attempt* is one try of a request on one worker. If an attempt fails or times out, the request
+can *fail over* to another worker. A *local* worker is one that the cluster has started on its own
+machine. A *remote* worker is started separately, and may have a *supervisor*: a process on its
+machine that kills and restarts it if it exceeds its time limit.
 """
 
 from typing import NamedTuple
@@ -20,8 +25,8 @@ class Task(NamedTuple):
     attempt: int = 1
     remaining_s: float | None = None
     expires_at: float | None = None
-    """The instant after which the worker must not begin. Only the cluster's local workers get it,
-    because only they share the balancer's clock."""
+    """The time, on the monotonic clock, after which the worker must not begin the request. Only
+    local workers get it, because only they share the balancer's clock."""
     is_ping: bool = False
     wants_time: bool = False
     """True if the balancer wants the reply to say how long the handler took."""
@@ -30,24 +35,29 @@ class Task(NamedTuple):
     """For a streamed request, the step to take: "begin", "next", "close" or "wait". Otherwise
     None."""
     declined: int = 0
-    """How many earlier attempts at this request did no work, so that the worker need not count them
-    as runs."""
+    """How many earlier attempts of this request did no work, for example because a worker declined
+    it. The worker does not count these attempts against ``@task(retries=…)``."""
     keeps_empty: bool = False
-    """True if None or an empty text from the handler is a result. Otherwise it declines the
-    request, which then goes to another worker."""
+    """True if None or an empty string from the handler counts as a result. If False, returning such
+    a value declines the request, which then goes to another worker."""
     asks_idle: bool = False
     """True for a ping that asks whether the worker has background work, such as running threads,
     that would be lost if it were stopped."""
     trace: Trace | None = None
-    """The caller's trace context, and any attempts that other workers never answered, for which
-    this worker is to record the spans."""
+    """The caller's OpenTelemetry trace context. It may also list attempts that other workers never
+    answered, for example because they died, so that this worker records their spans."""
     raw: bool = False
-    """True if the worker reads arrays as their memory, and its answer may have them."""
+    """True if the worker can read large arrays that are sent as raw bytes (see
+    ``payloads/raw_arrays.py``), and may use that format in its reply too."""
     asks_description: bool = False
-    """True for a ping that asks for the descriptions of the handler, for the HTTP gateway."""
+    """True for a ping that asks the worker for its handler's docstrings and JSON schemas, which the
+    HTTP gateway needs."""
     is_deadline: bool = False
-    """True if the whole request is over after ``remaining_s``, and not only this attempt. Only the
-    supervisor of a remote worker reads this field, with ``worker_messages.time_limit``."""
+    """True if ``remaining_s`` ends at the deadline of the whole request, so that no further attempt
+    can follow. Only the supervisor of a remote worker reads this field, with
+    ``worker_messages.time_limit``."""
     move_on_s: float | None = None
-    """The time that a remote handler has, if its attempt fails before ``remaining_s`` is over. The
-    worker decodes it as ``remaining_s``."""
+    """The time until this attempt times out and the request fails over, if that is less than
+    ``remaining_s``. Otherwise None. It is set only for a remote worker. The worker's supervisor
+    enforces ``remaining_s``, but the handler is told this shorter time: when the worker decodes the
+    request, it stores this value in ``remaining_s``."""

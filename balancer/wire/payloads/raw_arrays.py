@@ -1,13 +1,21 @@
-"""The format of a *raw payload*, which carries large arrays of numbers as their memory.
+"""The format of a *raw payload*, which carries large arrays of numbers as the raw bytes that they
+have in memory.
 
-It is the msgpack map ``{"array": types, "body": [plain, places, memory]}``, with MARK as its first
-byte. All four parts have the format bin 32, so they can be found without a copy.
+It extends the *typed payload* of ``typed_payload.py``, which is a msgpack value together with a
+description of its Python types. There, an array is written in its *plain form*: as nested msgpack
+arrays of numbers.
 
-- ``types`` and ``plain`` are those of a typed payload, but ``plain`` has nil for each such array.
+A raw payload is the msgpack map ``{"array": types, "body": [plain, places, memory]}``, with its
+first byte replaced by MARK. All four parts have msgpack's format "bin 32", so they can be found
+without a copy.
+
+- ``types`` and ``plain`` are the type description and the msgpack value, as in a typed payload. But
+  ``plain`` has nil in place of each large array.
 - ``places`` is msgpack: ``[offset of that nil, dtype, shape]`` for each array, in order.
 - ``memory`` is the numbers of these arrays in C order, with nothing between them.
 
-Nothing here needs NumPy, so a balancer can convert the payload for a peer that does not read it.
+Nothing here needs NumPy, so a balancer can convert a raw payload to a typed payload for a client or
+worker that cannot read raw payloads.
 """
 
 import math
@@ -21,12 +29,14 @@ from balancer.wire.encoding import LARGE_BYTES, Blob, WireError, decode_payload
 from balancer.wire.payloads.typed_payload import MARK, head_for, view_of
 
 RAW_KEY = b"\xa5array"
-"""The first key. It is as long as that of a typed payload, so both have the types at TYPES_AT."""
+"""The first key of a raw payload's map, encoded. It has the same length as the key "types" of a
+typed payload, so the type description begins at the same offset (TYPES_AT) in both formats."""
 MEMORY_BYTES_MAX = 2**32 - 1
 _START = bytes((MARK,)) + RAW_KEY
 _BEFORE_PARTS = (RAW_KEY + b"\xc6", b"\xa4body\x93\xc6", b"\xc6", b"\xc6")
 _DIMENSIONS_MAX = 8
-"""Each dimension can add a byte for each number to the plain form, so this limits its growth."""
+"""The most dimensions that an array in a raw payload may have. In the plain form, each dimension
+can add one byte for each number. So this limits how much a payload grows when it is converted."""
 _PLACE_BYTES_MAX = 128
 _SHORT_ROW_BYTES = 32
 _PLAIN_ZEROS = {
@@ -38,13 +48,15 @@ _PLAIN_ZEROS = {
     "c8": b"\x92" + 2 * (b"\xca" + bytes(4)),
     "c16": b"\x92" + 2 * (b"\xcb" + bytes(8)),
 }
-"""For each dtype that may be sent as memory, a zero as it stands in the plain form."""
+"""For each dtype that may be sent as raw bytes: the msgpack encoding of a zero of that dtype. It
+serves as the template for each number of the plain form."""
 _ITEM_BYTES = {order + kind: int(kind[1:]) for kind in _PLAIN_ZEROS for order in "<>|"}
 _PLAIN_BOOLS = b"\xc2" + 255 * b"\xc3"
 
 
 class RawArray(NamedTuple):
-    """An array as its memory. ``dtype`` is a string of NumPy, such as ``<f4``."""
+    """An array of numbers as raw bytes, with its dtype and shape. ``dtype`` is a NumPy type string,
+    such as ``<f4``."""
 
     dtype: str
     shape: list[int]
@@ -103,7 +115,7 @@ class RawPayload(NamedTuple):
 
 
 def may_be_raw(dtype: str, shape: list[int]) -> bool:
-    """Return True if an array with this dtype and shape may be sent as its memory."""
+    """Return True if an array with this dtype and shape may be sent as raw bytes."""
     is_shape = len(shape) <= _DIMENSIONS_MAX and all(type(n) is int and n > 0 for n in shape)
     return is_shape and math.prod(shape) * _ITEM_BYTES.get(dtype, 0) >= LARGE_BYTES
 
@@ -121,7 +133,9 @@ def unpack_raw(payload: Blob) -> RawPayload:
 
 
 def unpack_raw_start(frame: memoryview) -> tuple[RawPayload, memoryview]:
-    """Return the raw payload with which a map begins, and what follows it. Raise WireError."""
+    """Parse the raw payload at the start of ``frame``, a msgpack map that may have further entries,
+    such as a reply to a client. Return the payload's parts and the remaining bytes. Raise WireError
+    if the payload is invalid."""
     parts, rest = [], frame[1:]
     for before in _BEFORE_PARTS:
         start = len(before) + 4
@@ -168,8 +182,9 @@ def _as_float32(data: bytearray, order: str) -> bytearray:
 def _nested(data: bytearray, shape: list[int], cell: bytes, offsets: list[int]) -> bytearray:
     """Return numbers as nested msgpack arrays. ``cell`` is the msgpack of one number, and
     ``offsets`` tells where in it each byte of the number belongs."""
-    # A picture has millions of short rows, too many for a Python loop. So such rows become part of
-    # the cell, and one strided copy fills the same byte of all cells.
+    # An image has millions of short innermost rows (one for each pixel), too many for a Python
+    # loop. So extend the template ``cell`` to cover a whole short row. The template is then
+    # repeated, and each strided copy fills in the same byte of all repetitions at once.
     outer = [*shape]
     while outer and len(offsets) * outer[-1] <= _SHORT_ROW_BYTES:
         head = _row_head(length := outer.pop())

@@ -3,6 +3,9 @@
 libzmq does the cryptography, but it cannot limit the time and size of a handshake, or accept two
 keys on one port. So our code accepts the TCP connection itself. It has one libzmq socket for each
 secret key, and relays the peer's handshake to one after the other until a socket accepts it.
+
+The *peer* is the program that has connected to us. Each side begins with its *greeting*: 64 bytes
+that name its protocol version and its security mechanism.
 """
 
 from balancer.wire.encoding import WireError
@@ -14,8 +17,9 @@ _MECHANISM = b"CURVE".ljust(20, b"\0")
 _MECHANISM_END = _MECHANISM_AT + len(_MECHANISM)
 GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
 CLUSTER_GREETING = b"\xffbalancer\x7f" + GREETING[len(_SIGNATURE) :]
-"""The greeting that a cluster sends its clients. If another cluster is given this address as a
-worker by mistake, it recognizes the word "balancer". ZeroMQ libraries ignore these eight bytes."""
+"""The greeting that a cluster sends its clients. It has the word "balancer" in eight padding bytes,
+which ZeroMQ libraries ignore. If another cluster is given this address as a worker by mistake, it
+recognizes the word and can report the mistake."""
 FIRST_BYTES = _VERSION_AT + 1
 """How many bytes of our greeting are sent first. They are enough to make a client send its whole
 greeting. If we sent more, a client without a key could disconnect before it has named its security
@@ -82,7 +86,8 @@ class CurveHandshake:
         try:
             check_opening(self.received)
         except WireError:
-            self._output = self._greeting  # our whole greeting tells the peer that it needs CURVE
+            # Send our whole greeting, which tells the peer that it needs CURVE.
+            self._output = self._greeting
             raise
         if len(self.received) > BYTES_MAX:
             raise WireError(TOO_LONG)

@@ -5,16 +5,16 @@ the balancer (the link). The order cannot travel on the link: a busy worker read
 supervisor cannot decrypt. So the balancer opens a new connection and sends a ZeroMQ greeting whose
 unused bytes end with a token.
 
-The token is the random identity of the link whose request the worker is running. Until then it was
-only ever sent encrypted, and that link is already closed, so an eavesdropper gains nothing from the
-order.
+The token is the random identity of the link whose request the worker is running. The order exposes
+the token, but an eavesdropper gains nothing: before the order, the token was only ever sent
+encrypted, and by the time of the order, the balancer has closed that link.
 
 The byte before the token says whether the handler may unwind, that is, get an exception and run its
 cleanup before it is killed. An older supervisor ignores that byte, and an older balancer leaves it
 zero.
 
-Since it cannot encrypt either, a supervisor has only a few ways to tell the balancer anything:
-MEMORY_NOTICE, STOP_NOTICE, and the flags in its greeting.
+A supervisor cannot encrypt messages for the link, so it has only a few ways to tell the balancer
+anything: MEMORY_NOTICE, STOP_NOTICE, and the flags in its greeting.
 """
 
 import os

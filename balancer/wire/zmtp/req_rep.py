@@ -3,6 +3,9 @@
 Each message begins with an empty frame, and the two ends take turns
 (https://rfc.zeromq.org/spec/28/). Except for a small header, we write a frame's size with 8 bytes,
 which ZMTP allows for any size, so that one ``struct`` packs them all. We read both forms.
+
+A frame begins with a *head*, which holds its flags and its size. A *header* is something else: the
+frame with a request's or reply's options, which precedes the payload.
 """
 
 from collections.abc import Sequence
@@ -24,7 +27,8 @@ REQ, REP = b"REQ", b"REP"
 FRAMES_MAX = BATCH_MAX + 1
 """The most frames of a message, apart from the empty one."""
 JOINED_BYTES = 112 * 1024
-"""A smaller message is sent and read in one piece: its copies cost less than code to avoid them."""
+"""A message below this size is joined into one buffer to be sent, and is read in one piece. For
+such a message, copying the bytes costs less than the code that would avoid the copies."""
 
 EMPTY_FRAME = FRAMING.write(MORE, 0)
 ALONE = EMPTY_FRAME + bytes([LONG])
@@ -46,7 +50,8 @@ def encode_opening(socket_type: bytes) -> bytes:
 
 def encode_parts(frames: Sequence[bytes]) -> list[bytes]:
     """Return the bytes of a message in pieces, without copying its frames."""
-    # The slices take the place of a loop, which would be a noticeable cost for a batch.
+    # Fill the list with slice assignments, because a Python loop would be noticeably slower for a
+    # message with many frames.
     parts = [EMPTY_FRAME] * (1 + 2 * len(frames))
     parts[1::2] = map(pack_long_head, repeat(_LONG_AND_MORE), map(len, frames))
     parts[2::2] = frames
@@ -65,14 +70,15 @@ def encode(frames: Sequence[bytes]) -> bytes:
 
 
 def frame_of(data: bytes) -> bytes | None:
-    """Return the frame if the bytes are what ``encode`` makes of a single frame, otherwise None."""
+    """Return the content of the frame if ``data`` is exactly one single-frame message as ``encode``
+    writes it. Otherwise return None."""
     frame = data[_ONE_AT:]
     return frame if data[:_ONE_AT] == pack_one(ALONE, len(frame)) else None
 
 
 def frames_of(data: bytes) -> list[bytes] | None:
-    """Return the frames if the bytes are exactly one message as we write it, otherwise None. This
-    is a fast path for ``Decoder``, and takes most reads."""
+    """Return the frames if ``data`` is exactly one message as ``encode`` writes it, otherwise None.
+    This fast path handles most socket reads, so that they need not go through ``Decoder``."""
     try:
         if data[:3] == _BEFORE_HEADER:  # a small header, whose size is one byte
             at = 4 + data[3]
@@ -100,7 +106,8 @@ class Receiver:
         """True once the peer's READY has arrived. No message may be sent before."""
         self.is_between_messages = False
         """True if the next bytes begin a message, so that a fast path may decode them."""
-        # Keep the empty frame, and one more to notice a message with too many.
+        # Let the decoder keep two frames beyond FRAMES_MAX: the empty first frame, and one extra
+        # frame by which we notice that a message has too many.
         self.decoder = Decoder(FRAMING, frame_bytes_max, FRAMES_MAX + 2)
         self._peer_type = peer_type
         self._greeting = b""

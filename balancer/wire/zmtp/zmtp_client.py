@@ -26,8 +26,8 @@ OPENING = encode_opening(b"")
 
 
 def encode_message(frames: Sequence[bytes]) -> bytes:
-    # A fast path for the usual request: id, empty frame, header and payload. It takes a third of
-    # the time of ``encode_start``.
+    # A fast path for the usual request, whose frames are an id, an empty frame, a header and a
+    # payload. It takes a third of the time of ``encode_start``.
     if len(frames) == 4 and not frames[1]:
         id, _, header, payload = frames
         if len(id) | len(header) < SMALL_BYTES:

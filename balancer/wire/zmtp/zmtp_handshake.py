@@ -4,6 +4,9 @@ The security mechanism is NULL, which means no encryption. A client may speak ve
 or 1.0 of the protocol: specifications 37, 23, 15 and 13 at https://rfc.zeromq.org/spec/. The
 versions are told apart as specification 37 describes under "Backwards Interoperability". A client's
 identity (its routing id) is passed to ``on_identity``.
+
+Each side first sends its *greeting*, which names its protocol version. From version 3 on, a READY
+command follows, which names the socket type and the identity.
 """
 
 from collections.abc import Callable
@@ -29,7 +32,8 @@ _MECHANISM = b"NULL".ljust(20, b"\0")
 _MECHANISM_AT = _VERSION_AT + 2
 GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
 GREETING_WITHOUT_PINGS = _SIGNATURE + b"\x03\x00" + _MECHANISM + bytes(32)
-"""The greeting of version 3.0, which has no command after READY."""
+"""A greeting that announces version 3.0. That version has no PING or PONG, so the peer sends no
+command after READY."""
 _GREETING_2 = _SIGNATURE + b"\x03\x06" + b"\x00\x00"
 """Our greeting to a peer of version 2.0: the signature, our version, the number of the socket type
 ROUTER, and an empty routing id."""
@@ -62,8 +66,9 @@ _PING_CONTEXT_AT = len(_PING) + 2
 bytes of the time to live, which is in tenths of a second."""
 _PING_CONTEXT_BYTES_MAX = 16
 CLUSTER_QUESTION, CLUSTER_ANSWER = b"a cluster?", b"a cluster"
-"""A PING with the context CLUSTER_QUESTION asks whether its receiver is a cluster. A cluster
-answers with the context CLUSTER_ANSWER, while any other ZeroMQ socket repeats the question."""
+"""The contexts of a PING and a PONG by which a balancer finds out that a supposed worker is really
+another cluster. A cluster answers a PING that has the context CLUSTER_QUESTION with CLUSTER_ANSWER,
+while any other ZeroMQ socket echoes the question."""
 
 
 class Peer:
@@ -209,7 +214,8 @@ class Peer:
         self._begin(2, FRAMING, greeting[_GREETING_2_BYTES:])
 
     def _queue_greeting(self, greeting: bytes) -> None:
-        """Queue for the client those bytes of ZeroMQ's opening message that are still unsent."""
+        """Queue ``greeting`` for the client, except for its first bytes that earlier calls have
+        already queued. The greeting is sent in stages, as we learn the client's version."""
         self.to_send += greeting[self._queued_bytes :]
         self._queued_bytes = len(greeting)
 
@@ -253,7 +259,8 @@ class Peer:
     # --- commands ---------------------------------------------------------------------------------
 
     def ping(self, on_pong: Callable[[], None]) -> None:
-        """Queue a PING, unless one is still unanswered. The PONG calls the latest ``on_pong``."""
+        """Queue a PING, unless an earlier PING is still unanswered. When the PONG arrives, only the
+        ``on_pong`` of the latest call is called."""
         if self.on_pong is None:
             self.to_send += encode_command(b"PING", bytes(2))
         self.on_pong = on_pong
@@ -276,7 +283,8 @@ class Peer:
 
 
 def check_greeting(start: bytes) -> None:
-    """Raise WireError unless the bytes can begin a greeting of version 3 or later with NULL."""
+    """Raise WireError unless the bytes can be the start of a greeting of version 3 or later with
+    the security mechanism NULL (no encryption)."""
     if (
         not _SIGNATURE.startswith(start[:1])
         or not _SIGNATURE.endswith(start[_VERSION_AT - 1 : _VERSION_AT])
