@@ -1,2 +1,2 @@
-"""OpenTelemetry spans for calls and attempts. The modules that import OpenTelemetry are loaded only
-if the option ``otel`` is set."""
+"""OpenTelemetry spans for a client's calls, and for each attempt of a worker to answer a request.
+The modules that import OpenTelemetry are loaded only if the option ``otel`` is set."""

@@ -23,9 +23,10 @@ from balancer.wire.trace_context import LostAttempt, lost_attempts_in, parent_in
 from balancer.wire.worker_reply import decode_worker_reply
 
 _OUTCOMES = {Outcome.NOTHING: "empty", Outcome.DONE: "answer"}
-"""The words for two outcomes in a span's ``failover.outcome``. They are the words that the command
-``trace`` and a reply's list ``tried`` use. Other outcomes go by the value of their enum member,
-except that an answer with an error status is ``error``."""
+"""The values of the span attribute ``failover.outcome`` for two outcomes that are renamed, to match
+the output of the command ``failover-cluster trace`` and the list ``Reply.tried``. Any other outcome
+is reported as the value of its enum member, except that an answer with an error status is
+``error``."""
 
 
 class AttemptSpans:
@@ -42,8 +43,9 @@ class AttemptSpans:
         return self._start(task, task.route, _caller_of(task), SpanKind.SERVER, {})
 
     def start_http(self, task: Task, request: HttpRequest) -> "AttemptSpan":
-        """Start the span of an attempt of a web application. Where ``pass_on`` allows it, also make
-        this span the parent in the request's header ``traceparent``."""
+        """Start the span of an attempt in which a web application answers an HTTP request. Where
+        ``http_requests.pass_on`` allows it, also write this span into the request's header
+        ``traceparent``, so that it becomes the parent of the application's own spans."""
         parent = http_requests.read_context(request, _caller_of(task))
         attributes = http_requests.attributes_of(request)
         method = str(attributes["http.request.method"]).replace("_OTHER", "HTTP")
@@ -70,9 +72,9 @@ class AttemptSpans:
 
     def _on_ended(self, task: Task) -> None:
         self._open.pop((task.id, task.attempt), None)
-        # The lost attempts that came with this request are recorded only at its end. If this worker
-        # dies before it replies, the balancer passes them to another worker, and they would be
-        # recorded twice.
+        # Record the lost attempts that came with this request only now, when the request ends. If
+        # this worker dies before it replies, the balancer passes them to another worker. Had we
+        # recorded them at the start, they would then be recorded twice.
         self.record_lost(task)
 
     def record_lost(self, task: Task) -> None:

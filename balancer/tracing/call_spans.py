@@ -1,4 +1,4 @@
-"""The span of a client's call, map or stream."""
+"""The OpenTelemetry span that a client records for each ``call``, ``map`` or ``stream``."""
 
 from collections.abc import AsyncGenerator, Generator, Iterator
 from concurrent.futures import Future

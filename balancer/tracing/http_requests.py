@@ -56,8 +56,8 @@ def pass_on(request: HttpRequest, attempt: Span, *, may_begin_trace: bool) -> No
     """Write the span ``attempt`` into the request's header ``traceparent``, so that a framework
     that reads the header records its spans as children of the attempt.
 
-    If the caller has sent a valid header, it is replaced only if the trace id and the flags stay
-    the same. If the caller has sent none, it is added only with ``may_begin_trace``.
+    If the HTTP client has sent a valid ``traceparent``, it is replaced only if the trace id and the
+    flags stay the same. Otherwise the header is added only if ``may_begin_trace`` is True.
     """
     caller = get_current_span(PROPAGATOR.extract(_headers_of(request), Context()))
     theirs, ours = caller.get_span_context(), attempt.get_span_context()
