@@ -1,4 +1,8 @@
-"""The access rules of a web server (tokens, TLS, host names), and the log of refused clients."""
+"""The access rules of a web server (tokens, TLS, host names), and the log of refused clients.
+
+The *launcher* is the cluster's main process. It starts the web server's process, and writes the
+log.
+"""
 
 import hmac
 import socket
@@ -17,7 +21,8 @@ from balancer.text.advice import WhereToSet, as_flag, spelling
 REREAD_INTERVAL_S = 0.25
 KNOWN_TOKENS_MAX = 16
 UNIX_PEER = "the Unix socket"
-"""What the log names in place of the host of a client that has no address."""
+"""The text that the log shows in place of a client's host if the client has connected over a Unix
+socket, and so has no address."""
 
 _HOW = "send a token of the token file as 'Authorization: Bearer TOKEN', or as the password"
 MISSING = f"the token is missing: {_HOW}"
@@ -65,8 +70,8 @@ class Tokens:
         self._log = log
         self._where = where
         self._known: deque[bytes] = deque(maxlen=KNOWN_TOKENS_MAX)
-        """The digests of the latest tokens that the file has held, to tell an old token from a
-        wrong one."""
+        """The digests of the most recent tokens that have been in the file, including removed ones.
+        They let a refusal say that a token is outdated rather than wrong."""
         self._read()
 
     def refusal(self, token: bytes) -> str:
@@ -108,7 +113,8 @@ class Access:
         # does not match the page's name, and the page has no token.
         self.hosts = None if tls and token_file else hosts
         self.proxy_hosts = frozenset(host.lower() for host in configuration.get("hosts", ()))
-        """The names in ``--allowed-hosts``."""
+        """The host names from ``--allowed-hosts``: the names under which a reverse proxy forwards
+        requests to this server."""
         self.hides_errors: bool = configuration.get("hide_errors", False)
         """True if clients may not see the texts of exceptions."""
 

@@ -1,5 +1,8 @@
 """Parse and bind the address of a web server, pass the listening socket from the launcher to the
-server's process, and list the host names that the server accepts."""
+server's process, and list the host names that the server accepts.
+
+The *launcher* is the cluster's main process. It binds the address, and starts the server's process.
+"""
 
 import contextlib
 import errno
@@ -34,8 +37,9 @@ class WebListener:
     ) -> None:
         """Bind ``address``, or take it over if it is a socket that is already listening.
 
-        ``is_protected`` allows an address beyond loopback. Raise CannotBind if binding fails; its
-        text names ``flag``, the flag or keyword that sets the address.
+        Only if ``is_protected`` is True may the address be one that other machines can reach,
+        rather than a loopback address. Raise CannotBind if binding fails; its text names ``flag``,
+        the flag or keyword that sets the address.
         """
         self._file: SocketFile | None = None
         if isinstance(address, socket.socket):
@@ -61,8 +65,9 @@ class WebListener:
         """Close the socket. If it was bound to a path here, remove its file."""
         if self._file is not None:
             self._file.remove()
-            # Remove the file only once. Before a second call, another server may have created a
-            # file with the same path and the same inode number.
+            # Remove the file only once. If ``close`` is called again, another server may meanwhile
+            # have created a file with the same path and the same inode number, which must not be
+            # removed.
             self._file = None
         self.socket.close()
 
@@ -86,8 +91,8 @@ def describe_address(scheme: str, address: str) -> str:
 def parse_address(text: str, *, is_protected: bool = False) -> Address:
     """Parse ``127.0.0.1:8080``, ``[::1]:8080`` or ``localhost:8080``.
 
-    Raises CannotBind if the text is invalid, or if the host is beyond loopback and ``is_protected``
-    is False.
+    Raises CannotBind if the text is invalid, or if the host is not a loopback address and
+    ``is_protected`` is False.
     """
     found = re.fullmatch(r"(?:\[([0-9a-fA-F:.]+)\]|([^:\[\]]+)):(\d{1,5})", text)
     if found is None or int(found[3]) > 65535:

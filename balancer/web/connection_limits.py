@@ -169,7 +169,8 @@ class LimitedProtocol(HttpProtocol):
 
     connections_max = 200
     request_timeout_s = 5.0
-    """How long a client may take to send the head of a request, and then each KiB of its body."""
+    """How long a client may take to send the head of a request (its request line and headers), and
+    then each KiB of its body."""
     stalled_reader_timeout_s = 5.0
     """A connection is closed if response data is waiting for its client, and the client reads less
     than a KiB in this time."""
@@ -207,7 +208,9 @@ class LimitedProtocol(HttpProtocol):
         self.state.connections.discard(self)
         if self._closing_since is None and (self._last is None or self._is_in_request()):
             self._refuse(503, error, _RETRY)
-        self.loop.call_soon(self.drop)  # in the next turn, after the refusal is written
+        # Drop the connection only in the next iteration of the event loop, after the 503 has been
+        # written.
+        self.loop.call_soon(self.drop)
 
     def is_downloading(self) -> bool:
         """Return True if the client has not read all that the application has sent."""
@@ -221,7 +224,7 @@ class LimitedProtocol(HttpProtocol):
         super().shutdown()
         if is_idle:
             # A normal close of a TLS connection waits for the client to confirm it. An idle client
-            # is not reading, so it would hold up the server's stop.
+            # is not reading, so waiting for it would delay the server's shutdown.
             self.drop()
 
     def check_limits(self, now: float) -> None:
@@ -277,9 +280,10 @@ class LimitedProtocol(HttpProtocol):
         unsent_bytes = self._transport.get_write_buffer_size()
         if self._file_sender is not None:
             unsent_bytes += self._file_sender.unsent_bytes
-        # Over TCP, data in the kernel's send queue has not reached the client. Data that a Unix
-        # socket has accepted counts as delivered, so its queue is added only while we have more to
-        # write, to see whether a slow reader makes progress.
+        # Over TCP, data in the kernel's send queue has not reached the client, so it counts as
+        # unsent. On a Unix socket, data that the kernel has accepted counts as delivered. There the
+        # kernel's queue is counted only while we have more to write, because it then shows whether
+        # a slow reader makes progress.
         if unsent_bytes or self._socket.family != socket.AF_UNIX:
             unsent_bytes += queued_bytes(self._socket) or 0
         delivered_bytes = self._written_bytes - unsent_bytes

@@ -26,8 +26,9 @@ in a worker, so the workers limit how many run at once."""
 class FileSender:
     """Sends a range of a file, except for its last byte, which the event loop must write.
 
-    A client may close as soon as it has the last byte. If the thread sent that byte, the loop could
-    see the close before the thread's result, and would take the download for abandoned.
+    A client may close as soon as it has the last byte. If the thread sent that byte, the event loop
+    could see the connection close before it gets the thread's result, and would wrongly treat the
+    download as abandoned.
     """
 
     def __init__(self, file: int, start: int, size_bytes: int) -> None:
@@ -47,7 +48,8 @@ class FileSender:
         # closed while the thread is still running.
         copies = [FileIO(os.dup(one)) for one in (connection, self._file)]
         sending = asyncio.wrap_future(_threads.submit(self._send, *copies))
-        # After a cancellation nobody awaits an error of the thread, which asyncio would then log.
+        # If this coroutine is cancelled, nobody awaits the thread's result. Retrieve any exception
+        # here, or asyncio would log that it was never retrieved.
         sending.add_done_callback(lambda done: done.cancelled() or done.exception())
         try:
             await asyncio.shield(sending)

@@ -1,4 +1,8 @@
-"""One HTTP request and its response, as the handler of a web server sees them."""
+"""One HTTP request and its response, as the handler of a web server sees them.
+
+Here a *handler* is the server's function that answers a request (see ``Handler``). The *head* of a
+response is its status line and its headers.
+"""
 
 import asyncio
 import re
@@ -52,8 +56,8 @@ def text_response(status: int, text: str, headers: Mapping[bytes, bytes] | None 
 
 Handler = Callable[["HttpExchange"], Response | Awaitable[Response | None]]
 """A function that answers one request. It returns the response, or an awaitable that is run in an
-``InlineTask``. The awaitable returns the response, or None if it has written the response to the
-exchange itself."""
+``InlineTask``, a faster substitute for an asyncio task. The awaitable returns the response, or None
+if it has written the response to the exchange itself."""
 
 
 @dataclass
@@ -122,8 +126,8 @@ class HttpExchange:
         self.is_chunked = False
         self.needs_reset = False
         """True if the connection must end with a TCP reset unless the response is completed. For
-        example, if a body has neither a length nor chunks, a normal close would look like its
-        end."""
+        example, if a body has neither a Content-Length nor chunked encoding, the client would take
+        a normal close for the end of a complete body."""
         self.unsent_head = b""
         """The encoded status line and headers, while they are held back to be sent in one write
         with the start of the body."""
@@ -173,7 +177,10 @@ class HttpExchange:
         self.expects_continue = False
         if not self.is_over:
             if self._take_part is not None and not self.unread:
-                with suppress(Exception):  # ``receive_all`` tries again, and raises in the handler
+                # If the callback raises, ignore that here and keep the data in ``unread``.
+                # ``receive_all`` then passes the data to the callback again, so that the exception
+                # is raised inside the handler.
+                with suppress(Exception):
                     return self._take_part(data)
             self.unread += data
             if self._changed is not None:
@@ -282,7 +289,8 @@ class HttpExchange:
         connection.write(self.unsent_head + body if self.unsent_head else body)
         self.unsent_head = b""
         if has_more:
-            # Let the event loop run: asyncio reports a failed write only in a later turn.
+            # Let the event loop run, because asyncio reports a failed write only in a later
+            # iteration of the loop.
             await asyncio.sleep(0)
         else:
             self.is_over = True
@@ -338,8 +346,9 @@ class HttpExchange:
         return b"transfer-encoding: chunked\r\n" + end if self.is_chunked else end
 
     def _is_rest_small(self) -> bool:
-        """Return True if the client is going to send the rest of its request, and the body is
-        small. Reading and discarding the rest is then worthwhile, to keep the connection open."""
+        """Return True if the client is going to send the rest of its request's body, and that body
+        is small. If the response begins before the body has arrived, it is then worthwhile to read
+        and discard the rest, so that the connection can stay open."""
         length = self.headers.get(b"content-length", b"inf")
         return float(length) <= PIECE_BYTES and not self.expects_continue
 

@@ -1,7 +1,8 @@
 """One HTTP/1 connection: answer its requests in order, and end it without losing a response.
 
-uvicorn's protocol class is not used, because it resets a client that still sends after its
-refusal, sends chunks to HTTP/1.0 clients, and has no limits for heads and slow clients.
+uvicorn's protocol class is not used, because it resets the connection of a client that keeps
+sending after an error response, uses chunked encoding for HTTP/1.0 clients, and has no limits for
+slow clients or for the size of a request's *head* (its request line and headers).
 
 If a request is refused while its client is still sending, closing at once could make the client
 lose the refusal. So the rest of the request is read and discarded for up to 30 s, and only then is
@@ -134,8 +135,9 @@ class HttpProtocol(asyncio.Protocol):
             self._note_body(self._last, len(data))
         if len(self._unanswered) > 1:
             self._pipelined_bytes += len(data)
-            # The client sends further requests before it has its response. Pause only when they
-            # pile up, because a paused connection does not notice that its client hangs up.
+            # The client is pipelining: it sends further requests before it has its response. Pause
+            # reading only when these requests pile up, because a paused connection does not notice
+            # that its client hangs up.
             if self._pipelined_bytes > PIECE_BYTES:
                 self._pause_reading()
         else:
@@ -189,15 +191,17 @@ class HttpProtocol(asyncio.Protocol):
         return bool(self._unanswered)
 
     def _write_ahead(self, exchange: HttpExchange) -> None:
-        """Test whether the client is still there, by writing bytes early that the response would
-        have next in any case. If the client has left, its system answers with a TCP reset."""
+        """Test whether the client is still there, by sending now a few bytes with which the
+        response would continue in any case. If the client has left, its operating system answers
+        with a TCP reset."""
         if not exchange.is_started:
             self.write(_RESPONSE_PREFIX)
             self._written_ahead_bytes = len(_RESPONSE_PREFIX)
         elif exchange.is_chunked and self._file_sender is None:
-            # The size of the next chunk may have leading zeros, so a zero can be sent now. But if a
-            # normal close followed it, some clients would take it for the last chunk. So an
-            # incomplete response must end with a reset.
+            # In chunked encoding, the size of the next chunk may have leading zeros, so a "0" can
+            # be sent now. But if a normal close followed, some clients would read the "0" as the
+            # empty chunk that ends the body. So if the response stays incomplete, the connection
+            # must end with a TCP reset.
             exchange.reset_unless_completed()
             self.write(b"0")
         exchange.flush_head()
@@ -273,7 +277,9 @@ class HttpProtocol(asyncio.Protocol):
         if not self._unanswered.popleft().keeps_alive:
             self._close()
         elif self._unanswered:
-            self.loop.call_soon(self._begin_first)  # not at once: other connections come first
+            # Begin the next request in a later iteration of the event loop, so that other
+            # connections are served in between.
+            self.loop.call_soon(self._begin_first)
         elif self._is_half_closed:
             self._close()
         self.resume_reading()

@@ -1,4 +1,5 @@
-"""Turn the bytes of a connection into HTTP requests, with a limit for the size of a head."""
+"""Turn the bytes of a connection into HTTP requests, with a limit for the size of each request's
+*head*: its request line and its headers."""
 
 from collections.abc import Callable
 from typing import Protocol
@@ -92,8 +93,8 @@ class RequestParser:
     def _resume_after_offer(self) -> bytes:
         """Ignore an offer to upgrade to another protocol, such as HTTP/2.
 
-        httptools takes such a request to end after its head, and does not parse its body. So start
-        a new parser, and return a made-up head with the request's own Content-Length or
+        httptools assumes that such a request ends after its head, and does not parse its body. So
+        start a new parser, and return a made-up head with the request's own Content-Length or
         Transfer-Encoding. Fed with that head, the new parser reads the body.
         """
         self._parser = httptools.HttpRequestParser(self)

@@ -2,8 +2,9 @@
 
 The HTTP server sees a connection only after its handshake, so the server's limits do not cover
 unfinished handshakes. At most HANDSHAKES_MAX of them are open at once, or a third of the limit of
-open files if that is less. When that many are open, the oldest handshake of the host with the most
-is ended, as soon as it is AGE_BEFORE_EVICTION_S old. New clients wait until then.
+open files if that is less. When that many are open, we find the client host that has the most open
+handshakes, and end its oldest handshake as soon as that is AGE_BEFORE_EVICTION_S old. New clients
+wait until then.
 """
 
 import asyncio
@@ -68,8 +69,9 @@ class TlsAcceptor:
         task.add_done_callback(self._handshakes.remove)
 
     async def _make_room(self) -> None:
-        """End the oldest handshake of the host that has the most, if it is old enough. In any case,
-        wait briefly for that handshake to finish."""
+        """Find the client host that has the most open handshakes, and end its oldest handshake if
+        that is at least AGE_BEFORE_EVICTION_S old. In any case, wait briefly for that handshake to
+        finish."""
         oldest = self._handshakes.next_to_evict()
         if oldest in self._handshakes.older_than(AGE_BEFORE_EVICTION_S, self._loop.time()):
             self.warnings.refused(self._handshakes.remove(oldest), TOO_MANY)

@@ -13,7 +13,8 @@ could be garbage-collected."""
 
 async def answer_with(app: ASGIApp, exchange: HttpExchange) -> None:
     """Let the ASGI application answer the request. It runs in a real asyncio task, because
-    Starlette does not work in the ``InlineTask`` that runs our handlers."""
+    Starlette does not work in an ``InlineTask``, the lightweight substitute for a task in which our
+    web server normally answers requests."""
     _tasks.add(task := asyncio.create_task(_run(app, exchange)))
     task.add_done_callback(_tasks.discard)
     await task

@@ -2,6 +2,8 @@
 
 There is only one poll for all viewers of the dashboard's page. If the cluster stops or does not
 respond, the watcher keeps reconnecting until it responds again.
+
+The control socket is served by the *launcher*, the cluster's main process.
 """
 
 import asyncio
@@ -46,7 +48,8 @@ class Watcher:
         """Watch the cluster until the task is cancelled, and reconnect after each failure."""
         while True:
             try:
-                # If either task fails, the group cancels the other, and both start again.
+                # If either task fails, the group cancels the other task, and the loop then starts
+                # both again.
                 async with asyncio.TaskGroup() as group:
                     group.create_task(self._poll_status())
                     group.create_task(self._follow_events())

@@ -1,5 +1,5 @@
-"""Send the status and the events of the cluster to all viewers of the page, as server-sent events.
-A viewer that reads too slowly is disconnected."""
+"""Send the status and the events of the cluster to all viewers (browsers that show the dashboard's
+page), as server-sent events. A viewer that reads too slowly is disconnected."""
 
 import asyncio
 import json
@@ -14,9 +14,9 @@ from balancer.web.dashboard.recent_history import FEED_MAX, RecentHistory
 
 VIEWERS_MAX = 24
 BACKLOG_MAX = 64
-"""The most unread messages that a viewer may have before it is disconnected. Events are batched and
-polls are paced, so filling the backlog takes more than two seconds, even under the heaviest
-load."""
+"""The most unread messages that a viewer may have before it is disconnected. Events are sent in
+batches and the status is polled at a limited rate, so filling the backlog takes more than two
+seconds, even under the heaviest load."""
 RECONNECT_AFTER_MS = 1000
 EVENT_BATCH_S = 0.05
 """Events are collected for this long and sent together, so that a burst becomes one message."""

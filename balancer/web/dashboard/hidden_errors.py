@@ -1,7 +1,8 @@
-"""With ``--hide-errors``, remove the texts that may quote an exception from a status or an event.
+"""Remove the strings that may quote an exception from the cluster's status and log events, before
+the dashboard shows them. This is done if ``--hide-errors`` is set.
 
-Many texts can: those about a failed start, a refused reload or a replaced worker, for example. So a
-text is hidden unless it is known to be harmless.
+Many messages can quote an exception, such as those about a failed start, a refused reload or a
+replaced worker. So the message of an event is hidden unless its kind is known to be harmless.
 """
 
 from balancer.control.channel import Message
@@ -21,7 +22,9 @@ def status_without_errors(status: Message) -> Message:
 
 
 def event_without_errors(event: Message) -> Message:
-    """Return the event with a text that only says what has happened, and to which request."""
+    """Return the event with its message replaced by one that names only the kind of event, its
+    reason, and the worker and request concerned. An event of a harmless kind is returned
+    unchanged."""
     if event.get("event") in HARMLESS_EVENTS:
         return event
     facts = [event.get("event"), event.get("reason")]

@@ -1,4 +1,5 @@
-"""Export the last status as Prometheus metrics. The table METRICS defines all of them.
+"""Export the cluster's status, as the dashboard has last polled it, as Prometheus metrics. The
+table METRICS defines all of them.
 
 Label values come only from the names of pools and workers, from HTTP status codes and from the
 constants below, so the number of time series stays bounded.
@@ -36,8 +37,8 @@ Reading = tuple[Any, ...]
 label values are followed by the buckets and the sum."""
 Reader = Callable[[Status], Iterable[Reading]]
 NONE = "none"
-"""The label value for "no pool", if a request was sent to no worker, and for "no reason", as for a
-successful answer."""
+"""The label value that stands for a missing pool or reason: the label ``pool`` of a request that
+was sent to no worker, and the label ``reason`` of a successful answer, for example."""
 STATES = (
     *("starting", "connecting", "idle", "busy", "overdue", "ejected", "draining", "drained"),
     *("stopping", "down", "failed", "unknown"),
@@ -127,7 +128,8 @@ def durations_of(which: str) -> Reader:
         counts: dict[str, Counter[int]] = {}
         sums_s: defaultdict[str, float] = defaultdict(float)
         for pool in status["pools"]:
-            # A real pool may be named "none", too. The two are then added up.
+            # The status reports requests that reached no pool under a pool without a name, which
+            # gets the label "none". If a real pool is named "none" too, their counts are added up.
             name = pool["name"] or NONE
             counts.setdefault(name, Counter()).update(from_json(pool[which]["counts"]))
             sums_s[name] += pool[which]["sum_s"]

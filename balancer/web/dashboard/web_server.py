@@ -1,4 +1,7 @@
-"""The dashboard's web server and its routes: the page, JSON, metrics, health checks and actions."""
+"""The dashboard's web server and its routes: the page, JSON, metrics, health checks and actions.
+
+The *launcher* is the cluster's main process, which starts and monitors the dashboard's process.
+"""
 
 import asyncio
 import socket
@@ -101,7 +104,8 @@ class Application:
             viewer = self._state.add_viewer()
         except TooManyViewers:
             return PlainTextResponse("too many viewers are connected\n", 503)
-        headers = {"x-accel-buffering": "no"}  # or NGINX would buffer the events
+        # Without this header, an NGINX proxy would buffer the events.
+        headers = {"x-accel-buffering": "no"}
         return StreamingResponse(self._state.viewers.read(viewer), 200, headers, media_type)
 
 
@@ -137,14 +141,16 @@ async def serve(
     if is_local(listener) or (access.certificate and access.tokens):
         app = application.asgi
     else:
-        # The server listens beyond loopback without both TLS and a token, which --allow-plain-http
-        # permits. Nobody gets the page then, not even local clients, because a proxy can make any
-        # client look local.
+        # Other machines can reach the server, but it lacks TLS or a token (--allow-plain-http
+        # permits this). Serve only metrics and health checks then. Not even local clients get the
+        # page, because a proxy can make any client look local.
         app = application.asgi_without_page
         warnings = access.log
         warnings.warn(_ONLY_METRICS, _page_needs(access))
         if not configuration["hosts"]:
-            access.hosts = None  # a container may be reached under any host name
+            # Turn off the check of the Host header, because a container may be reached under any
+            # host name.
+            access.hosts = None
     guard = Guard(access, probes=("/healthz", "/readyz"))
     server = HttpServer(lambda one: guard.refusal(one) or answer_with(app, one), LimitedProtocol)
     async with asyncio.TaskGroup() as group:

@@ -1,4 +1,6 @@
-"""Handle the worker actions of the page: drain, ready, restart, kill. They require a token."""
+"""Handle the actions that a user can take on a worker from the dashboard's page: drain, ready,
+restart and kill. They require the admin token, and are carried out by the launcher, the cluster's
+main process."""
 
 import hmac
 import json

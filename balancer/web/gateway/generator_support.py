@@ -1,4 +1,5 @@
-"""Write names and schemas in the way that generators of OpenAPI clients need them."""
+"""Adapt the names and schemas in the OpenAPI document to the needs of tools that generate client
+code from it."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -10,10 +11,12 @@ _KEYWORDS_OF_NAMED_SCHEMAS = {"properties", "patternProperties"}
 
 
 def operation_ids(paths: Iterable[str]) -> dict[str, str]:
-    """Return an id for each URL path: its words, or "call" if it has none.
+    """Return an OpenAPI ``operationId`` for each URL path: the path's words joined by underscores,
+    or "call" if it has none.
 
-    A generator names a function after the id, in its own style. So an id gets a number if it
-    differs from an earlier one only in case or underscores.
+    A code generator names a function after each id, and converts the id to its own naming style,
+    such as camelCase. Two ids that differ only in case or underscores would then collide, so the
+    later one gets a number.
     """
     ids: dict[str, str] = {}
     taken: set[str] = set()
@@ -30,11 +33,11 @@ def _without_style(name: str) -> str:
 
 
 def portable(schema: Any) -> Any:
-    """Return a schema that allows the same values, without titles and with items for each array.
+    """Return an equivalent schema that has no ``title`` keywords, and has ``items`` for each array.
 
-    openapi-python-client names a class after a title, and leaves out an operation that repeats
-    one, as a model does that occurs twice. It also ignores an answer that has an array without
-    items.
+    This works around two limits of the generator openapi-python-client. It names a class after each
+    title, and omits an operation that repeats a title, which happens if a model is used twice. It
+    also ignores a response whose schema has an array without ``items``.
     """
     if isinstance(schema, list):
         return [portable(one) for one in schema]

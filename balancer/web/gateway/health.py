@@ -1,5 +1,6 @@
-"""Answer the health probes /healthz and /readyz on the gateway's own port. A web application gets
-these two paths first, and the gateway answers only if the application returns 404."""
+"""Answer the health probes /healthz and /readyz on the gateway's own port. If the cluster serves a
+web application, requests for these two paths go to the application first, and the gateway answers
+only if the application returns 404."""
 
 import asyncio
 from time import monotonic
@@ -14,8 +15,9 @@ RESERVED_PATHS = tuple(f"/.well-known/failover-cluster{path}" for path in SHORT_
 """Further paths of the two probes. They lie under /.well-known (RFC 8615), where a web application
 is unlikely to have paths of its own, and the gateway always answers them itself."""
 STATUS_AGE_MAX_S = 0.25
-"""How long the launcher's answer about readiness is reused. Probes need no token, so without this
-anyone could keep the launcher busy by sending many of them."""
+"""How long the gateway reuses the readiness status that it has fetched from the launcher, the
+cluster's main process. Probes need no token, so without this cache anyone could keep the launcher
+busy by sending many probes."""
 
 
 def is_probe(exchange: HttpExchange, probe_paths: tuple[str, ...]) -> bool:

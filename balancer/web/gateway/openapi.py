@@ -26,7 +26,7 @@ from balancer.web.gateway.request_schemas import (
 from balancer.web.gateway.streamed_response import CHUNK_FORMATS
 
 ANY_TEXT = "text"
-"""The name of the OpenAPI path parameter that stands for the ``*`` in a route."""
+"""The name of the OpenAPI path parameter that stands for the wildcard ``*`` in a URL path."""
 
 _ERRORS = {
     "400": "The request cannot be read.",
@@ -47,7 +47,7 @@ class Operation(NamedTuple):
     path: str
     """The URL path. A ``*`` in it matches any text."""
     pools: str
-    """The names of the pools that serve this path, joined with commas."""
+    """The names of the worker pools that serve this path, joined with commas."""
     handler: Description
 
 
@@ -129,7 +129,8 @@ def _operation(operation: Operation, meanings: dict[str, str]) -> dict[str, Any]
 
 
 def _body_schema(handler: Description) -> Schema:
-    """Return the schema of the answer of a function that has a ``media_type``."""
+    """Return the schema of the response body of a function that sets its own content type with
+    ``@task(media_type=…)``."""
     if "json" in handler.media_type:
         return ANY_VALUE if handler.answer.get("type") == "string" else handler.answer
     is_text = handler.media_type.startswith("text/")
@@ -140,8 +141,9 @@ def request_content(handler: Description) -> dict[str, Any]:
     """Return the media type in which to send a request, with its schema: a form if some fields are
     files, the raw body if the request is a file, and otherwise JSON.
 
-    The gateway accepts more. But generated clients mix up several types: OpenAPI Generator takes
-    the arguments of the first one, and sends them as JSON.
+    The gateway accepts other media types too, but only one is listed, because generated clients
+    mishandle several: OpenAPI Generator takes the arguments from the first media type, and sends
+    them as JSON.
     """
     signature = handler.to_signature()
     if form := signature.form_with_files():
@@ -151,10 +153,12 @@ def request_content(handler: Description) -> dict[str, Any]:
 
 
 def query_text(handler: Description) -> str:
-    """Return a sentence on the parameters that a query can set, or "" if there are none.
+    """Return a sentence that lists the function's parameters that a query string can set, or "" if
+    there are none.
 
-    They are not listed as OpenAPI parameters. A generated client would have each of them twice, and
-    the default that it sends in the body would win over the query.
+    They are not declared as OpenAPI query parameters. A generated client would then have each
+    parameter twice, in the body and in the query, and the default value that it sends in the body
+    would override the query.
     """
     names = ", ".join(handler.to_signature().query_names())
     return names and f"A query can set what the body leaves open: {names}."

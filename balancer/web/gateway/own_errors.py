@@ -1,5 +1,6 @@
 """Count the error responses that the gateway produces itself, and report the counts to the launcher
-for the metrics. The balancer cannot count these errors, because it never sees them."""
+(the cluster's main process) for the metrics. The balancer cannot count these errors, because it
+never sees them."""
 
 import asyncio
 from collections import Counter

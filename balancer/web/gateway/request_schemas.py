@@ -35,8 +35,9 @@ def is_list(schema: Schema) -> bool:
 
 
 def part_of(field: Schema) -> Schema:
-    """Return the schema of one part of a form for this field. A list is sent as one part for each
-    item, so that is the schema of the items. Otherwise it is the field's own schema."""
+    """Return the schema of a single part that a multipart form sends for this field. A list is sent
+    as one part for each item, so for a list this is the schema of its items. Otherwise it is the
+    field's own schema."""
     return _as_schema(sole_choice(field).get("items")) if is_list(field) else field
 
 

@@ -1,7 +1,9 @@
-"""Find the signature for a path whose requests may go to any of several functions.
+"""Find the signature for a URL path whose requests may go to any of several functions.
 
-Versions of one function, such as a stable one and its canary, keep the parameters that all have and
-convert alike. The texts of other parameters stay text, and a query does not set them.
+The gateway needs a signature to turn a form or a query string into arguments. If the functions are
+versions of one function, such as a stable version and its canary, the common signature has the
+parameters that all versions share and convert in the same way. For any other parameter, a form's
+value stays a string, and a query string cannot set it.
 """
 
 from collections.abc import Sequence
@@ -15,7 +17,8 @@ UNKNOWN = "the text of a form is not converted, and the query is ignored"
 
 
 def common_signature(signatures: Sequence[Signature]) -> Signature:
-    """Return the signature that is right for each of these."""
+    """Return one signature that is valid for all of the given ones. If they differ in a way that
+    affects forms or queries, its ``doubt`` holds a warning for the log."""
     first = signatures[0]
     if all(one == first for one in signatures):
         return first
@@ -40,8 +43,8 @@ def common_signature(signatures: Sequence[Signature]) -> Signature:
 
 
 def _are_versions(signatures: Sequence[Signature], shared: list[str]) -> bool:
-    """Return True if the functions take a request in the same way, and each of them can be called
-    with the parameters that they share."""
+    """Return True if the functions count as versions of one function: they map a request to their
+    parameters in the same way, and each can be called with only the ``shared`` parameters."""
     ways = [
         (one.names[:1], one.by_name, one.positions is None, one.takes_bytes) for one in signatures
     ]
@@ -53,7 +56,8 @@ def _are_versions(signatures: Sequence[Signature], shared: list[str]) -> bool:
 
 
 def _reading(signature: Signature, name: str) -> object:
-    """Return all that decides how the parts of a form become the argument of a parameter."""
+    """Return the properties that decide how a form's values are converted for the parameter
+    ``name``, so that they can be compared between signatures."""
     field = field_of(signature.parameters(), name)
     kinds = [(one.get("type"), one.get("format")) for one in choices_of(part_of(field))]
     return signature.text_types.get(name), is_list(field), kinds

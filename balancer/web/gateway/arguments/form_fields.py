@@ -1,8 +1,9 @@
 """Turn the parts of a form or a query into a map from each name to its value.
 
-A form cannot express that a single part is a list with one item, or that a text is JSON. So the
-JSON schema of the function's argument decides that. Without a schema, only a name that occurs
-several times becomes a list.
+A *part* is one field or file of a form, or one name=value pair of a query string. A form cannot
+express that a single part is a list with one item, or that a string is JSON. So the JSON schema of
+the function's argument decides that. Without a schema, only a name that occurs several times
+becomes a list.
 
 ``whole`` always means the schema of the whole argument, as opposed to that of one field.
 """
@@ -31,12 +32,14 @@ _CHARSETS = re.compile(r"utf-?(8|16(be|le)?)|(us-)?ascii|iso-8859-\d\d?|windows-
 not character sets and take quadratic time, which a client could abuse."""
 _FIRST_FIELD = re.compile(rb'[^\s=&{\["\'][^=&\x00-\x1f]{0,1000}=')
 ESCAPES_MAX = 1_000_000
-"""The most percent escapes in a form. Decoding them holds up all other requests."""
+"""The most percent escapes that a form or a query may have. They are limited because decoding them
+blocks the event loop, and so delays all other requests."""
 
 
 def is_url_encoded(body: bytes) -> bool:
-    """Return True if a body begins like a URL-encoded form, and not like JSON or a binary file.
-    A form of unchecked checkboxes is empty."""
+    """Return True if a body begins like a URL-encoded form, and not like JSON or a binary file. An
+    empty body counts too, because a browser sends that for a form with only unchecked
+    checkboxes."""
     return not body or bool(_FIRST_FIELD.match(body))
 
 
@@ -65,8 +68,8 @@ def has_file(part: Part) -> bool:
 
 
 def fields_of(parts: list[Part], whole: Schema, text_types: Mapping[str, str]) -> dict[str, Any]:
-    """Return the values of the parts by name. The texts of the names in ``text_types`` are
-    converted. Raise Refusal if a part cannot be read."""
+    """Return the values of the parts by name. ``text_types`` names the fields whose strings are
+    converted, each with its target type, such as "int". Raise Refusal if a part cannot be read."""
     values: dict[str, list[Any]] = {}
     for part in parts:
         if part.name is None:

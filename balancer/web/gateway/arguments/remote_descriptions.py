@@ -1,6 +1,8 @@
-"""Check the descriptions that a worker on another machine has sent. They are data from a peer.
+"""Validate the description of a handler (its docstrings, JSON schemas and signatures) that a worker
+on another machine has sent. It comes over the network, so its structure cannot be trusted.
 
-Each table maps a key to the test for its value. The gateway's code relies on these tests.
+The tables at the end of this module map each key of a description to the test that its value must
+pass. The rest of the gateway uses the values without checking them again.
 """
 
 import json

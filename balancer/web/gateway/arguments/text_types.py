@@ -10,7 +10,7 @@ from balancer.web.gateway.request_schemas import Schema, choices_of, is_list
 
 _BOOLEANS = dict.fromkeys(("true", "on", "yes", "1", "t", "y"), True)
 _BOOLEANS |= dict.fromkeys(("false", "off", "no", "0", "f", "n"), False)
-"""The words that pydantic takes for a ``bool``, too."""
+"""The words that are accepted for a ``bool``. They are the same that pydantic accepts."""
 
 
 def _boolean(text: str) -> bool:
@@ -19,7 +19,8 @@ def _boolean(text: str) -> bool:
 
 def _integer(text: str) -> int:
     number = int(text)
-    if not -(2**63) <= number < 2**64:  # msgpack has no larger ones
+    # msgpack cannot represent integers outside this range.
+    if not -(2**63) <= number < 2**64:
         raise ValueError
     return number
 
@@ -36,8 +37,9 @@ TEXT_TYPES: dict[str, tuple[Callable[[str], Any], str | None]] = {
     "number or text": (_number, None),
     "bool or text": (_boolean, None),
 }
-"""The conversions by name, each with what a refusal says that it expects. With None, nothing is
-refused, and other text stays text."""
+"""The conversions by name. Each has the function that converts a string, and the description of a
+valid value for the error message. If the description is None, a string that cannot be converted is
+no error, and stays a string."""
 
 
 def converted(name: str, values: list[Any], field: Schema, text_type: str) -> list[Any]:
@@ -50,8 +52,10 @@ def converted(name: str, values: list[Any], field: Schema, text_type: str) -> li
 
 def _converted(name: str, value: Any, text_type: str) -> Any:
     if not isinstance(value, str | bytes):
-        return value  # the part was JSON
-    # Some libraries send every part as a file, as requests does with ``files={"width": "5"}``.
+        # The value was sent as JSON and is already decoded, so it needs no conversion.
+        return value
+    # Convert bytes too, because some libraries send every field as a file, as ``requests`` does
+    # with ``files={"width": "5"}``.
     text = value if isinstance(value, str) else value.decode(errors="replace")
     convert, expected = TEXT_TYPES[text_type]
     try:

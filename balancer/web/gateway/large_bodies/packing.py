@@ -1,4 +1,5 @@
-"""Pack a large request for a function. ``pack_value`` would copy it twice."""
+"""Serialize the large payload of a function call as msgpack, with as few copies as possible. The
+general ``pack_value`` would copy the data twice."""
 
 from io import BytesIO
 from typing import Any, cast
@@ -9,10 +10,13 @@ from balancer.wire.worker_messages import Packer
 
 
 def pack_large(payload: Any) -> bytes:
-    """Pack a value with one copy, or the bytes of a ``BytesIO`` in its own memory."""
+    """Serialize a payload, copying its data only once. If the payload is a ``BytesIO``, encode its
+    content as msgpack bytes in place, by inserting the msgpack prefix into its buffer."""
     if isinstance(payload, BytesIO):
         head = b"\xc6" + payload.seek(0, 2).to_bytes(4, "big")  # msgpack's "bin 32"
-        payload.write(head)  # makes room
+        # Grow the buffer by the size of the prefix, so that the content can be shifted to make room
+        # for it.
+        payload.write(head)
         with payload.getbuffer() as view:
             view[len(head) :] = view[: -len(head)]
             view[: len(head)] = head
@@ -22,4 +26,6 @@ def pack_large(payload: Any) -> bytes:
         packer.pack(payload)
     except NOT_PLAIN:
         return pack_typed(payload)
-    return cast(bytes, packer.getbuffer())  # a connection needs only its size and its buffer
+    # Return a view of the packer's buffer to avoid a copy. It is not really ``bytes``, but the code
+    # that sends it needs only its length and the buffer protocol.
+    return cast(bytes, packer.getbuffer())

@@ -63,8 +63,8 @@ class RequestFiles:
 
 
 class SharedFiles:
-    """The Unix socket at which workers get the descriptors of files. Only our user can reach it,
-    because it is in the runtime directory."""
+    """The Unix socket at which workers get the descriptors of files. Only the user who runs the
+    cluster can connect, because the socket is in the cluster's private runtime directory."""
 
     def __init__(self, runtime_directory: str, files: TemporaryFiles) -> None:
         self._path = os.path.join(runtime_directory, FILES_SOCKET)
@@ -82,8 +82,8 @@ class SharedFiles:
         while True:
             with suppress(OSError):
                 os.unlink(self._path)  # a gateway that has died may have left its socket file
-            # If the runtime directory is missing, just try again. The launcher restores the
-            # directory, and reports it if that fails.
+            # If the runtime directory is missing, just try again. The launcher (the cluster's main
+            # process) restores the directory, and reports it if that fails.
             with suppress(OSError), socket.socket(socket.AF_UNIX) as listener:
                 listener.bind(self._path)
                 listener.listen(socket.SOMAXCONN)

@@ -18,7 +18,8 @@ from balancer.web.http_exchange import PIECE_BYTES, WRITE_BYTES, HttpExchange, R
 
 MEMORY_BYTES_MAX = 32 << 20
 FULL_DISK_MEMORY_BYTES_MAX = 256 << 20
-"""How much more memory may hold responses for which the disk has no room."""
+"""How many bytes of responses may stay in memory beyond MEMORY_BYTES_MAX because the disk has no
+room for them."""
 FEW_CLIENTS = 16
 """With up to this many clients, responses are written in large pieces, which is faster. With more,
 the pieces are small, because each slow client keeps two pieces in memory."""
@@ -100,7 +101,8 @@ class UnsentBodies:
                 body.file.close()
         body.data = b""
         if move and not self._moves:
-            # All parts that were moved to files are done with, so the slow clients are gone.
+            # This was the last part that had to be moved to a file, so the slow clients are gone.
+            # Return the memory that their responses took to the operating system.
             return_freed_memory()
 
     async def _move_to_file(self, body: UnsentBody) -> None:

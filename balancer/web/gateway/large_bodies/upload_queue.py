@@ -1,9 +1,9 @@
 """Make large uploads wait for their turn, so that they do not fill the balancer's queue.
 
-Local workers read an upload from a temporary file. But if the cluster has other workers
-(``endpoints`` or ``--on``), the upload has to travel inside the request's message, and ``max_body``
-then limits its body and headers together. Until its turn comes, an upload stays in its temporary
-file, at most until its deadline.
+Workers on the gateway's machine read an upload from a temporary file. But if the cluster may have
+workers on other machines (options ``endpoints`` or ``--on``), the upload has to travel inside the
+request's message, and the size limit ``max_body`` then applies to its body and headers together.
+Until its turn comes, an upload stays in its temporary file, at most until its deadline.
 """
 
 import asyncio
