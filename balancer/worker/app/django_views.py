@@ -1,11 +1,13 @@
 """Import the URLs of a Django project, and with them its views, when the worker starts.
 
-Django would import them at the first request. A worker or a template with the old code would then
-read the views of a later deploy from the disk, even of a deploy that has failed.
+Django would import them at the first request. By then, a later deploy may have changed the files on
+disk, even a deploy that has failed. A worker with the old code would then load the new views.
 
 A failed import does not end the worker, because Django tries again at each request. But the worker
-reports the error, and the launcher then lets it replace no worker whose views have loaded. The only
-exception is an error that may pass by itself, such as that of a database which is down.
+reports the error, and the *launcher*, the process that starts and replaces workers, then does not
+let it replace a worker whose views have loaded. That does not apply to a transient error, such as a
+database that is down. The code says that such an error *may pass*, and calls any other error a
+*mistake*.
 """
 
 import errno
@@ -26,14 +28,16 @@ _PASSING_CLASSES = (
     *("ConnectionError", "ConnectError", "gaierror", "ClusterError"),
     *("TimeoutError", "Timeout", "MemoryError"),
 )
-"""How the names of the errors end that may pass. Each library has classes of its own for them."""
+"""The endings of the class names of transient errors. Names are compared, because each library has
+its own classes for these errors."""
 _PASSING_ERRNOS = {
     *(errno.EAGAIN, errno.EBUSY, errno.EADDRINUSE),
     *(errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ENOMEM),
 }
 _failure: dict[str, str] = {}
-"""The fields of the report about views that have not loaded. Its "mistake" is empty if the error
-may pass. A forked worker inherits the fields from its template."""
+"""If the views have failed to load, the fields that describe the error to the launcher. The field
+"mistake" is empty for a transient error. With ``--preload``, a worker inherits these fields from
+the process that it was forked from."""
 
 
 def import_views(app: object) -> None:
@@ -48,7 +52,9 @@ def import_views(app: object) -> None:
         log_error(f"the import of {urls} has failed; each request repeats it", error)
         if _serves_django(app):
             kind = kind_of_mistake(error) or ("" if may_pass(error) else UNCLEAR)
-            # A project whose middleware chooses the URLs of each request needs no such module.
+            # If the module that ROOT_URLCONF names is missing, the project may still work, because
+            # a middleware may choose the URLs of each request. So report the weaker kind of
+            # mistake, HERE, and not the kind that is certain to fail on every machine.
             if isinstance(error, ModuleNotFoundError) and f"{urls}.".startswith(f"{error.name}."):
                 kind = HERE
             _failure.update(mistake=kind, error=describe(error), traceback=format_traceback(error))
@@ -57,8 +63,8 @@ def import_views(app: object) -> None:
 def report_on_views() -> dict[str, str]:
     """Return the fields about views that have not loaded, for the report that the worker is ready.
 
-    Views with a mistake are tried once more first, because they may need what the application's
-    lifespan has loaded since.
+    If the import has failed with a mistake, it is first tried once more, because the views may need
+    what the application's lifespan has loaded since.
     """
     if _failure.get("mistake"):
         with suppress(Exception):  # the first error is the one to report
@@ -68,10 +74,12 @@ def report_on_views() -> dict[str, str]:
 
 
 def may_pass(error: BaseException, depth: int = 5) -> bool:
-    """Return True for an error of a database, a connection, a lock or memory.
+    """Return True if the error is transient: an error of a database, a connection, a lock or
+    memory.
 
-    A library may wrap such an error in one of its own, so its cause and its arguments count, too.
-    An error that was only being handled does not: the code that handles it may have a mistake.
+    A library may wrap such an error in one of its own, so the error's ``__cause__`` and arguments
+    are checked, too. Its ``__context__`` is not checked: an error that was raised while a transient
+    error was being handled may be a bug in the code that handles it.
     """
     has_name = any(one.__name__.endswith(_PASSING_CLASSES) for one in type(error).__mro__)
     has_number = isinstance(error, OSError) and error.errno in _PASSING_ERRNOS
@@ -90,12 +98,13 @@ def _import(urls: str) -> None:
 
 
 def _load_patterns(entry: Any, seen: set[int]) -> None:
-    """Raise what a request would raise for an entry of a URLconf, or for those that it includes."""
+    """Load an entry of a URLconf and the entries that it includes, so that any error in them is
+    raised now, and not at the first request."""
     entry.pattern.regex  # noqa: B018 (Django compiles it only now)
     if hasattr(type(entry), "url_patterns") and id(entry) not in seen:
         seen.add(id(entry))  # a list of patterns may include itself
-        # A resolver keeps the patterns that it has read, and the application may still assign
-        # others. So a copy reads them.
+        # Read the patterns through a copy of the resolver. A resolver caches the patterns that it
+        # has read, and the application may still assign other patterns later.
         for included in copy(entry).url_patterns:
             _load_patterns(included, seen)
 

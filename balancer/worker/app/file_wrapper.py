@@ -1,7 +1,8 @@
 """``wsgi.file_wrapper``: send a file as the body of a WSGI response.
 
-A large regular file is passed to the HTTP gateway, which has the kernel send it to the client. The
-worker reads any other file, and sends its bytes in messages.
+A large regular file is passed to the HTTP gateway, the process that holds the client's connection.
+The gateway has the kernel send the file to the client. The worker reads any other file, and sends
+its bytes in messages.
 """
 
 import io
@@ -29,8 +30,8 @@ def send_by_kernel(exchange: Exchange, wrapper: FileWrapper) -> bool:
     """Have the gateway send the file from its current position on, and move the position past the
     bytes that were sent. Return False if the caller must read the file instead.
 
-    A file that fits into one chunk is left to the caller, because reading it frees the worker at
-    once.
+    A file of up to CHUNK_BYTES_MAX is left to the caller. It fits into one message, so the worker
+    is free at once, and need not wait until the gateway has sent the file.
     """
     file = _plain_file(wrapper.filelike)
     if file is None or not (exchange.request.get("takes_file") and exchange.response.status):

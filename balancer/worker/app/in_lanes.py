@@ -3,6 +3,10 @@
 The worker has several *lanes*, each of which carries one request at a time. The *router* reads the
 sockets, and opens a lane for each request. An *exchange* sends the response of one request to the
 balancer, whole or as a stream of chunks.
+
+A response is *silent* while the application writes nothing. The worker can then send an empty
+chunk, or a *question* whether the client still waits. The balancer's answer to either message tells
+whether the client has left.
 """
 
 import asyncio
@@ -154,14 +158,15 @@ class AppSockets:
 class LaneCall:
     """Passes the events of a lane to one call of an ASGI application.
 
-    It also decides how often a stream that has nothing to send must send an empty chunk. The
-    balancer reports by itself when a client has left, and the router when a stream must end. So
-    usually an empty chunk is only needed to renew the stream's time limit, which the gateway makes
-    long.
+    It also decides how often a silent stream sends an empty chunk. Usually that is rare. The
+    balancer reports by itself when a client has left, and the router reports when a stream must
+    end. So an empty chunk is only needed to restart the stream's timeout, and the HTTP gateway
+    gives such streams a long timeout.
 
     Two kinds of response send empty chunks at short intervals instead. One is a response with a
-    known length, where they show that it has stalled. The other is any response for a balancer of
-    an earlier release, which reports a client that has left only in its answer to a message.
+    known length, where the empty chunks show the balancer that the response has stalled. The other
+    is any response for a balancer of an earlier release, which reports a client that has left only
+    in its answer to a message.
     """
 
     def __init__(self, lane: Lane, exchange: Exchange, silence_s: Callable[[], float]) -> None:

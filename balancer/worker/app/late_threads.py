@@ -1,12 +1,13 @@
 """Notice a thread that still works for an ASGI request long after that request has ended.
 
-No time limit of the balancer covers such a thread, and threads that hang fill their pool in the
-end. But a healthy long job looks the same. So the worker is recycled only if the user has set
-``background_timeout``. Without that option, the log warns.
+No time limit of the balancer covers such a thread, and threads that hang eventually use up their
+thread pool. But a healthy long job looks the same as a hang. So the worker is *recycled*, that is,
+replaced by a new process, only if the user has set ``background_timeout``. Without that option, the
+log warns.
 
 A *job* is one call of ``asyncio.to_thread``, or of AnyIO's ``to_thread.run_sync``. Both run each
-job in a new copy of the caller's context variables, and that copy names the request. Each job has a
-clock of its own, because a task that a request has started may run short jobs for days.
+job in a new copy of the caller's context variables, and that copy names the request. Each job is
+timed separately, because a task that a request has started may run short jobs for days.
 """
 
 import asyncio
@@ -28,25 +29,29 @@ from balancer.worker.lifetime.recycling import RecycleLimits
 LOOK_EVERY_S = 1.0
 WARNING_PAUSE_S = 60.0
 _own_exchange = ContextVar[Exchange]("own_exchange")
-"""The exchange of the request for which a task or a thread works."""
+"""The ``Exchange`` of the request for which a task or a thread works. That object sends the
+request's response, and knows whether the request has ended."""
 
 
 class _Job(NamedTuple):
     """A job whose request has ended."""
 
     context: Context
-    """It is kept so that no other job's context gets the same ``id``."""
+    """The job's context variables. The reference keeps the object alive, so that no other job's
+    context can get the same ``id``."""
     late_at: float
-    """Infinite once the job has been reported."""
+    """The time at which the job is to be reported if it still runs; infinite once it has been
+    reported."""
 
 
 class LateThreads:
     """Looks at the threads every LOOK_EVERY_S, until it is closed or the worker is recycled."""
 
     _request_limit_s: ClassVar[float] = 0.0
-    """The longest time limit with which a request has arrived. It stands for the cluster's limit,
-    which a worker is not told: a request that has waited in the queue has only a part of it
-    left."""
+    """The longest time limit with which any request has arrived. Without ``background_timeout``, a
+    job that runs for this long after its request causes a warning. The value estimates the
+    cluster's configured limit, which a worker is not told: a request that has waited in the queue
+    arrives with only a part of that limit left."""
 
     @classmethod
     def begin_request(cls, exchange: Exchange) -> None:
@@ -56,10 +61,11 @@ class LateThreads:
 
     def __init__(self, limits: RecycleLimits | None) -> None:
         self._limits = limits
-        # After an upgrade on disk, ``limits`` may come from the template of an older version.
+        # ``limits`` may lack the attribute. With ``--preload``, this worker was forked from a
+        # process that may have imported an older release of this package before an upgrade.
         self._timeout_s: float | None = getattr(limits, "background_timeout_s", None)
         self._jobs: dict[int, _Job] = {}
-        """The jobs of the latest look, by the ``id`` of their contexts."""
+        """The jobs that the latest call of ``_look`` has found, by the ``id`` of their contexts."""
         self._may_warn_at = -inf
         self._timer = asyncio.get_running_loop().call_later(LOOK_EVERY_S, self._look)
 
@@ -74,8 +80,8 @@ class LateThreads:
             exchange = context.get(_own_exchange)
             if exchange is None or not (exchange.is_ended or exchange.client_has_left):
                 continue
-            # The clock starts at the first look after both the job's start and the request's end.
-            # So a job is reported up to two looks late, but never early.
+            # A job is timed from the first check that finds it running after its request has ended.
+            # So it is reported up to twice LOOK_EVERY_S late, but never early.
             limit_s = self._timeout_s or self._request_limit_s or inf
             job = earlier.get(id(context)) or _Job(context, now + limit_s)
             if now >= max(job.late_at, self._may_warn_at) and is_entered(context):
@@ -110,9 +116,10 @@ def _jobs_of_threads() -> Iterator[tuple[Context, FrameType]]:
 
 
 def _values_of_pool(frame: FrameType) -> list[object]:
-    """Return the values of a thread pool's frame among which the context of its job may be.
+    """If the frame belongs to a thread pool's own code, return the values in it that may be the
+    context of the thread's job.
 
-    Return none for a frame of other code. Before Python 3.13, reading the variables of a frame
+    Return an empty list for any other frame. Before Python 3.13, reading the variables of a frame
     changes its ``locals()`` and keeps deleted objects alive, so the user's frames are left alone.
     """
     module = str(frame.f_globals.get("__name__"))

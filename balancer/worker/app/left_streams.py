@@ -1,7 +1,8 @@
 """Close the generators of ASGI streams whose clients have left.
 
-A framework that cancels a stream between two parts leaves its generator suspended, in a reference
-cycle. The generator keeps its locks and files until a garbage collection, so the worker runs one.
+When a client disconnects, the web framework cancels the task that streams the response. If the
+body's generator is paused at a ``yield`` at that moment, it stays suspended, in a reference cycle.
+The generator keeps its locks and files until a garbage collection, so the worker runs one.
 """
 
 import asyncio
@@ -9,7 +10,8 @@ import gc
 from time import monotonic, thread_time
 
 PAUSE_PER_COLLECTION = 19
-"""The pause after a collection, as a multiple of its CPU time. So collections take at most 5 %."""
+"""The shortest pause after a garbage collection, as a multiple of the CPU time that the collection
+took. With 19, collections take at most 5 % of the worker's time."""
 
 
 class Collector:

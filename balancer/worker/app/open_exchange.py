@@ -13,8 +13,9 @@ _KEYS = HttpRequest.__required_keys__
 
 
 def open_exchange(sockets: Sockets, task: Task) -> Exchange | list[bytes]:
-    """Return the exchange for a new request. If the request is no HTTP request or has expired,
-    return the reply that refuses it instead. Raise WireError if it cannot be decoded."""
+    """Return the ``Exchange`` that will send the response to a new request. If the message holds no
+    HTTP request or has expired, return the reply that refuses it instead. Raise WireError if it
+    cannot be decoded."""
     request = unpack_value(task.payload)
     now = monotonic()
     if type(request) is not dict or not request.keys() >= _KEYS:

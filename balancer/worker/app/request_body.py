@@ -1,8 +1,9 @@
 """Open the body of an HTTP request, and exchange file descriptors with the HTTP gateway.
 
-A small body arrives in the request itself. If the gateway runs on this machine, it keeps a large
-body in a temporary file, and passes the descriptor over a Unix socket. This module uses ``_socket``
-and not ``socket``, because the application may have replaced Python's socket class.
+The *gateway* is the process that accepts HTTP connections and passes their requests on. A small
+body arrives in the request itself. If the gateway runs on this machine, it keeps a large body in a
+temporary file, and passes the descriptor over a Unix socket. This module uses ``_socket`` and not
+``socket``, because the application may have replaced Python's socket class.
 """
 
 import _socket
@@ -26,8 +27,9 @@ _DESCRIPTOR_BYTES = 4
 
 def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO:
     """Return the body as a file. The caller closes it. Raise BadRequest if the gateway has dropped
-    the body, because its client has left. With ``is_at_endpoint``, raise Decline if the gateway's
-    socket cannot be reached."""
+    the body, because its client has left. ``is_at_endpoint`` says that the cluster has not started
+    this worker, which may therefore be on another machine. If such a worker cannot reach the
+    gateway's socket, raise Decline, which sends the request to another worker."""
     if "body" in request:
         return io.BytesIO(request["body"])
     waits_until = time.monotonic() + SOCKET_WAIT_S
@@ -36,9 +38,10 @@ def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO
             descriptor, _ = ask_for_file(request, 0)
             return _BufferedBody(_BodyFile(descriptor, request["body_bytes"]), BUFFER_BYTES)
         except (FileNotFoundError, PermissionError):
-            # The gateway's socket cannot be reached. If this worker is at an endpoint, it may be on
-            # another machine: the gateway had put the body into a file before the cluster got its
-            # first endpoint. Decline, so that a worker on the gateway's machine gets the request.
+            # The gateway's socket cannot be reached, perhaps because this worker is on another
+            # machine. That happens if the gateway had put the body into a file before the cluster
+            # got its first remote worker. Decline in that case, so that a worker on the gateway's
+            # machine gets the request.
             if is_at_endpoint:
                 raise Decline from None
             if time.monotonic() >= waits_until:
@@ -56,7 +59,8 @@ def body_bytes_of(request: HttpRequest) -> int:
 
 
 def ask_for_file(request: HttpRequest, response_bytes: int) -> tuple[int, int]:
-    """Get a file from the gateway, and return its descriptor and its number in this request.
+    """Get a file from the gateway, and return its descriptor and the number by which the gateway
+    knows it among the files of this request.
 
     If ``response_bytes`` is 0, the file holds the request's body. Otherwise it is a new file for a
     response of that size. Raise ConnectionError if the gateway gives no file.

@@ -1,4 +1,7 @@
-"""With ``--otel``: run a web application inside the span of its attempt."""
+"""With ``--otel``: run each call of a web application inside an OpenTelemetry span.
+
+There is one span for each *attempt*, that is, for each time that a request is sent to a worker.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext

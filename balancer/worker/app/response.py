@@ -1,4 +1,5 @@
-"""The response that an application writes: its head, and the bytes that have not been sent."""
+"""The response that a web application writes: its status, its headers, and the bytes of its body
+that have not been sent yet."""
 
 import re
 from collections import deque
@@ -83,7 +84,8 @@ class AppResponse:
             self.is_complete = not self._missing_bytes
 
     def end(self) -> None:
-        """Note the end of the body. Raise RuntimeError if it lacks bytes that no proxy adds."""
+        """Note the end of the body. Raise RuntimeError if the body is shorter than its
+        Content-Length, unless a header such as X-Sendfile tells a proxy to supply the body."""
         if not self.status:
             raise RuntimeError("the application has not begun a response")
         if self._missing_bytes and not _BODY_BY_PROXY & {name.lower() for name, _ in self.headers}:

@@ -2,6 +2,9 @@
 
 The application runs in the worker's main thread, as in gunicorn's sync workers. With
 ``--concurrency`` it runs in threads (``in_lanes.py``).
+
+The request comes from the *gateway*, the process that accepts the cluster's HTTP connections. An
+``Exchange`` sends the response back.
 """
 
 import os
@@ -180,7 +183,8 @@ def environ_of(request: HttpRequest, body: BinaryIO) -> WSGIEnvironment:
         # application about the others.
         if others := codings.rpartition(",")[0].strip():
             environ["HTTP_TRANSFER_ENCODING"] = others
-    # The gateway listens on a Unix socket, which has neither a host nor a port.
+    # If the HTTP gateway listens on a Unix socket, the server has neither a host nor a port. Take
+    # both from the Host header then.
     if server[1] is None:
         environ["SERVER_NAME"], environ["SERVER_PORT"] = _named_server(environ)
     return environ
