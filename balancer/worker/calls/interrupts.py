@@ -1,6 +1,8 @@
-"""Let Ctrl-C and the quit of a debugger reach the program that runs a handler with ``workers=0``.
+"""Let Ctrl-C, and quitting a debugger, stop the user's program when it runs the handler itself.
 
-In a worker process, both are errors of the handler like any other.
+With ``workers=0`` the handler runs in the process that sent the request, so these two exceptions
+must reach the caller. In a worker process they become error replies, like any other exception of
+the handler.
 """
 
 from contextvars import ContextVar

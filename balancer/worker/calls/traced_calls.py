@@ -1,4 +1,7 @@
-"""With ``--otel``: run the handler's calls inside the spans of their attempts."""
+"""With ``--otel``: run each call of the handler inside an OpenTelemetry span.
+
+There is one span for each *attempt*, that is, for each time that a request is sent to a worker.
+"""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
