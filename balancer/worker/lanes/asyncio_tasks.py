@@ -1,6 +1,7 @@
 """The asyncio tasks in which async handlers and ASGI applications run with ``--concurrency``.
 
-A *lane* stands for one request of such a worker.
+Such a worker runs several requests at once. Each request has a *lane*, the object through which it
+gets its messages and sends its replies.
 """
 
 import asyncio

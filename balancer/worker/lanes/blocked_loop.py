@@ -1,8 +1,8 @@
 """Find and log the line of code that blocks the event loop of a worker with ``--concurrency``.
 
-A thread watches the loop. The balancer notices a blocked loop by itself, so this module only names
-the cause: the line, and the *lane*, which stands for one request. It cannot do so while C code
-holds the GIL.
+A watchdog thread checks the loop. The balancer notices a blocked loop by itself, so this module
+only names the cause: the line of code and the request. A running request is represented by its
+*lane*. The watchdog cannot run while C code holds the GIL.
 """
 
 import asyncio

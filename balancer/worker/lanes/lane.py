@@ -57,8 +57,8 @@ class Lane(TempDirOwner):
     def __init__(self, owner: Owner, address: Address, task: Task) -> None:
         self.address = address
         self.task = task
-        """The request. In a stream, its ``remaining_s`` is replaced by the time limit of each
-        chunk."""
+        """The request. In a stream, each chunk has a time limit of its own, so ``remaining_s`` is
+        updated whenever the balancer asks for the next chunk."""
         self.began_at = monotonic()
         self.is_finished = False
         self.is_cancelled = False
@@ -74,9 +74,10 @@ class Lane(TempDirOwner):
         the response has begun without a known length."""
         self.on_message: Callable[[], object] = _nothing
         self.on_silence: Callable[[bool], object] = _nothing
-        """A callback that lets a silent request send a message. From the time ``silent_at`` on, the
-        router calls it with False at each tick. It is called with True when the balancer hints that
-        the request may have ended, as when its client has left."""
+        """A callback for a request that has sent nothing for a while. It may send the balancer a
+        message, whose answer tells whether the client is still there. From the time ``silent_at``
+        on, the router calls it periodically with False. The router calls it with True when the
+        balancer hints that the request may have ended, as when its client has left."""
         self.silent_at = math.inf
         self.on_cancel: Callable[[bool], object] = _nothing
         """A callback that stops the request's task, if that is possible, when the lane is
@@ -192,9 +193,9 @@ class Lane(TempDirOwner):
             self.in_loop(self._owner.report_length, self)
 
     def finish(self, reply: list[bytes] | None) -> None:
-        """Send the last reply, and free the lane. If ``reply`` is None, the router sends a reply of
-        its own where the balancer still waits for one. While a thread still works for the cancelled
-        request, both are put off."""
+        """Send the last reply, and free the lane. If ``reply`` is None but the balancer still waits
+        for a reply, the router makes one up. If the request was cancelled and a thread still works
+        for it, the reply is sent and the lane is freed only after that thread has finished."""
         exit_if_forked()
         if self.has_work_left():
             self._loop.call_later(WORK_CHECK_S, self.finish, reply)

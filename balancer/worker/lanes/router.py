@@ -3,11 +3,16 @@ lane.
 
 A *lane* carries one request at a time, and is identified by the ZeroMQ envelope of its messages. A
 plain client has one lane. A balancer has many, which it numbers from 1, and it uses *lane 0* for
-messages about the whole process. There it first sends a *ping*, and then a *pulse* at intervals.
-Only the event loop answers the pulses, so these answers show that it is not blocked.
+messages about the whole process. In lane 0 it first sends a *ping*, whose reply tells it the number
+of lanes, and then a heartbeat, the *pulse*, at intervals. The worker's own messages in lane 0 are
+called *notices*. Only the event loop answers the pulses, so these answers show that it is not
+blocked.
 
 If the balancer is lost or a new one connects, the lanes of the earlier balancer are *abandoned*.
 That ends their streams. Other requests keep their lanes until they end or their time is over.
+
+A *stream* is a result that is sent in *chunks*. The balancer answers each chunk, by asking for the
+next one or by closing the stream.
 """
 
 import asyncio
@@ -82,7 +87,9 @@ class Router:
         """The context variables as they were at the start. Messages are read in this context, and
         each request starts in a copy of it, so that no request sees the variables of another."""
         self._lock = RLock()
-        """Held while the sockets are used, because the watchdog and the ticker use them, too."""
+        """Held while the sockets are used, because two other threads use them, too: the watchdog
+        that reports a blocked event loop, and the thread that sends a web application's buffered
+        output."""
         self._loop_thread = get_ident()
         self._unread = deque[Message]()
         self.lanes: dict[Address, Lane] = {}
@@ -102,9 +109,11 @@ class Router:
         """The time at which open streams are ended, once the worker has begun to close; None before
         that. A worker that is closing refuses new requests."""
         self._pulses_until_exit = 0
-        """How many pulses a worker that is replaced still waits for. Until the balancer has read
-        that the worker closes, requests may be on their way, and an exit would lose them. The
-        second pulse proves that, because it follows the answer to the first."""
+        """How many more pulses the worker waits for before it exits in order to be replaced. Until
+        the balancer has read the notice that the worker is closing, it may still send requests,
+        which an exit would lose. The second pulse after the notice proves that the balancer has
+        read it, because the balancer sends that pulse only after it has read the answer to the
+        first."""
         self._will_read = False
         self._has_reported_hang = False
         self._watchdog = Watchdog(self._loop, self._report_blocker)
@@ -148,8 +157,9 @@ class Router:
     def _find_lost_balancers(self, now: float) -> None:
         """Find each balancer whose connection has closed, and tell its lanes.
 
-        An overdue pulse is no proof, because the balancer or this loop may only have been slow. So
-        the worker sends a probe, which fails only if the connection has closed.
+        A late pulse does not prove that the balancer is gone, because the balancer or this loop may
+        only have been slow. So the worker sends a probe, which fails only if the connection has
+        closed.
         """
         for balancer, pulsed_at in list(self._pulsed_at.items()):
             if now < pulsed_at + PULSE_OVERDUE_S:
@@ -199,8 +209,13 @@ class Router:
             self._stopped.set_exception(error)
 
     def read_ahead(self) -> None:
-        """From another thread, give streams the balancer's answers to their chunks. All other
-        messages wait for the event loop, so a blocked loop still answers no pulse."""
+        """Read the sockets from a thread other than that of the event loop, so that streams go on
+        while the loop is blocked.
+
+        The balancer's answers to chunks are passed to their lanes at once. All other messages are
+        kept for the event loop. So a blocked loop still answers no pulse, and the balancer notices
+        it.
+        """
         with self._lock:
             while not self._stopped.done() and (message := self._setup.sockets.receive()):
                 lane, frames = self.lanes.get(Address(*message[:2])), message[2]
@@ -263,8 +278,9 @@ class Router:
                 self._record_requests(limits, 1)
 
     def _record_requests(self, limits: RecycleLimits, count: int) -> None:
-        """Count requests, and begin to close at a strict limit. Nothing is wrong with the process
-        then, so its streams go on until the balancer ends them, as in any recycled worker."""
+        """Count requests against ``max_requests``, and check ``max_rss``. With
+        ``--strict-recycling``, begin to close the worker once it reaches a limit. The process is
+        still healthy then, so its open streams may go on until the balancer ends them."""
         if current_request.replacement_reason is None:
             limits.record_requests(count)
             if current_request.replacement_reason is not None:
@@ -307,7 +323,8 @@ class Router:
             del self.lanes[lane.address]
         lane.close()
         if (limits := self._setup.recycle_limits) is not None:
-            # With strict limits the request was counted at its start, so only check the memory.
+            # With ``--strict-recycling`` the request was counted when it arrived, so add 0, which
+            # only checks the memory limit.
             self._record_requests(limits, 0 if limits.is_strict else 1)
         if current_request.replacement_reason is not None:
             # The handler has asked for its replacement. Tell the balancer before the reply goes
@@ -365,8 +382,8 @@ class Router:
         sockets = self._setup.sockets
         has_room = len(self.lanes) < self._setup.concurrency
         # If a cancelled request still runs, the earlier balancer may already have ordered the
-        # supervisor to kill this process. Take no requests from the new balancer until that request
-        # has ended.
+        # supervisor, the parent process of a worker with ``--key``, to kill this process. Take no
+        # requests from the new balancer until that request has ended.
         may_be_killed = sockets.has_supervisor and any(
             lane.is_cancelled for lane in self.lanes.values()
         )

@@ -1,6 +1,7 @@
-"""The ROUTER sockets of a worker with lanes, without a key and with one.
+"""The ROUTER sockets of a worker with ``--concurrency``, unencrypted or encrypted (``--key``).
 
-A worker has *lanes* with ``--concurrency``: each carries one of the requests that run at once.
+Such a worker runs several requests at once, each in a *lane*. A worker with a key also has a
+*supervisor*, a parent process that kills it if it hangs or if the balancer orders that.
 """
 
 import math
@@ -32,7 +33,8 @@ Message = tuple[RouterSocket, tuple[bytes, ...], Sequence[Blob]]
 
 class LaneSockets:
     """The sockets of a worker with lanes. ``fileno`` is a single descriptor for the event loop,
-    which is readable when any socket has news or a signal has arrived."""
+    which is readable when the state of any socket has changed, as by a new message, or a signal has
+    arrived."""
 
     has_supervisor = False
 
@@ -58,8 +60,8 @@ class LaneSockets:
         return self._descriptors.fileno()
 
     def handle_events(self) -> None:
-        """Handle everything but messages that has made the descriptor readable: signals, and the
-        authentication of peers with a key."""
+        """Handle the events other than messages that make ``fileno`` readable: signals, and
+        requests to authenticate a peer by its key."""
         for descriptor, _ in self._descriptors.poll(0):
             if descriptor in self._callbacks:
                 self._callbacks[descriptor]()

@@ -1,4 +1,5 @@
-"""The stacks of a worker with ``--concurrency``: that of one request, and those of a crash."""
+"""Stack traces in a worker with ``--concurrency``: log where one request is, and make sure that a
+crash shows the thread that has crashed."""
 
 import faulthandler
 from traceback import extract_stack
@@ -9,9 +10,10 @@ from balancer.worker.async_handlers import FRAMES_PRINTED_MAX
 from balancer.worker.logs.error_log import log_error
 
 REQUESTS_WRITTEN_MAX = 64
-"""Most requests at once with which a crash still writes the stacks of all threads. faulthandler
-writes only the 100 newest threads. Each request may have one, and so may the worker and
-libraries."""
+"""If the worker ever has more requests than this at once, a crash writes only the stack of the
+crashed thread, and not those of all threads. faulthandler writes only the 100 newest threads, so it
+could leave the crashed one out. Each request may have a thread, and the worker and libraries have
+some more."""
 
 
 def stack_of(frame: FrameType | None) -> list[str]:
@@ -31,7 +33,7 @@ def log_stack(what: str, stack: list[str], request: str | None) -> None:
 
 
 def write_only_crashed_thread() -> None:
-    """Make a crash write only the stack of its own thread from now on. Call this when there may be
-    so many threads that this stack would be left out."""
+    """From now on, make a crash write only the stack of the thread that has crashed. Call this when
+    there may be so many threads that a dump of all of them would omit that thread."""
     if faulthandler.is_enabled():
         faulthandler.enable(stack_output.descriptor, all_threads=False)
