@@ -15,8 +15,8 @@ _MADV_WIPEONFORK = 18
 
 
 class _Pid:
-    """A substitute for the page on systems without MADV_WIPEONFORK. Its item 0 compares getpid()
-    with the pid of the worker."""
+    """A substitute for the memory page with the flag, on systems without MADV_WIPEONFORK. Like the
+    page, it gives 1 at index 0 in the worker, and 0 in a child. It finds that out by getpid()."""
 
     def __init__(self) -> None:
         self._pid = os.getpid()
@@ -43,7 +43,8 @@ is_original = _make_page()
 
 
 def mark_as_worker() -> None:
-    """Declare that this process is a worker, although it was forked from a preloaded template."""
+    """Declare that this process is a worker. With ``--preload``, workers are forked from a process
+    that has loaded the handler, and would otherwise be taken for children of user code."""
     is_original[0] = 1
 
 
@@ -55,5 +56,6 @@ def is_forked_child() -> bool:
 def exit_if_forked() -> None:
     """End this process if it is a child that user code has forked. Call this when user code has
     returned, because only the parent may reply."""
-    if not is_original[0]:  # as in is_forked_child, without a call for every request
+    # This repeats ``is_forked_child`` inline, to save a function call for every request.
+    if not is_original[0]:
         os._exit(0)
