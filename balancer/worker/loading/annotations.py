@@ -1,4 +1,8 @@
-"""Evaluate the annotations of a handler, and find the classes in them that arrive as dicts."""
+"""Evaluate the type annotations of a handler, the user's function that answers requests.
+
+This module also detects parameters that are annotated as a pydantic model or a dataclass, but would
+get a plain dict because the function does not have ``@task(validate=True)``.
+"""
 
 import inspect
 import typing
@@ -73,7 +77,8 @@ class _Undefined(metaclass=_UndefinedMeta):
 
 
 def is_unknown(hint: Any) -> bool:
-    """Return True for what ``resolve`` makes of an annotation that it cannot evaluate."""
+    """Return True if this result of ``resolve`` stands for an annotation that could not be
+    evaluated."""
     return hint is None or hint is _Undefined
 
 

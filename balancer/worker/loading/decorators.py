@@ -1,7 +1,8 @@
-"""Tell a decorator that only passes its arguments on from one that may supply some.
+"""Find out whether a decorator passes its arguments on unchanged, or may add or change some.
 
-Both take ``*args``, and ``functools.wraps`` gives both the signature of the function inside. Only
-their source shows the difference.
+The worker can rely on the signature of a decorated function only in the first case. The wrappers of
+both kinds of decorator take ``*args``, and ``functools.wraps`` gives both the signature of the
+function inside. So only their source code shows the difference.
 """
 
 import ast

@@ -1,7 +1,8 @@
 """Find a field of a pydantic model that would lose its value in a call by ``client.function``.
 
-A model travels as its dump, and the worker reads each field by its alias or else by its name. A few
-models cannot read their dump in that way, and a field would silently get its default.
+The client sends a model as the dict that ``model_dump()`` returns, its *dump*. The worker looks
+each field up in that dict by the field's alias, or else by its name. A few models dump a field
+under a key where that lookup does not find it, and the field would silently get its default.
 """
 
 from collections.abc import Iterator
@@ -16,7 +17,10 @@ def check_aliases(core_schema: Any) -> None:
     """Raise BadRequest unless each model in the schema can read its own dump."""
     for model in _models_in(core_schema):
         _check_fields(model, reads_names=True)
-        if model.__pydantic_custom_init__:  # pydantic does not pass ``by_name`` through it
+        # pydantic does not pass its option ``by_name`` through a model's custom ``__init__``. Such
+        # a model, and the models inside it, read fields by name only if their configuration says
+        # so.
+        if model.__pydantic_custom_init__:
             for inner in _models_in(model.__pydantic_core_schema__):
                 _check_fields(inner, reads_names=any(map(inner.model_config.get, _BY_NAME)))
 

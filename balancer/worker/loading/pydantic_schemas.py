@@ -47,8 +47,8 @@ class _Generator(GenerateJsonSchema):
 
 
 class _Inliner:
-    """Replaces the references in a schema by their definitions. The schemas of all pools end up in
-    one document, where two models of the same name would otherwise clash.
+    """Replaces the references in a schema by their definitions. The schemas of all handlers of a
+    cluster end up in one OpenAPI document, where two models of the same name would otherwise clash.
 
     Where a model refers to itself, the reference becomes an empty schema, which allows any value.
     """
@@ -70,8 +70,8 @@ class _Inliner:
             is_cut = reference in enclosing or self._parts_left < 0
             definition = {} if is_cut else self._definitions[reference]
             return self.inline(definition | own, (*enclosing, reference))
-        # A discriminator holds references, too, which would lead nowhere. Drop it, and allow any of
-        # the alternatives.
+        # The discriminator of a union also holds references, which would point to nothing once the
+        # definitions are inlined. So drop it, and allow any of the union's alternatives.
         if "oneOf" in part and "discriminator" in part:
             part = {key: value for key, value in part.items() if key != "discriminator"}
             part["anyOf"] = part.pop("oneOf")

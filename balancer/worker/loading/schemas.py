@@ -12,7 +12,7 @@ Json = dict[str, Any]
 
 _BYTES_IN_REQUEST = {"format": "binary"}
 """The schema of ``bytes`` in a request: an uploaded file. It is not base64 as in an answer, because
-the HTTP gateway never decodes a text in a request as base64."""
+the HTTP gateway never decodes a string in a request as base64."""
 _BYTES_IN_ANSWER = {"contentEncoding": "base64"}
 
 _JSON_TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", NoneType: "null"}

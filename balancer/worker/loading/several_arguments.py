@@ -1,8 +1,13 @@
-"""Decide how a function that takes one value gets the several arguments of a client's call.
+"""Decide how a function gets the arguments of a client's call that has several, such as
+``call.scale(5, 3)``. This concerns functions that can be called with a single argument.
 
-``call.scale(5, 3)`` fills two parameters, as a direct call does. The arguments arrive as one list
-instead if the function cannot take that many, if its first parameter is named like a whole request,
-or if each of them can be an item of the collection that the first parameter is annotated as.
+Normally each argument fills one parameter, as in a direct call. In these cases the function instead
+gets all arguments as one list, in its first parameter:
+
+- The function cannot take that many arguments, or has ``@task(unpack=False)``.
+- Its first parameter is named ``request`` or ``payload``.
+- Its first parameter is annotated as a collection, and each argument could be an item of that
+  collection. So ``call.mean(1, 2)`` passes ``[1, 2]`` to ``mean(numbers: list[float], digits=2)``.
 """
 
 import sys
@@ -20,7 +25,9 @@ from balancer.worker.task import unpack_option_of
 
 
 def argument_counts(call: Any) -> range:
-    """Return the numbers of arguments that can fill several parameters of the function."""
+    """Return the numbers of arguments, from 2 up, with which a client's call may fill separate
+    parameters of the function. The range is empty if several arguments always arrive as one
+    list."""
     signature = None if unpack_option_of(call) is False else signature_of(call)
     every = [*signature.parameters.values()] if signature else []
     if not every or every[0].name in NAMES_OF_A_WHOLE_REQUEST:
@@ -31,15 +38,17 @@ def argument_counts(call: Any) -> range:
 
 
 def _may_be_wrapper(call: Any) -> bool:
-    """Return True if ``*args`` may stand for the unknown parameters of a function inside. A
-    decorator without ``functools.wraps`` returns a closure or an object."""
+    """Return True if the callable may be a decorator's wrapper, whose ``*args`` does not tell how
+    many arguments the wrapped function takes. A decorator without ``functools.wraps`` cannot be
+    recognized, so every closure and every callable object counts as a possible wrapper."""
     code = getattr(unwrap(call), "__code__", None)
     return is_behind_decorator(call) or code is None or bool({*code.co_freevars} - {"__class__"})
 
 
 def item_test(call: Any) -> Callable[[list[Any]], bool]:
-    """Return a function that tells whether each of several arguments can be an item of the first
-    parameter. Call this only if ``argument_counts`` is not empty."""
+    """Return a function that tells whether each of several arguments can be an item of the
+    collection that the first parameter of ``call`` is annotated as. Call this only if
+    ``argument_counts`` is not empty."""
     signature = signature_of(call)
     assert signature is not None
     first = next(iter(signature.parameters.values()))
@@ -57,8 +66,9 @@ def _collections_in(hint: Any) -> list[Any]:
 
 
 def _can_hold(collection: Any, arguments: list[Any]) -> bool:
-    """Return True if the arguments can be the items of a collection. Only whether an item is a
-    collection itself is compared, because annotations are not checked without ``validate``."""
+    """Return True if the arguments can be the items of the collection type ``collection``. This
+    checks only that an argument is a collection exactly where the item type is one. Exact types are
+    not compared, because annotations are not enforced without ``@task(validate=True)``."""
     kind = get_origin(collection) or collection
     are_nested = [one is not None and may_be_collection(type(one)) for one in arguments]
     are_alike = len({*are_nested}) == 1

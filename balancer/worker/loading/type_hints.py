@@ -18,7 +18,9 @@ def members_of(hint: Any) -> list[Any]:
         for attribute in ("__value__", "__supertype__", "__bound__"):
             if (meant := getattr(kind, attribute, None)) is not None:
                 return members_of(meant)
-    except Exception:  # the value of a type statement is any expression, and is evaluated now
+    # Reading ``__value__`` evaluates the expression of a ``type X = ...`` statement, which may
+    # raise anything.
+    except Exception:
         return [None]
     return [hint]
 
@@ -29,7 +31,8 @@ def choices_of(hint: Any) -> list[Any]:
 
 
 def may_be_collection(hint: Any) -> bool:
-    """Return True for a type that a list can stand for, and for one that cannot be evaluated."""
+    """Return True if a value of this type can be sent as a list, as a tuple, a set or an array can.
+    Strings, bytes and maps do not count. Also return True if the type could not be evaluated."""
     kind = get_origin(hint) or hint
     if is_unknown(kind) or kind is Iterable or getattr(kind, "__pydantic_root_model__", False):
         return True
