@@ -11,7 +11,8 @@ Log handlers that write to stdout or stderr behave differently:
   level, its request and its fields.
 
 A worker imports the script that has started its ``Cluster``, and so may open the same log files. If
-that script logs the worker's errors to a file, the worker's handler of that file skips them, too.
+that script logs the worker's errors to a file, the worker's own log handler for that file skips
+them, so that they are not written twice.
 """
 
 import logging

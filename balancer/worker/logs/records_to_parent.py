@@ -18,8 +18,8 @@ current_id: Callable[[], str] = str
 """A function that returns the id of the running request, and raises RuntimeError if none is
 running."""
 files_of_program: list[str] = []
-"""The log files to which the program that has started the ``Cluster`` writes this worker's
-errors."""
+"""The log files of the user's program that has started the ``Cluster``. That program writes this
+worker's errors to these files, so the worker must not write them there again."""
 _lock = threading.RLock()
 """Held while a record is written. If the pipe is full, a long record takes several writes, and the
 records of two threads could otherwise get mixed."""
