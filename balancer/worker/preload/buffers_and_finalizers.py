@@ -31,7 +31,8 @@ def disarm_finalizers() -> None:
     """Keep the template's ``weakref.finalize`` callbacks from running when a worker exits. One may
     remove something that other workers still use, such as a temporary directory of PyTorch.
 
-    The finalizer of a client stays, because it closes the worker's own connections.
+    The finalizer of this package's ``Client`` stays active, because in a worker it closes only the
+    connections that the worker itself has opened.
     """
     for finalizer in instances_of("weakref", "finalize"):
         function = call[1] if (call := finalizer.peek()) else None

@@ -1,7 +1,9 @@
-"""Let a template keep the clients that a handler's import has created.
+"""Make it safe to fork workers after the handler's import has created a ``Client`` of this package.
 
-A connection does not survive a fork, but a client opens one in each process that calls it. So the
-template only has to close its own connections, which it can do if nothing is open on them.
+With ``--preload``, a *template* process imports the handler, and the workers are forked from it. A
+client's connections do not survive a fork, but the client opens new ones in each process that uses
+it. So the template only has to close its own connections, which it can do if no call is in progress
+on them.
 """
 
 from typing import Any
