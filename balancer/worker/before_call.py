@@ -1,7 +1,9 @@
-"""Tell a refusal of a function's arguments from a ``BadRequest`` of the function itself.
+"""Record whether a ``BadRequest`` was raised before the user's function was called, or inside it.
 
-Only the first leaves the id of an at-most-once request unused. The difference is a mark on the
-exception and not a subclass, because a user's validator may raise any kind of ``BadRequest``.
+A ``BadRequest`` before the call means that the arguments did not fit or failed validation. The
+reply then tells the balancer that the function has not run, so the client may use the id of an
+at-most-once request again. The fact is recorded as an attribute of the exception (the *mark*) and
+not by a subclass, because a user's validator may raise any kind of ``BadRequest``.
 """
 
 _MARK = "_raised_before_call"

@@ -1,5 +1,8 @@
 """The options of a worker and of its supervisor. ``arguments.py`` parses them.
 
+The *supervisor* is the parent process that restarts a worker which was started by hand with
+``--key``. The *launcher* is the process that starts a cluster's own workers.
+
 This is a plain class, because importing ``dataclasses`` would slow the start of every worker.
 """
 
@@ -13,7 +16,7 @@ class WorkerOptions:
     handler: str
     app: bool
     bind: str
-    """Empty with ``check`` or ``fork_workers``."""
+    """The address to listen on. It is empty with ``--check`` or ``--fork-workers``."""
     check: bool
     key: str | None
     workers: int | None
@@ -32,23 +35,26 @@ class WorkerOptions:
     fork_workers: bool
     """True for a template, which loads the handler once and forks workers from itself."""
     template: bool
-    """True in a worker that a template has forked, and in a check of a template."""
+    """True in a worker that was forked from a template. With ``--check``, it asks to also test
+    whether workers could be forked after the handler's import."""
     private_dir: str
     """The directory in which a worker with a key listens for its supervisor; otherwise empty."""
     balancer_can_kill: bool
     import_in_loop: str | None
-    """The module of the event loop in which an application is to be imported."""
+    """If a web application must be imported inside a running event loop, the module that provides
+    the loop: "asyncio" or "uvloop". Otherwise None."""
     describe: bool
     own_socket: str | None
-    """The flag ``--stream``, which running launchers send under that name."""
-    """The path of our own REP socket, for the balancer of the same cluster."""
+    """The path of the Unix socket on which the worker serves the balancer of its own cluster, with
+    this package's faster implementation of REP. Its flag is ``--stream``, because launchers that
+    still run after an upgrade pass it under that name."""
     strict_recycling: bool
     stop_signal: int
     import_path: list[str] | None
     launcher_fd: int | None
     launcher_pid: int | None
 
-    # What is no flag, but is set later.
+    # The following attributes have no flag. They are set after the command line is parsed.
     has_siblings: bool = False
     """True for the supervisor of one of several workers (``-w``)."""
     load_ms: str = ""

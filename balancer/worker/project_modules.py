@@ -1,8 +1,10 @@
 """Import hooks for a user's project whose module ``workers`` or ``balancer`` clashes with ours.
 
-A handler may say ``import workers; raise workers.Decline`` although its project has a ``workers``
-of its own: a package, a folder without ``__init__.py``, or a module. The import then gives the
-project's module, and names such as ``Decline`` are added only where that module lacks them.
+This package provides a top-level module ``workers``, with names such as ``Decline`` for the user's
+handlers. A handler may say ``import workers; raise workers.Decline`` although its project has a
+``workers`` of its own: a package, a folder without ``__init__.py``, or a module. The import then
+gives the project's module, and names such as ``Decline`` are added only where that module lacks
+them.
 
 A project's own ``balancer`` cannot be imported in a worker. The hooks raise an error that says so.
 """
@@ -78,7 +80,8 @@ def _completed(theirs: ModuleSpec) -> ModuleSpec:
     """Change the spec of a user's module ``workers`` so that the module gets missing names, such as
     ``Decline``, from this package. A module that is not Python source is left as it is."""
     if theirs.loader is None or type(theirs.loader) is SourceFileLoader:
-        module = module_from_spec(theirs)  # This gives a folder without __init__.py its loader.
+        # For a folder without __init__.py, this call also sets ``theirs.loader``.
+        module = module_from_spec(theirs)
         module.__class__ = _CompletedModule
         # Without a path, Python would not look for ``workers.demo`` beside a file ``workers.py``.
         module.__path__ = theirs.submodule_search_locations or []
