@@ -28,16 +28,17 @@ def read_address(text: str) -> str:
 
 
 def is_dns_name(endpoint: str) -> bool:
-    """Return True if the endpoint is a DNS name, which stands for the workers at its addresses."""
+    """Return True if the endpoint is of the form ``dns://NAME:PORT``, which stands for one worker
+    at each IP address of that name."""
     return endpoint.startswith("dns://")
 
 
 def read_endpoint(text: str, ports_max: int) -> list[str]:
     """Return the addresses that an endpoint stands for, or raise ValueError.
 
-    An endpoint says where a worker listens that the cluster does not start itself. It is an address
-    or ``dns://NAME:PORT``. It may have a range of ports such as ``6001-6008``, which gives one
-    address for each port.
+    An *endpoint* tells the cluster where to find workers that it does not start itself. It is a tcp
+    or ipc address, or ``dns://NAME:PORT``. It may have a range of ports such as ``6001-6008``,
+    which gives one address for each port.
     """
     found = re.fullmatch(r"((?:tcp|dns)://.*):([0-9]{1,5})-([0-9]{1,5})", text)
     if not found:
@@ -83,8 +84,8 @@ def _check_length(kind: str, path: str) -> None:
 
 def check_is_local(text: str, key_option: str = "--key FILE") -> None:
     """Raise ValueError unless the address is ipc or loopback. Other machines could reach any other
-    address, which is therefore allowed only with a key file. ``key_option`` is how the user gives
-    that file."""
+    address, which is therefore allowed only with a key file. ``key_option`` is the option for that
+    file, as the error message should show it."""
     scheme, _, rest = text.partition("://")
     if scheme != "ipc" and not is_loopback(rest.rpartition(":")[0]):
         raise ValueError(
@@ -106,7 +107,7 @@ def _is_port(text: str) -> bool:
 
 
 def unix_path_of(address: str) -> str:
-    """Return the path of an address ``unix:PATH``, and an empty text for any other."""
+    """Return the path of an address ``unix:PATH``, or "" for any other kind of address."""
     return address.removeprefix("unix:") if address.startswith("unix:") else ""
 
 

@@ -16,7 +16,7 @@ def cgroup_directories(controller: str, root: str | os.PathLike[str] = "/") -> l
 
 
 def read_file(directory: str, name: str) -> str:
-    """Return the text of a file, or an empty text if it cannot be read."""
+    """Return the text of a file, or an empty string if it cannot be read."""
     try:
         with open(join(directory, name), "rb") as file:
             return os.fsdecode(file.read())

@@ -22,8 +22,8 @@ def usable_cpus() -> int:
 
 def thread_limits(environment: Mapping[str, str], workers: int) -> dict[str, str]:
     """Return the environment variables, such as OMP_NUM_THREADS, that limit the native threads of
-    each worker to its share of the CPUs. Variables that ``environment`` already has are left out,
-    and all are if it sets OMP_NUM_THREADS."""
+    each worker to its share of the CPUs. Variables that ``environment`` already has are left out.
+    If ``environment`` sets OMP_NUM_THREADS, the result is empty."""
     # The libraries obey OMP_NUM_THREADS only while their own variables, such as MKL_NUM_THREADS,
     # are unset. If the user has set OMP_NUM_THREADS, adding ours would override that choice.
     if environment.get("OMP_NUM_THREADS"):

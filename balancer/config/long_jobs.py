@@ -12,8 +12,14 @@ ATTEMPTS_PER_DEADLINE = 3
 def derived_limits(
     settings: Mapping[str, Any], try_timeout_s: float, call_timeout_s: float = 0.0
 ) -> dict[str, float]:
-    """Return defaults, by option name, that leave room for the longest ``try_timeout`` of all
-    pools. ``call_timeout_s`` is a timeout that calls are known to ask for."""
+    """Return defaults for ``deadline``, ``drain_timeout`` and ``deadline_max``, by option name.
+
+    ``try_timeout_s`` is the longest time that any pool gives one worker for a request. If it
+    reaches the default deadline and the user has set no deadline, then ``deadline`` and
+    ``drain_timeout`` grow to the time of ATTEMPTS_PER_DEADLINE such attempts. ``deadline_max``
+    grows to cover both the deadline and ``call_timeout_s``, the timeout that a ``Cluster`` will
+    request for its calls.
+    """
     usual = Limits()
     derived = {}
     deadline_s = settings.get("deadline", usual.deadline_s)

@@ -1,7 +1,11 @@
-"""Divide the pools of a cluster with a web application into its two *sides*.
+"""Divide the pools of a cluster with a web application (``--app``) into two groups, its *sides*.
 
-HTTP reaches only the application's pools. Calls reach only the others, which are *behind* the
-application. This module alone decides a pool's side; other code reads ``is_behind_app``.
+One side has the pools that run the application, and HTTP requests reach only these. The other side
+has the pools of plain functions, which are *behind* the application. Function calls, from the
+application or from other clients, reach only those. This module alone decides a pool's side; other
+code reads ``is_behind_app``.
+
+A *draft* is a dict with the parsed keys of one pool, before the defaults are filled in.
 """
 
 from collections.abc import Mapping, Sequence
@@ -14,13 +18,14 @@ Options = Mapping[str, Any]
 
 
 class Sides(NamedTuple):
-    """The pools' drafts, and the options from which each side's limits follow."""
+    """The drafts of all pools, and for each side the options from which its limits are computed."""
 
     drafts: Sequence[Options]
-    """Those of the application come first."""
+    """The drafts of all pools, beginning with the application's pools."""
     of_cluster: Options
     of_app: Options
-    """These differ from the cluster's only if there are two sides."""
+    """The options for the application's pools. They differ from ``of_cluster`` only if there are
+    pools behind the application."""
 
 
 def divide(drafts: Sequence[Options], settings: Options) -> Sides:
@@ -34,8 +39,9 @@ def divide(drafts: Sequence[Options], settings: Options) -> Sides:
         return Sides(own, settings, settings)
     if (concurrency := settings.get("concurrency", 1)) > 1:
         own = [{"concurrency": concurrency, **one} if "handler" in one else one for one in own]
-    # The cluster's time limits are those of functions. The application keeps its own defaults,
-    # because its request must outlast a hanging attempt of the pool that it calls.
+    # Options such as try_timeout that the user has set for the whole cluster apply only to the
+    # pools of functions. The application keeps its defaults: if it calls a function whose worker
+    # hangs, the HTTP request must not time out before that call has moved to another worker.
     of_cluster = _without(settings, "app", "concurrency")
     return Sides([*own, *behind], of_cluster, _without(settings, *SLOW_WORKER_OPTIONS))
 
