@@ -1,6 +1,7 @@
-"""The launcher's commands to the process that runs workers on Dask.
+"""The commands that the launcher, the parent process of a cluster, sends to the *Dask process*.
 
-The launcher also forwards to that process the balancer's reports about workers on Dask.
+With ``--on``, the Dask process is the child process that starts and stops the workers on a Dask
+cluster. The launcher also forwards the balancer's reports about those workers to it.
 """
 
 from typing import Any, Literal, TypedDict

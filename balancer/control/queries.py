@@ -9,24 +9,32 @@ keys of its request.
 request                                       reply
 ============================================  =====================================================
 ``status``                                    ``cluster``, ``workers``, ``pools``, ``queue``, …
-``routes``                                    ``routes`` of all pools, even without a balancer
-``stop``                                      ``drain_timeout_s``: limit until the cluster ends
-``drain``, ``ready``, ``kill``: ``worker``    ``did``: what was done; ``changed``: false if nothing
-``restart``: ``worker``, or all without       the same
-``restart_older``: ``worker``, ``since``;     ``done``; ``since``: an instant, with which to ask
-both may be null                              again until ``done`` is true; perhaps ``left_out``
-                                              and ``error_of_views``
+``routes``                                    ``routes`` of all pools, even if the balancer is down
+``stop``                                      ``drain_timeout_s``: how long the shutdown may take
+``drain``, ``ready``, ``kill``: ``worker``    ``did``: a sentence that says what was done;
+                                              ``changed``: false if there was nothing to do
+``restart``: ``worker``; without it, all      ``did`` and ``changed``
+``restart_older``: ``worker``, ``since``;     ``done`` and ``since``; perhaps warnings
+both may be null
 ``scale``: ``pool``, ``workers``, which is    ``did`` and ``changed``
 a number or a range like ``"1..8"``
 ``endpoints``: ``pool``, ``endpoints``        ``did`` and ``changed``
-``reload``: ``begins``, which is true to      ``done``; perhaps ``left_out`` and
-start a reload, and false to ask again        ``error_of_views``
+``reload``: ``begins``                        ``done``; perhaps warnings
 ``trace``: ``request``, or ``last`` and       ``requests``: see ``balancer.server.reports.traces``
 ``troubled``
-``events``: ``last``, ``follow``              an ``event`` for each; then ``events`` with ``count``,
-                                              or with ``follow`` each new ``event`` until the
-                                              client disconnects
+``events``: ``last``, ``follow``              an ``event`` for each of the ``last`` events; then
+                                              ``events`` with ``count``, or with ``follow`` each
+                                              new ``event`` until the client disconnects
 ============================================  =====================================================
+
+A client that waits for a restart or a reload polls until ``done`` is true. ``restart_older``
+replaces the workers that loaded their code before the time ``since``. The client first sends null,
+which means now, and then repeats the ``since`` of the reply. For ``reload``, ``begins`` is true in
+the first request, which starts the reload, and false in the following ones.
+
+Both replies may have two warnings. ``left_out`` names the remote workers that could not be
+restarted. ``error_of_views`` is the error of a worker that has started, but could not import its
+Django views.
 """
 
 import contextlib
@@ -60,8 +68,8 @@ def connect(name: str, timeout_s: float = 5.0) -> socket.socket:
                 raise NotRunning(name) from TimeoutError(*error.args)
             time.sleep(0.01)
         except OSError as error:
-            # If Linux still lists the cluster's socket, only the file has been removed, and the
-            # launcher will soon create it again.
+            # If Linux still lists the cluster's socket, the cluster is running and only the
+            # socket's file has been removed. The cluster will soon create the file again.
             is_late = time.monotonic() >= began_at + min(timeout_s, RESTORE_TIMEOUT_S)
             if is_late or not is_listening(name):
                 raise NotRunning(name) from error
@@ -99,8 +107,8 @@ def ask(name: str, op: str, timeout_s: float = 5.0, **fields: Any) -> Message:
 
 
 def follow(name: str, question: Message) -> Iterator[Message]:
-    """Yield a running cluster's events as they arrive, until it has sent all or has ended. Raise
-    NotRunning if there is no such cluster."""
+    """Yield a running cluster's events as they arrive, until the cluster has sent all that were
+    asked for, or has ended. Raise NotRunning if there is no such cluster."""
     with connect(name) as connection:
         connection.sendall(encode_message({"op": "events", **question}))
         connection.settimeout(None)
@@ -122,7 +130,8 @@ def running_names() -> list[str]:
 
 
 def wait_until_gone(name: str, timeout_s: float) -> bool:
-    """Wait for the launcher of that name to end. Return False if it is still running."""
+    """Wait for the parent process (the launcher) of the cluster with this name to end. Return False
+    if it is still running."""
     deadline = time.monotonic() + timeout_s
     try:
         with _connect_once(name, None) as connection:

@@ -4,8 +4,8 @@ import textwrap
 from collections.abc import Sequence, Set
 
 FIXED_COLUMNS = 9
-"""How many columns stay in a terminal of any width. A script may read them by position through a
-terminal, as with ``ssh -t``."""
+"""How many columns at the left are never dropped, however narrow the terminal is. A script may read
+these columns by position even when the output goes to a terminal, as with ``ssh -t``."""
 _Rows = Sequence[Sequence[str]]
 
 
@@ -29,8 +29,9 @@ def shortened(text: str, characters_max: int) -> str:
 
 
 def _with_long_texts_below(rows: _Rows, texts: Set[int], width: int) -> list[str]:
-    """Return a table that has no column to spare. A text that does not fit into the last column is
-    shortened there, and repeated in full below the table."""
+    """Return the lines of a table that is too wide although no further column may be dropped. A
+    text that does not fit into the last column is shortened there, and repeated in full below the
+    table."""
     title = rows[0][-1]
     gap = "  " if len(_aligned(rows, texts)[0]) <= width else " "
     room = len(title) + max(0, width - len(_aligned(rows, texts, gap)[0]))
