@@ -149,8 +149,8 @@ def _runtime_directories(paths: Sequence[str], own_name: str) -> list[str]:
     """Return a RuntimeDirectory= line for each directory in /run that holds one of these paths.
 
     Only root can create a directory in /run, so systemd must do it. But systemd also removes the
-    directory when the service stops. So a directory that exists already, and does not have our
-    name, gets no line: it may belong to another program.
+    directory when the service stops. So a directory that exists already, and is named neither
+    ``own_name`` nor failover-cluster, gets no line: it may belong to another program.
     """
     names = {found[1] for path in paths if (found := re.match(r"/run/([\w.-]+)/[^/]*$", path))}
     return [
@@ -163,8 +163,9 @@ def _runtime_directories(paths: Sequence[str], own_name: str) -> list[str]:
 def _start(argv: Sequence[str], environ: Mapping[str, str], names: Sequence[str]) -> list[str]:
     directory = _working_directory(environ)
     variables = [f"{name}={environ[name]}" for name in names if environ.get(name)]
-    # The working directory is reached through a symbolic link, such as one to the current release.
-    # A reload follows that link again only if the launcher knows its path, which PWD provides.
+    # The working directory may have been reached through a symbolic link, such as one to the
+    # current release. A reload can follow that link to a new release only if the service knows the
+    # link's path, so pass it in PWD.
     if directory != os.getcwd():
         variables.append(f"PWD={directory}")
     return [
@@ -175,7 +176,8 @@ def _start(argv: Sequence[str], environ: Mapping[str, str], names: Sequence[str]
 
 
 def _command_line(argv: Sequence[str], environ: Mapping[str, str]) -> str:
-    """Return this program with these arguments, quoted for a unit file."""
+    """Return the command line that runs this program with these arguments, quoted for a unit
+    file."""
     program = [os.path.normpath(os.path.join(_working_directory(environ), sys.argv[0]))]
     # normpath gives a wrong path if ".." follows a symbolic link.
     if not os.path.exists(program[0]):

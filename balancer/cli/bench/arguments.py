@@ -28,7 +28,8 @@ T = TypeVar("T")
 
 
 class BenchArguments(NamedTuple):
-    """The arguments of ``bench``. ``cluster`` has the flags that select a cluster and its key."""
+    """The arguments of ``bench``. ``cluster`` has the flags that select a running cluster and name
+    its key file."""
 
     cluster: dict[str, str]
     address: str | None

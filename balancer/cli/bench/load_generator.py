@@ -1,7 +1,8 @@
 """Send requests when they are due and record their results, in one loop on one thread.
 
 The loop uses the client's connection directly, without a task, a future or a thread for each
-request. The connection still resends open requests if the balancer dies.
+request. As with a normal client, the connection sends unanswered requests again if the balancer
+dies.
 """
 
 import select
@@ -39,7 +40,8 @@ class LoadGenerator:
         self.is_unreachable = False
         """True if no connection was established before the first request timed out."""
         self.refusal: str | None = None
-        """The error text if the cluster has refused our key before it answered any request."""
+        """The error text if the cluster has refused the benchmark's encryption key before it
+        answered any request."""
 
     def interrupt(self, *_signal: object) -> None:
         """End the benchmark soon, without waiting for answers. Safe to call in a signal handler."""

@@ -150,7 +150,8 @@ class RunStats:
         self.failovers = 0
         self.failed_tries: Counter[str] = Counter()
         self.caught = 0
-        """The number of requests with an attempt whose worker died or was not reached."""
+        """The number of requests that were sent to at least one worker that died or could not be
+        reached."""
         self.kills = 0
         self.missed_kills: Counter[str] = Counter()
         self.timeline = Timeline(duration_s)

@@ -73,8 +73,9 @@ class WorkerKiller(threading.Thread):
 
 
 def next_victim(workers: Sequence[Worker], last: str) -> Worker | None:
-    """Return the worker to kill next: the first idle or busy one with a pid after ``last``, going
-    round the list. Return None if there is none."""
+    """Return the worker to kill next: the first one after the worker named ``last`` that is idle or
+    busy and has a pid. The search wraps around at the end of the list. Return None if there is
+    none."""
     names = [worker["name"] for worker in workers]
     start = names.index(last) + 1 if last in names else 0
     in_turn = [*workers[start:], *workers[:start]]
@@ -84,8 +85,8 @@ def next_victim(workers: Sequence[Worker], last: str) -> Worker | None:
 def kill(cluster: str, worker: str) -> str:
     """Kill the worker with SIGKILL, and return "" or the reason why it was not killed.
 
-    The launcher sends the signal, so that its log names ``bench`` as the cause. Raises NotRunning
-    if there is no cluster.
+    The cluster is asked to send the signal itself, so that its log names ``bench`` as the cause.
+    Raises NotRunning if there is no cluster.
     """
     reply = ask(cluster, "kill", ANSWER_TIMEOUT_S, worker=worker, by="bench")
     if "error" in reply:

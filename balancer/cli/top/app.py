@@ -21,8 +21,8 @@ ESCAPE_S = 0.05
 """How long to wait for the rest of an escape sequence, such as that of an arrow key. If nothing
 follows the escape character in this time, the user has pressed the Escape key."""
 DRAW_EVERY_S = 0.05
-"""The shortest time between two drawings, however many events arrive. Only a key press, a resize or
-the return to the screen draws sooner."""
+"""The shortest time between two drawings, however many events arrive. The screen is drawn sooner
+only after a key press, a resize, or when ``top`` continues after Ctrl-Z."""
 AGE_EVERY = 1.25
 """The longest time between two drawings, as a multiple of the interval between status queries."""
 
@@ -168,9 +168,9 @@ class App:
         now = monotonic()
         if self._exit_code is None and not terminal.is_behind:
             self._may_draw_at = now + DRAW_EVERY_S
-            # The screen shows ages, which grow even if no message arrives, so set a timer for the
-            # next drawing. While the cluster answers, each status causes a drawing before the timer
-            # is due.
+            # The screen shows elapsed times, which grow even if no message arrives, so set a timer
+            # for the next drawing. While the cluster answers, each status causes a drawing before
+            # the timer is due.
             self._draw_timer.set(AGE_EVERY * self._model.interval_s, self._draw)
             width, height = terminal.size()
             self._console.size = ConsoleDimensions(width, height)

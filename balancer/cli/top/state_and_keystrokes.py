@@ -10,8 +10,8 @@ from balancer.control.chart_points import ChartPoints
 
 EVENTS_MAX = 100
 SILENCE_S = 2.5
-"""How long a status request may take before ``top`` shows "no answer". The launcher replies within
-a second, even if its balancer does not."""
+"""How long a status request may take before ``top`` shows "no answer". The cluster's parent process
+replies within a second, even if the balancer process does not respond."""
 NOTICE_S = 12.0
 _FAR = 1_000_000
 

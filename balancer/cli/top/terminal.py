@@ -107,8 +107,8 @@ class Terminal:
 def _reopened(terminal_fd: int) -> int:
     """Open the terminal a second time, in non-blocking mode.
 
-    O_NONBLOCK belongs to the open file description, which is shared with the shell. Setting it
-    there would affect the shell, too.
+    O_NONBLOCK belongs to the open file description, which is shared with the shell. Setting the
+    flag on ``terminal_fd`` itself would therefore affect the shell, too.
     """
     flags = os.O_RDWR | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
     try:

@@ -53,9 +53,10 @@ def number(value: float, style: str = "") -> Text:
 
 
 def reason(worker: Worker) -> str:
-    """Return the text of WHY in ``status``, followed by how the worker's last process died.
+    """Return the text for the column WHY: why the worker gets no requests, followed by how its last
+    process died.
 
-    The death is left out if the reason mentions it already.
+    The death is left out if the first part mentions it already.
     """
     why, death, ago_s = why_text(worker), worker["last_death"], worker["last_death_age_s"]
     if not death or death in why:
