@@ -1,4 +1,5 @@
-"""The process that accepts clients with a key, and connects each of them to the balancer.
+"""The gateway process, which accepts encrypted connections from clients that have the cluster's
+secret key (``--key``), and connects each client to the balancer.
 
     client ──tcp── tunnel ──ipc── ROUTER with CURVE (libzmq) ── tunnel ──ipc── balancer
 

@@ -1,5 +1,8 @@
 """The supervisor of a remote worker (``--key``): it owns the TCP port and restarts the worker.
 
+A *remote worker* is one that the user starts with ``failover-cluster worker``, usually on another
+machine. The cluster's balancer connects to it, and CURVE is ZeroMQ's encryption.
+
     balancer ──tcp── supervisor ──ipc── ROUTER with CURVE (libzmq) in the worker process
 
 The supervisor only copies encrypted bytes. It owns the port because libzmq could not accept two

@@ -1,9 +1,9 @@
 """Detect that two clusters use the same worker.
 
-That is a mistake, because each cluster would take the worker for idle while it works for the other.
-Two open connections alone do not prove it: the host of an earlier balancer may have vanished
-without closing its connection. But only a running balancer sends heartbeats. So if data arrives on
-both connections for a while, two balancers are running.
+That is a mistake, because each cluster would consider the worker idle while it runs a request of
+the other cluster. Two open connections alone do not prove it: the host of an earlier balancer may
+have vanished without closing its connection. But only a running balancer sends heartbeats. So if
+data arrives on both connections for a while, two balancers are running.
 """
 
 from collections.abc import Collection
