@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, TypeVar
 
-from balancer.cli.arguments import parse_command
+from balancer.cli.arguments import CLUSTER_FLAGS, parse_command
 from balancer.cli.bench.schedule import CONCURRENCY_DEFAULT, BenchPlan
 from balancer.config.config_error_and_checks import ConfigError
 from balancer.config.value_types import ADDRESS, COUNT, DURATION, SIZE, duration
@@ -53,7 +53,7 @@ def parse_bench(argv: Sequence[str]) -> BenchArguments:
         rate_per_s=_value(flags, "rate", _read_rate, None),
         kill_every_s=_value(flags, "kill_every", duration(KILL_EVERY_MIN_S).read, None),
     )
-    cluster = {name: text for name, text in flags.items() if name in ("name", "config", "key")}
+    cluster = {name: text for name, text in flags.items() if name in (*CLUSTER_FLAGS, "key")}
     address = _value(flags, "connect", ADDRESS.read, None)
     return BenchArguments(cluster, address, plan, "json" in flags)
 

@@ -103,3 +103,7 @@ def test_help_names_every_option(capsys: pytest.CaptureFixture[str]) -> None:
     options = "rate concurrency duration request payload timeout kill-every connect name json"
     for option in options.split():
         assert f"--{option} " in shown
+
+
+def test_the_runtime_directory_takes_part_in_selecting_the_cluster():
+    assert parse_bench(["--runtime-dir", "/run/jobs"]).cluster == {"runtime_dir": "/run/jobs"}
