@@ -1,8 +1,11 @@
 """What a client must do differently under gevent.
 
-gevent can patch threads, ``select`` and ``queue`` separately. If it has made threads greenlets, all
-waits of a client let other greenlets run, whatever else it has patched. Otherwise mailboxes must
-work between real threads, and only a patched ``select`` lets other greenlets run.
+gevent can monkey-patch threads, ``select`` and ``queue`` separately. A thread that waits for a call
+either polls the sockets, or sleeps on its *mailbox*: the queue that receives its ended calls.
+
+If gevent has turned threads into greenlets, both kinds of wait let other greenlets run, whatever
+else is patched. Otherwise a mailbox must work between real threads, and so blocks all greenlets of
+its thread. Polling then lets other greenlets run only if ``select`` is patched.
 """
 
 import importlib
@@ -16,8 +19,9 @@ from typing import Any
 
 
 def queue_class() -> "type[SimpleQueue[Any]]":
-    """Return the class for a mailbox. ``queue.SimpleQueue`` may be patched although threads are
-    not, or the reverse."""
+    """Return the queue class for a mailbox: gevent's if threads are greenlets, and otherwise the
+    unpatched ``SimpleQueue``. The name ``queue.SimpleQueue`` cannot be used, because gevent may
+    have patched it although threads are not patched, or the reverse."""
     if not _has_green_threads():
         return SimpleQueue
     green: type[SimpleQueue[Any]] = importlib.import_module("gevent.queue").Queue
@@ -50,7 +54,8 @@ class GreenPoll:
         self._timeout = importlib.import_module("gevent").Timeout
         self._wait_read = importlib.import_module("gevent.socket").wait_read
         self._epoll: Any = None
-        """None on other systems than Linux, or if no descriptor was free."""
+        """The epoll object. It is None on systems other than Linux, or if no descriptor was
+        free."""
         with suppress(AttributeError, OSError):
             self._epoll = importlib.import_module("gevent.monkey").get_original("select", "epoll")()
 
@@ -68,7 +73,9 @@ class GreenPoll:
         return list(self._epoll.poll(0))
 
     def _poll_directly(self, timeout_ms: float) -> list[tuple[int, int]]:
-        poll = importlib.import_module("gevent.select").poll()  # it serves only this real thread
+        # Create a new poll object each time, because gevent's works only in the real thread that
+        # has created it.
+        poll = importlib.import_module("gevent.select").poll()
         for descriptor, events in self._events.items():
             poll.register(descriptor, events)
         return list(poll.poll(timeout_ms))

@@ -15,7 +15,8 @@ class LargeAnswer:
         self._buffer = bytearray(size_bytes)
         self._buffer[: len(start)] = start
         self.missing_bytes = size_bytes - len(start)
-        """The reader subtracts what it has received into ``missing_part``."""
+        """How many bytes of the last frame have not arrived yet. The socket's reader receives into
+        ``missing_part()``, and then subtracts the number of bytes that it got."""
         self.frames = id, b"", cast(bytes, self._buffer)
 
     def missing_part(self) -> memoryview:
@@ -24,7 +25,8 @@ class LargeAnswer:
 
 @cache
 def reuse_memory(size_bits: int) -> None:
-    """Allocate and free one untouched block, so that glibc keeps the memory of such calls.
+    """Make glibc keep freed memory for reuse, for calls whose answer has up to ``2 ** size_bits``
+    bytes. This allocates and frees one larger block, without touching its pages.
 
     A call needs three blocks: the packed request, the answer, and the decoded result. glibc gives
     free memory back to the kernel once there is twice as much as the largest block that was ever

@@ -10,7 +10,8 @@ from collections.abc import Callable
 from contextvars import Context
 
 RENEW_S = 86_400
-"""The timer is renewed, and not endless, because loops such as Qt's take no very long delay."""
+"""The delay of the timer, which renews itself when it fires. An endless delay is not possible,
+because event loops such as Qt's do not accept very long delays."""
 
 
 class LoopFinalizer:
@@ -40,5 +41,6 @@ class _TimerTarget:
         self._renew()
 
     def _renew(self) -> None:
-        # With the current context, the timer would keep the variables of the first request alive.
+        # Give the timer an empty context. By default it would copy the current one, and so keep the
+        # context variables of the task that made the first call alive.
         self.timer = weakref.ref(self._loop.call_later(RENEW_S, self._renew, context=Context()))
