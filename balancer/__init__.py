@@ -1,15 +1,19 @@
-"""A fault-tolerant balancer: requests survive the death of the worker that holds them.
+"""A fault-tolerant balancer: requests survive the death of the worker that is running them.
 
-Clients import ``Client`` and ``AsyncClient``. ``Cluster`` starts a cluster from Python.
-A client's ``send`` returns a ``Reply`` with a ``Try`` for each failed attempt, and its ``function``
-returns a ``RemoteFunction``.
-``Executor`` is a process pool, whose calls may fail with ``WorkerDied`` or ``CallTimedOut``.
-A handler raises ``Decline`` to leave a request to another worker, ``Retry`` to have it run again
-later, and ``BadRequest`` to tell the client that the request is wrong. ``current`` returns the
-``Current`` request. ``replace_worker`` asks for a new process in place of the handler's worker.
-``task`` marks functions that clients call by their names.
-``register_type`` lets objects of a class be sent.
-A failed call of a client raises a ``ClusterError``, usually one of its subclasses.
+A *cluster* runs your function, the *handler*, in several worker processes. Clients send their
+requests to the cluster's *balancer*, which passes each request to a worker.
+
+- ``Client`` and ``AsyncClient`` call a cluster. ``Cluster`` starts a cluster from Python.
+- A client's ``send`` returns a ``Reply``, which has a ``Try`` for each failed attempt. A client's
+  ``function`` returns a ``RemoteFunction``.
+- A failed call of a client raises a ``ClusterError``, usually one of its subclasses.
+- A handler raises ``Decline`` to leave a request to another worker, ``Retry`` to have the request
+  run again later, and ``BadRequest`` to tell the client that the request is wrong.
+- In a handler, ``current`` returns the ``Current`` request, and ``replace_worker`` asks for a new
+  process in place of the handler's worker.
+- ``task`` marks functions that clients call by their names.
+- ``register_type`` lets objects of your own class be sent.
+- ``Executor`` is a process pool, whose calls may fail with ``WorkerDied`` or ``CallTimedOut``.
 """
 
 from importlib import import_module
@@ -40,7 +44,8 @@ if TYPE_CHECKING:
     from balancer.worker.current_request import Current, current, replace_worker
     from balancer.worker.task import task
 
-# Raise it for each release: pip does not replace a package by one with the same version.
+# Increase the version for each release: pip does not replace a package by one with the same
+# version.
 __version__ = "0.46.0"
 
 __all__ = [

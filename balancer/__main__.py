@@ -5,7 +5,7 @@ import sys
 if __name__ == "__main__":
     try:
         # ``python -m`` puts the working directory first on the path. A project's own ``queue.py``
-        # or ``secrets.py`` would then hide the module of the standard library from the launcher.
+        # or ``secrets.py`` would then hide the module of the standard library from this program.
         if not sys.flags.safe_path:
             del sys.path[0]
         from balancer.cli.main import main

@@ -33,7 +33,8 @@ def install() -> None:
     if any(isinstance(finder, _OlderNames) for finder in sys.meta_path):
         return  # In a virtual environment, Python reads each .pth file twice.
     sys.meta_path.append(_OlderNames())  # type: ignore[arg-type]
-    if not _has_package(os.path.dirname(__file__)):  # an editable install
+    # If the package is not beside this file, this is an editable install.
+    if not _has_package(os.path.dirname(__file__)):
         sys.meta_path.insert(0, _ProjectFolders())  # type: ignore[arg-type]
 
 

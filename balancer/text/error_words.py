@@ -1,19 +1,25 @@
-"""The words in a reply's error by which a client or the HTTP gateway decides something.
+"""Phrases that a client or the HTTP gateway looks for in the error message of a reply.
 
 They are part of the wire format: peers of other versions write and read them, so they must not be
-reworded. They are not in ``wire/``, because the core writes some and must not import from there.
+reworded. They are not in ``wire/``, because ``core/`` writes some of them and must not import from
+``wire/``.
 """
 
 NO_WORKER_IS_UP = "no worker is up"
-"""In a 504: the request did not wait behind others, so the gateway advises no further workers."""
+"""In a 504 (timeout), this means that the request did not wait behind other requests. The HTTP
+gateway then does not advise adding workers."""
 IN_THE_QUEUE = "in the queue"
 STARTING_OR_DOWN = "starting or down"
-"""In a 504: the request spent its time waiting, so a client advises a timeout that begins later."""
+"""In a 504 (timeout), either phrase means that the request spent its time waiting for a worker. A
+client then advises a kind of timeout that begins only when a worker starts on the request."""
 DRAIN_TIMEOUT = "drain_timeout"
-"""In a refusal at a stop: the error has advice, which the gateway passes on."""
+"""If a stopping cluster refuses a request with this word in the error, the error has advice about
+the option ``drain_timeout``, which the HTTP gateway passes on."""
 MAX_BODY = "max_body"
 TRY_TIMEOUT = "try_timeout"
-"""In any error: a limit of size or time was passed, so a ``map`` advises a lower ``chunksize``."""
+"""In any error, either word means that a limit on size or time was exceeded. A ``map`` with
+``chunksize`` then advises a lower ``chunksize``."""
 NOT_FOR_BATCH = "chunksize is not for a handler with batch(): leave it out, and raise window"
 NOT_FOR_GENERATORS = "chunksize is not for a handler that yields: leave it out, or use stream"
-"""As the whole error: the worker has refused a chunk without calling its handler."""
+"""If either message is the whole error, the worker has refused a request of ``map(chunksize=…)``
+without calling its handler, so none of the payloads has run."""
