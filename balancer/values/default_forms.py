@@ -1,4 +1,8 @@
-"""The forms in which dataclasses, enums and named tuples travel without functions of the user."""
+"""Convert dataclasses, enums and named tuples to values that can be sent, and back.
+
+An object's *form* is the value that is sent in its place. These three kinds of class have a default
+form, so the user need not register ``encode`` and ``decode`` functions for them.
+"""
 
 import dataclasses
 from enum import Enum

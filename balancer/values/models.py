@@ -1,8 +1,9 @@
 """Make a pydantic model sendable if its ``model_dump()`` has parts such as URLs or IP addresses.
 
-pydantic's mode "json" converts these parts. But it also makes text of dates and bytes, and refuses
-arrays and bytes that are not UTF-8. So only the parts that cannot be sent are taken from that mode.
-The whole model is taken from it only if that fails.
+pydantic's mode "json" converts these parts. But that mode also turns dates and bytes into strings,
+and refuses arrays and bytes that are not UTF-8. So only the parts that cannot be sent otherwise are
+taken from the JSON dump. If converting just these parts fails, the whole model is dumped in that
+mode.
 """
 
 import sys
@@ -106,7 +107,8 @@ class _Parts:
 
 def _default_json(value: Any) -> Any:
     """Return the JSON form that pydantic has for a value outside any model. If it has none, return
-    the value, so that the writer's error names its place."""
+    the value, so that the later error about the unsendable value can say where in the payload it
+    is."""
     # An iterator is not converted, because an earlier dump may have used up its items.
     if not isinstance(value, Iterator):
         with suppress(Exception):

@@ -9,24 +9,27 @@ from gc import is_tracked
 from typing import Any
 
 PARTS_MAX = 128
-"""The most parts of one container that the quick look for a cycle sees."""
+"""The most items of one container that ``refuse_cycle`` examines."""
 CONTAINERS_MAX = 32
-"""The most containers of one level that it looks into."""
+"""The most containers at one level of nesting that ``refuse_cycle`` looks into."""
 _BEYOND_MSGPACK = range(1100)
-"""More levels than any version of msgpack packs."""
+"""A range over more levels of nesting than any version of msgpack can pack."""
 _SEQUENCES = frozenset({list, tuple})
 _CONTAINERS = frozenset({dict, list, tuple, OrderedDict, defaultdict})
 
 
 class ContainsItself(ValueError):
-    """It is a ValueError, as msgpack's own error for such a value is."""
+    """Raised for a value that contains itself, or is nested too deeply. It is a ValueError, like
+    msgpack's own error for such a value."""
 
 
 def refuse_cycle(value: Any) -> None:
-    """Raise ContainsItself if a value's containers lead deeper than msgpack follows them.
+    """Raise ContainsItself if a value is nested more deeply than msgpack allows, as any value that
+    contains itself is.
 
-    Each value pays for this, so only the first and the last of many parts are followed. If that
-    misses a cycle, msgpack refuses the value all the same, only at a higher cost.
+    This check runs for every value that is sent, so it must be cheap: of a large container, it
+    follows only the first and the last items. If it misses a cycle, msgpack still refuses the
+    value, only more slowly.
     """
     if type(value) not in _CONTAINERS:
         return

@@ -1,7 +1,9 @@
-"""Read a result for an HTTP caller, who must see only the labels of a table's rows and columns.
+"""Decode a result for an HTTP caller, and remove from its pandas tables the labels that no row or
+column uses.
 
-A slice of a table keeps all categories and labels of the whole, although pandas does not print
-them. This module works on the forms of ``tables.py``, and needs no pandas.
+A slice of a table keeps all categories and index labels of the whole table, although pandas does
+not print them. An HTTP caller must not see these leftovers, so each table is *trimmed*. This module
+works on the dicts in which ``tables.py`` sends tables (their *forms*), and needs no pandas.
 """
 
 from typing import Any
@@ -26,7 +28,8 @@ def read_plain(types: bytes, plain: memoryview, _arrays: object) -> Any:
 
 
 def _trim_tables(value: Any, description: Any) -> None:
-    """Trim each part that the types call a table. A user's dict may have the same keys."""
+    """Trim each part of the value that the type description marks as a table. The keys of a dict
+    cannot tell that, because a user's dict may have the same keys as a table's form."""
     match description:
         case ["object" | "object_array", name, inner]:
             _trim_tables(value, inner)
@@ -48,7 +51,8 @@ def _trim_table(table: Form) -> None:
 
 
 def _trim_column(column: Form, *, holds_labels: bool) -> None:
-    """Remove the labels or categories to which no code points, and renumber the codes."""
+    """Remove a column's unused labels or categories. Each row has a *code*, which is an index into
+    the distinct labels or categories, so the codes are renumbered, too."""
     if "name" in column:
         column["name"] = _with_null_for_gaps(column["name"])
     if holds_labels and column.get("dtype") in ("object", "mixed", "category"):
@@ -62,12 +66,15 @@ def _trim_column(column: Form, *, holds_labels: bool) -> None:
         column["codes"] = [places.get(code, -1) for code in column["codes"]]
         _keep_rows(distinct, places)
     _trim_column(distinct, holds_labels=True)
-    if "labels" in column and "categories" in column:  # a level repeats those of its labels
+    # A categorical level of a MultiIndex has its categories twice: in its own form, and in the form
+    # of its distinct labels. Use the trimmed categories in both.
+    if "labels" in column and "categories" in column:
         column["categories"] = distinct["categories"]
 
 
 def _keep_rows(column: Form, places: dict[int, int]) -> None:
-    """Keep only some rows of a column. ``places`` has the new number of each by its old one."""
+    """Keep only some rows of a column. ``places`` maps the old number of each kept row to its new
+    number."""
     column.pop("freq", None)
     for key in column.keys() & _BY_ROW:
         column[key] = [column[key][row] for row in places]

@@ -1,7 +1,8 @@
-"""Take a frame of pandas apart into the arrays of its columns, and put such arrays together.
+"""Split a pandas DataFrame into the arrays of its columns, and build a DataFrame from such arrays.
 
-The long-standing public ways make a Series of each column, which takes about 20 times as long. They
-are used if pandas lacks the quicker ways.
+The long-standing public API of pandas creates a Series for each column, which takes about 20 times
+as long as the private or newer functions that are used here. It is the fallback for versions of
+pandas that lack those functions.
 """
 
 from contextlib import suppress
@@ -22,7 +23,8 @@ def arrays_of(frame: Any) -> list[Any]:
 
 
 def frame_of(arrays: list[Any], index: Any, header: Any) -> Any:
-    """Return a frame of these flat arrays. No other dtype is inferred for objects."""
+    """Return a DataFrame with these one-dimensional arrays as its columns. A column of the dtype
+    object keeps that dtype, where pandas would normally infer another."""
     if _from_blocks is None:
         return _from_series(arrays, index, header)
     places = places_by_dtype(arrays)
@@ -44,7 +46,9 @@ def _from_series(arrays: list[Any], index: Any, header: Any) -> Any:
 
 
 def _find_constructor() -> Any:
-    """Return the function that makes a frame of blocks, or None. It is public from pandas 3 on."""
+    """Return a function that builds a DataFrame directly from *blocks*, the arrays in which pandas
+    stores the columns of one dtype. Return None if pandas has no such function. The function is
+    public from pandas 3 on."""
     with suppress(ImportError):
         from pandas.api.internals import create_dataframe_from_blocks
 

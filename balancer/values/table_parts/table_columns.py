@@ -1,9 +1,10 @@
 """Convert one column of a pandas table, or one level of its labels, to a form and back.
 
-A form is a map with ``dtype`` and ``values``, in which a gap is None. Between Python peers, a long
-column is *packed* instead: it has only arrays of numbers, which travel as their memory. The manual
-describes the forms in ``docs/reference/values.md``. A received form is data from a peer, so its
-``dtype`` only selects among the types that are named here.
+A *form* is the dict in which a column is sent. It has ``dtype`` and ``values``, in which a *gap* (a
+missing value) is None. Between Python peers, a long column is *packed* instead: its form has only
+NumPy arrays of numbers, which are sent as raw memory. The manual describes the forms in
+``docs/reference/values.md``. A received form is untrusted data from a peer, so its ``dtype`` only
+selects among the types that are named here.
 """
 
 import math
@@ -83,7 +84,9 @@ def write_column(column: Any, is_packed: bool) -> Form:
 def _is_known_by_name(dtype: Any) -> bool:
     if isinstance(dtype, numpy.dtype):
         return True
-    with suppress(TypeError):  # an offset with a name such as CEST
+    # pandas raises TypeError if it cannot parse the dtype's name, as for a time zone that is a
+    # fixed offset with a name such as CEST.
+    with suppress(TypeError):
         return bool(pandas.api.types.pandas_dtype(str(dtype)) == dtype)
     return False
 
@@ -103,7 +106,8 @@ def _conversion(dtype: Any) -> str:
     if isinstance(dtype, pandas.ArrowDtype) and dtype.kind in "biuf":
         return 'convert_dtypes(dtype_backend="numpy_nullable")'
     if isinstance(dtype, pandas.IntervalDtype | pandas.PeriodDtype):
-        return f'astype("category").{CATEGORIES_TO_TEXT}'  # plain texts would sort differently
+        # Advise categories, because plain strings would sort in another order.
+        return f'astype("category").{CATEGORIES_TO_TEXT}'
     return "astype(object)" if isinstance(dtype, numpy.dtype | pandas.ArrowDtype) else TO_TEXT
 
 
@@ -130,14 +134,17 @@ def _write_nullable(array: Any, is_packed: bool) -> Form:
 def _write_texts(array: Any) -> Form:
     if array.dtype.storage == "python":
         form = {"values": array.to_numpy(object, na_value=None).tolist()}
-    else:  # Arrow has None for a gap, and pandas takes five times as long to put it there
+    # Convert the Arrow array directly. That already gives None for a gap, and pandas takes five
+    # times as long for the same result.
+    else:
         form = {"values": array.__arrow_array__().to_numpy().tolist()}
     is_usual = array.dtype == _text_dtype(str(array.dtype), None)
     return form if is_usual else form | {"storage": array.dtype.storage}
 
 
 def _write_objects(cells: Any) -> Form:
-    """Return the cells with None for NaN, which pandas 2 has for a missing text."""
+    """Return the form of a column of objects. pandas 2 uses NaN for a missing string. Each NaN is
+    sent as None, and ``nan_rows`` lists these rows, so that the reader can restore the NaN."""
     values, gaps = cells.tolist(), pandas.isna(cells).nonzero()[0].tolist()
     nan_rows = [row for row in gaps if isinstance(values[row], float)]
     for row in nan_rows:
@@ -157,7 +164,8 @@ def _write_times(array: Any, is_packed: bool) -> Form:
 
 
 def _as_texts(array: Any, is_packed: bool) -> Form:
-    """Return the ``values`` of periods or intervals, which are only for people and other peers."""
+    """Return the ``values`` of periods or intervals, as strings. They are only for people and for
+    receivers without pandas, so a packed column leaves them out."""
     if is_packed:
         return {}
     return {"values": _with_gaps(_cells([str(one) for one in array]), array.isna())}
@@ -172,7 +180,8 @@ def _write_intervals(array: Any, is_packed: bool) -> Form:
 
 
 def _write_bounds(bounds: Any, is_packed: bool) -> Form:
-    """Return one side of intervals as a column. JSON has no infinity, so that is a text."""
+    """Return the form of the left or the right bounds of intervals. JSON has no infinity, so an
+    infinite bound is written as the string "inf" or "-inf"."""
     if not _may_be_bounds(str(bounds.dtype)):
         raise _refusal_of(bounds.dtype)
     form = write_column(bounds, is_packed)
@@ -200,7 +209,9 @@ def _write_categories(array: Any, is_packed: bool) -> Form:
     labels = categories["values"]
     labels = [*(labels if type(labels) is list else labels.tolist()), None]  # a gap has the code -1
     values = _cells(labels)[array.codes].tolist()
-    with suppress(*NOT_PLAIN):  # or they are packed twice, because the codes are not plain
+    # Pack the values now, if they are plain. Otherwise the writer would pack them twice: it first
+    # tries to pack the whole form, which fails at the NumPy array of codes.
+    with suppress(*NOT_PLAIN):
         values = Packed([Packer(strict_types=True).pack(values)], None)
     return {"values": values, **form}
 

@@ -1,7 +1,9 @@
 """Convert single labels of a table that are periods or intervals, or tuples with them.
 
-Such a label is sent as its text. Its *typed form* beside it lets pandas rebuild it: a column with
-this one value, or for a tuple a list with the typed form of each part, or None.
+Such a label is sent as a string, together with a *typed form* from which the reader rebuilds it.
+The typed form of a period or interval is a column with this one value, as ``table_columns.py``
+writes it. The typed form of a tuple is a list with the typed form of each part, or None for a part
+that needs none.
 """
 
 from typing import Any
@@ -15,7 +17,7 @@ _KINDS = (pandas.Period, pandas.Interval)
 
 
 def readable_label(label: Any) -> Any:
-    """Return the label with a text in place of each period and interval."""
+    """Return the label with a string in place of each period and interval."""
     if type(label) is tuple:
         return tuple([readable_label(part) for part in label])
     return str(label) if _needs_form(label) else label
@@ -52,7 +54,8 @@ def write_labels(axis: Any, is_packed: bool) -> Form:
 
 
 def _has_period_or_interval(labels: Any) -> bool:
-    """Look into tuples, too, but without a call for each label, because an index may be long."""
+    """Return True if any label is a period or an interval, or is a tuple that contains one. This
+    avoids a function call for each label, because an index may be long."""
     kinds = {*map(type, labels)}
     if not kinds.isdisjoint(_KINDS):
         return True
