@@ -1,7 +1,8 @@
 """The line that a user types at the demo's prompt, without I/O.
 
-``input()`` cannot serve there, because readline has no public way to show its line again, with the
-cursor in its place, after a log line has been written over it.
+The demo prints log lines while the user types. It cannot use ``input()``, because readline has no
+public way to redraw the typed line, with the cursor in its place, after a log line has been written
+over it.
 """
 
 import re

@@ -1,7 +1,8 @@
-"""Keep other threads from forking while a launcher is started.
+"""Keep other threads from forking while a ``Cluster`` starts its child process, the *launcher*.
 
-A child that is forked at that moment inherits the launcher's ends of its pipes and its socket. We
-wait for these ends to close, so the cluster's start or stop would take as long as that child lives.
+During that start, this process briefly holds the launcher's ends of the pipes and the socket
+between the two. A child that is forked at that moment would inherit those ends. We wait for them to
+close, so the cluster's start or stop would take as long as that child lives.
 """
 
 import os
@@ -10,8 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 WAIT_S_MAX = 2.0
-"""How long a fork waits for a start, or a start for a fork. Either may hold a lock of another
-library that the other needs."""
+"""The longest time for which a fork waits for a launcher's start, or a start for a fork. An endless
+wait could deadlock, because either thread may hold a lock of another library that the other thread
+needs."""
 _lock = threading.RLock()
 
 

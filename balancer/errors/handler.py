@@ -6,27 +6,28 @@ RETRY_AFTER_MAX_S = 86400
 
 
 class Decline(Exception):
-    """Raise this in a handler to say that it does not handle this request.
+    """Raise this in a handler to leave the request to another worker.
 
-    The balancer then sends the request to another worker. If every worker declines it, the client
-    gets an ``Unavailable`` error. Raise it before you do any work for the request.
+    The balancer then sends the request to the next worker. If every worker declines the request,
+    the client gets an ``Unavailable`` error. Raise ``Decline`` before you do any work for the
+    request.
     """
 
 
 class BadRequest(Exception):
-    """Raise this in a handler if the request is wrong: ``raise BadRequest("size is missing")``.
-    ``status``, from 400 to 499, is what an HTTP client gets.
+    """Raise this in a handler if the request is invalid: ``raise BadRequest("size is missing")``.
 
-    The client gets this text at once, with status 400. No other worker gets the request. In a
-    Python client the call raises ``balancer.errors.BadRequest``, which is a subclass of this. Raise
-    it before you do any work for the request.
+    The client gets the exception's message at once, and no other worker gets the request. In a
+    Python client, the call raises ``balancer.errors.BadRequest``, which is a subclass of this
+    class. Raise ``BadRequest`` before you do any work for the request.
     """
 
     # The name is private, because a user's subclass may have a ``status`` with another meaning.
     _failover_http_status = 400
 
     def __init__(self, *args: object, status: int = 400, **others: Any) -> None:
-        """``status`` is what an HTTP client gets, from 400 to 499. Other clients always get 400."""
+        """``status`` is the status code for HTTP clients, from 400 to 499. All other clients always
+        get the status 400."""
         if not isinstance(status, int) or not 400 <= status <= 499:
             raise ValueError(f"status must be a whole number from 400 to 499, not {status!r}")
         super().__init__(*args, **others)
@@ -40,19 +41,19 @@ def http_status_of(error: BaseException) -> int:
 
 
 class Retry(Exception):
-    """Raise this in a handler if it cannot do its work now, but may soon: a lock is taken, or a
-    service is down for a moment.
+    """Raise this in a handler if it cannot do its work now but may be able to soon, for example
+    because a lock is taken or a service is down for a moment.
 
-    The balancer then asks again a little later, within the time of the call. Meanwhile the worker
-    serves other requests. If the time is over, the client gets an ``Unavailable`` error with this
-    text.
+    The balancer then runs the request again a little later, and the worker serves other requests
+    meanwhile. If the call's timeout leaves no time for another attempt, the client gets an
+    ``Unavailable`` error that includes ``text``.
     """
 
     after = 0.0
 
     def __init__(self, text: str = "", after: float = 0.0) -> None:
-        """``after`` is the number of seconds until the next attempt. By default that is 0.1, and
-        then twice as long each time, up to 5 seconds."""
+        """``after`` is the number of seconds until the next attempt. If you leave it at 0, the
+        delay is 0.1 seconds at first, and doubles with each further attempt, up to 5 seconds."""
         if not 0 <= after <= RETRY_AFTER_MAX_S:
             raise ValueError(f"after must be a number of seconds from 0 to {RETRY_AFTER_MAX_S}")
         super().__init__(text)

@@ -11,7 +11,8 @@ POLLS_MAX = 3
 
 
 class CallFuture(GuardedFuture[T]):
-    """A future that can be cancelled until a worker begins its call, and killed after that."""
+    """The ``concurrent.futures.Future`` that an ``Executor`` returns for a call. The call can be
+    cancelled until a worker begins it, and killed after that."""
 
     _manager: Any
     _polls = 0
@@ -26,11 +27,17 @@ class CallFuture(GuardedFuture[T]):
         return self.cancelled()
 
     def kill(self) -> bool:
-        """Stop the call, even if it runs: its worker is then killed, and the call fails with
-        WorkerDied. Return False if it has ended already."""
+        """Stop the call, even if it is running. A call that has not begun is cancelled. If the call
+        is running, its worker is killed, and the call fails with ``WorkerDied``. Return False if
+        the call has already ended."""
         return self.cancel() or bool(self._manager.kill_call(self))
 
     def result(self, timeout: float | None = None) -> T:
+        """Wait for the call to end, and return its result or raise its exception.
+
+        ``timeout`` is the longest wait, in seconds. If it passes, this raises TimeoutError, and the
+        call keeps running.
+        """
         try:
             return super().result(timeout)
         except CallTimedOut as error:
