@@ -211,7 +211,8 @@ class HttpExchange:
 
     async def receive_all(self, take: Callable[[bytes | bytearray], None]) -> None:
         """Pass each part of the body to ``take`` as it arrives, without a copy and without waking
-        the handler. If ``take`` raises an exception, it must not have kept the part."""
+        the handler. If ``take`` raises an exception, it must not have used the part, because
+        the same part is passed to it again."""
         self._take_part = take
         try:
             while self.unread or not self.is_received:

@@ -19,12 +19,17 @@ It warns once, and only if the two values differ. These cases leave a doubt:
   global. The first snapshot is incomplete for a value above 1 MiB or 1,000 objects, for an object
   with its own pickling (a DataFrame, or a model of scikit-learn, PyTorch or pydantic), and for the
   globals of a module that a call has imported.
-- The program and a worker have both changed one object. Even reading an object changes it if that
-  fills a cache.
+- The program and a worker have both changed one object. Reading an object can look like a change,
+  because it may fill a cache inside the object. When the program changes the object again, what
+  calls have stored in the object is lost. In a script with ``if __name__ == "__main__":``, there is
+  no warning for attributes that the initializer has set.
 - The program has assigned a new object that equals the old one, such as ``cache = {}``. The call
   gets the program's object.
 - Both have changed a dict with more than 1,000 items, or with objects as keys.
-- The worker has changed another global that shares an object with this one.
+- The worker has changed another global that shares an object with this one. There is no doubt if
+  one of the two globals is itself an item, an attribute or a default value of the other. Objects
+  are identified by their ``id``. So after a large global was replaced, a new object that reuses one
+  of its ids may wrongly count as shared.
 - The function uses a ``lazy import`` of something other than a module, and the worker has used that
   name, too. Such an import is resolved when the function is sent.
 """

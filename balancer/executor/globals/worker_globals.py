@@ -4,7 +4,7 @@ The *program*, or *caller*, is the user's process, and the *script* is its main 
 guard* is ``if __name__ == "__main__":``. A *variable* is a global or an attribute of a class.
 
 A call brings an *offer* for each global that it uses: the program's value, and a version that
-counts the program's changes. While the call is unpickled, its functions report these with
+counts the program's changes. While the call is unpickled, ``call_by_value.py`` passes the offers to
 ``receive``. Some values are still incomplete then, so the decision waits until ``before_call``. The
 rule is in ``merge_rule.py``: the call gets the program's value, unless the worker has *stored*
 (changed) the global and the program has not changed it since. Changes are found with *snapshots*,
@@ -16,28 +16,14 @@ each item of a global dict and each attribute of a global object. An operation t
 as it was does not count as a change, such as assigning the same value, clearing an empty cache, or
 setting the same random seed again.
 
-A function that workers can import is pickled by name, even if a lambda calls it, and so it sees the
-worker's globals. But if the lambda's own code uses a global, too, that global has the program's
-value for the whole call, in both functions. Afterwards the worker's imported value is put back,
+Suppose that the submitted function is a lambda, and calls a function that workers can import. The
+lambda is pickled by value, but the importable function by name, and so that function sees the
+worker's globals. But if both come from one module and the lambda uses one of its globals, too, both
+see the program's value for the whole call. Afterwards the worker's imported value is put back,
 unless the call has changed the global.
 
-A global is *in doubt*, and the program gets one warning that names it, if the program's value and
-the worker's differ and one of these cases applies:
-
-- The initializer or a call has run, and the snapshot from before that run covers only a part of the
-  global. The first snapshot is incomplete for a value above 1 MiB or 1,000 objects, for an object
-  with its own pickling (a DataFrame, a model of scikit-learn, PyTorch or pydantic), and for the
-  globals of a module that a call has imported.
-- The program and a worker have both changed one object. One of them may only have read it, which
-  filled a cache. When the program changes the object again, what calls have stored in the object is
-  lost. In a script with a guard, there is no warning for attributes that the initializer has set.
-- The program has assigned a new object that equals the old one, such as ``cache = {}``. The call
-  gets the program's object.
-- Both have changed a dict with more than 1,000 items, or with objects as keys.
-- The worker has changed a global that shares an object with this one. There is no doubt if one of
-  the two globals is itself an item, an attribute or a default value of the other. Objects are
-  identified by their ``id``. So after a large global was replaced, a new object that reuses one of
-  its ids may wrongly count as shared.
+If the snapshots cannot tell who has changed a global, the global is *in doubt*, and the program
+gets one warning that names it. ``merge_rule.py`` lists these cases.
 """
 
 import atexit
