@@ -45,15 +45,16 @@ class Retry(Exception):
     because a lock is taken or a service is down for a moment.
 
     The balancer then runs the request again a little later, and the worker serves other requests
-    meanwhile. If the call's timeout leaves no time for another attempt, the client gets an
-    ``Unavailable`` error that includes ``text``.
+    meanwhile. If the call's timeout leaves no time for another attempt, or the call has
+    ``once=True``, the client gets an ``Unavailable`` error that includes ``text``.
     """
 
     after = 0.0
 
     def __init__(self, text: str = "", after: float = 0.0) -> None:
         """``after`` is the number of seconds until the next attempt. If you leave it at 0, the
-        delay is 0.1 seconds at first, and doubles with each further attempt, up to 5 seconds."""
+        delay is 0.1 seconds at first, and doubles with each further ``Retry`` for the same request,
+        up to 5 seconds."""
         if not 0 <= after <= RETRY_AFTER_MAX_S:
             raise ValueError(f"after must be a number of seconds from 0 to {RETRY_AFTER_MAX_S}")
         super().__init__(text)

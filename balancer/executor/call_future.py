@@ -29,7 +29,7 @@ class CallFuture(GuardedFuture[T]):
     def kill(self) -> bool:
         """Stop the call, even if it is running. A call that has not begun is cancelled. If the call
         is running, its worker is killed, and the call fails with ``WorkerDied``. Return False if
-        the call has already ended."""
+        the call has already ended with a result or an exception."""
         return self.cancel() or bool(self._manager.kill_call(self))
 
     def result(self, timeout: float | None = None) -> T:
