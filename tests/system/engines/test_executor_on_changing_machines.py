@@ -142,13 +142,16 @@ def test_an_unfit_machine_lives_and_is_named_and_running_calls_finish(
     site.start_job()
     with Executor(on=site.on) as executor:
         running = executor.submit(hold, *held)
-        wait_for_runs(held, 1)
-        unfit = site.start_job(PYTHONPATH=python_path(tmp_path / "unfit"))
-        with pytest.raises(
-            BrokenProcessPool, match=f"the Dask worker tcp://127.0.0.1:\\d+ {cause}"
-        ):
-            [*executor.map(abs, range(20))]
-        held[1].touch()
+        try:
+            wait_for_runs(held, 1)
+            unfit = site.start_job(PYTHONPATH=python_path(tmp_path / "unfit"))
+            with pytest.raises(
+                BrokenProcessPool, match=f"the Dask worker tcp://127.0.0.1:\\d+ {cause}"
+            ):
+                [*executor.map(abs, range(20))]
+        # The shutdown waits for the running call, so without this a failure would be a hang.
+        finally:
+            held[1].touch()
     assert (running.result(0), unfit.poll()) == ("whole", None)
 
 
