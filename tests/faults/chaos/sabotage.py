@@ -56,8 +56,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FRONTEND,
-                "        if connection.queue_reply(envelope, body):\n",
-                "        if connection.queue_reply(envelope, body) and "
+                "\n        if connection.queue_reply(envelope, body):\n",
+                "\n        if connection.queue_reply(envelope, body) and "
                 "connection.queue_reply(envelope, body):\n",
             ),
         ),
@@ -81,7 +81,7 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FRONTEND,
-                "            if connection.queue_reply(envelope, body):  # as in _queue_reply\n",
+                "            if connection.queue_reply(envelope, body):\n",
                 "            held, self._held = getattr(self, '_held', None), None\n"
                 "            if held is not None:\n"
                 "                self._queue_reply(*held[0], body)\n"
