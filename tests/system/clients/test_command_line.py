@@ -6,6 +6,7 @@ import pty
 import select
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -27,6 +28,29 @@ def test_ctrl_c_ends_a_waiting_request_quietly() -> None:
             process.send_signal(signal.SIGINT)
             _, errors = process.communicate(timeout=PATIENCE_S)
     assert (process.returncode, errors) == (130, b"")
+
+
+CTRL_C_DURING_A_MESSAGE = """
+import io, signal, sys, threading, time
+from balancer.client import command_line
+
+class InterruptedFile(io.FileIO):
+    def write(self, data):
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        time.sleep(0.5)  # the command could begin to exit meanwhile
+        return super().write(data)
+
+sys.stderr = io.TextIOWrapper(io.BufferedWriter(InterruptedFile(2, "w")), line_buffering=True)
+command_line.SLOW_S = 0.1
+sys.exit(command_line.main())
+"""
+
+
+def test_ctrl_c_while_a_message_is_printed_does_not_abort_python() -> None:
+    command = [sys.executable, "-c", CTRL_C_DURING_A_MESSAGE, "--connect", free_address(), "hello"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert done.returncode == 130, done.stderr
+    assert done.stderr.startswith("No cluster answers yet")
 
 
 def test_a_closed_stdout_gives_exit_code_1_and_no_traceback() -> None:
