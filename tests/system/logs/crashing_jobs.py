@@ -3,7 +3,8 @@
 import ctypes
 import os
 import threading
-import time
+
+ALL_HAVE_BEGUN = threading.Barrier(110)
 
 if os.environ.get("CRASH_AT_IMPORT"):
     ctypes.string_at(0)
@@ -31,6 +32,8 @@ def wait_for_crashing_thread(request):
 
 
 def crash_among_newer_threads(request):
-    while request or threading.active_count() < 110:
-        time.sleep(0.1)
+    """Crash in request 0 when all requests have begun, so that none is left for the next worker."""
+    ALL_HAVE_BEGUN.wait()
+    if request:
+        threading.Event().wait()
     crash(request)

@@ -2,7 +2,6 @@
 
 import re
 import sys
-from concurrent.futures import wait
 
 import pytest
 
@@ -28,7 +27,7 @@ def functions_in_crash_of(handler, options, requests=1):
         Cluster(f"{JOBS}:{handler}", "-w1", *options.split(), *LONG_TIMEOUTS) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
-        wait([client.submit(number, once=True) for number in range(requests)])
+        list(client.map(range(requests), once=True, window=requests, return_exceptions=True))
         return functions_in_first_crash(cluster.log)
 
 
