@@ -12,6 +12,7 @@ from dataclasses import dataclass
 import zmq
 
 from balancer.net.own_sockets import OwnRep
+from balancer.wire.size_limits import READ_BYTES
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
 
@@ -64,9 +65,14 @@ class OwnSocketPeer:
         self._listener.settimeout(PATIENCE_S)
 
     def accept(self) -> OwnRep:
-        """The next that connects; it is the caller's to close."""
-        own = OwnRep(self._listener.accept()[0], BODY_BYTES_MAX)
-        assert own.receive() is None, "no message may come before our READY"
+        """Accept the next connection, and complete its handshake. The caller must close it."""
+        connection, _ = self._listener.accept()
+        connection.settimeout(PATIENCE_S)
+        # Read before OwnRep sends our READY. After that, a balancer in another thread may send its
+        # first message at any moment, and the message is the caller's to receive.
+        handshake = connection.recv(READ_BYTES)
+        own = OwnRep(connection, BODY_BYTES_MAX)
+        assert own.receiver.take(handshake) is None, "no message may come before our READY"
         return own
 
     def close(self) -> None:
