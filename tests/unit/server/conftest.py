@@ -19,6 +19,7 @@ def no_timeouts(monkeypatch):
     monkeypatch.setattr(client_connection, "READS_WITHIN_S", NEVER_S)
     monkeypatch.setattr(worker_socket, "HANDSHAKE_IVL_MS", int(NEVER_S * 1000))
     monkeypatch.setattr(worker_heartbeat, "HEARTBEAT_TIMEOUT_MS", int(NEVER_S * 1000))
+    monkeypatch.setattr(worker_heartbeat, "SILENCE_MAX_S", NEVER_S)
 
 
 @pytest.fixture

@@ -11,6 +11,7 @@ from balancer.core.events import (
 )
 from balancer.net import tcp_liveness
 from balancer.server.links import worker_heartbeat
+from balancer.server.links.worker_heartbeat import SILENCE_MAX_S
 from tests.support.fakes.old_workers import old_worker, serving
 from tests.support.fakes.worker_peers import peer_process
 from tests.support.link_events import read_until
@@ -29,7 +30,7 @@ def test_a_killed_process_is_lost_without_a_timeout(dial: Dial, is_busy: bool) -
 
 
 def test_the_heartbeats_allow_no_more_silence_than_the_manual_says() -> None:
-    assert worker_heartbeat.SILENCE_MAX_S <= 2
+    assert SILENCE_MAX_S <= 2
 
 
 def test_a_worker_that_answers_no_heartbeat_is_lost(
