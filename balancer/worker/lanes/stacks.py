@@ -2,9 +2,9 @@
 crash shows the thread that has crashed."""
 
 import faulthandler
-from traceback import extract_stack
-from types import FrameType
+from traceback import StackSummary
 
+from balancer.process.thread_stacks import Stack
 from balancer.worker import stack_output
 from balancer.worker.async_handlers import FRAMES_PRINTED_MAX
 from balancer.worker.logs.error_log import log_error
@@ -16,10 +16,10 @@ could leave the crashed one out. Each request may have a thread, and the worker 
 some more."""
 
 
-def stack_of(frame: FrameType | None) -> list[str]:
-    """Return the lines of the stack that ends in this frame, the most recent call first. The source
-    line of that call is included."""
-    entries = extract_stack(frame, FRAMES_PRINTED_MAX)[::-1] if frame is not None else []
+def lines_of(stack: Stack) -> list[str]:
+    """Return the lines of a stack, the most recent call first. The source line of that call is
+    included."""
+    entries = StackSummary.extract((frame, frame.f_lineno) for frame in stack[:FRAMES_PRINTED_MAX])
     lines = [f'  File "{one.filename}", line {one.lineno} in {one.name}' for one in entries]
     if entries and entries[0].line:
         lines.insert(1, f"    {entries[0].line}")

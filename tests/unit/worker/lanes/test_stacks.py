@@ -2,11 +2,11 @@
 
 import sys
 
-from balancer.worker.lanes.stacks import log_stack, stack_of
+from balancer.worker.lanes.stacks import lines_of, log_stack
 
 
 def waits_here():
-    return stack_of(sys._getframe())
+    return lines_of([sys._getframe(), sys._getframe(1)])
 
 
 def test_the_log_has_the_most_recent_call_first_with_its_source_line(capsys):
@@ -14,5 +14,5 @@ def test_the_log_has_the_most_recent_call_first_with_its_source_line(capsys):
     title, call, source, caller, *_ = capsys.readouterr().err.splitlines()
     assert title.endswith("request 'r1' is cancelled here (most recent call first):")
     assert call.endswith(" in waits_here")
-    assert source.endswith("return stack_of(sys._getframe())")
+    assert source.endswith("return lines_of([sys._getframe(), sys._getframe(1)])")
     assert " in test_the_log_has_" in caller

@@ -1,0 +1,99 @@
+"""Read the stacks of other threads. No other module may do that, because of Python 3.11.
+
+Python 3.11 may start the garbage collector in the middle of ``sys._current_frames``, ``f_back`` or
+``f_locals``. The first then deadlocks if the garbage has a ``threading.local`` (CPython's issue
+106883, fixed in 3.11.12). The others crash if a finalizer lets the frame's thread run on.
+
+So the collector is paused for these calls. The pause, the calls and the end of the pause are lazy
+iterators over C functions, and a single call consumes them all. No bytecode runs in between, so no
+other thread can run, and the application never sees the pause.
+"""
+
+import gc
+import os
+import sys
+from _thread import get_ident
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping
+from itertools import chain, starmap
+from operator import attrgetter, itemgetter
+from types import FrameType
+from typing import Any
+
+Stack = list[FrameType]
+"""The frames of a thread, the innermost first. Their ``f_code``, ``f_globals`` and ``f_lineno`` are
+safe to read. A frame keeps its variables alive, so do not store it."""
+
+_NEEDS_PAUSE = sys.version_info < (3, 12)
+_caller_of = attrgetter("f_back")
+_ends_of_pauses: set[Iterator[None]] = set()
+"""For each pause that is under way, the iterator that ends it."""
+
+
+def stacks_of_other_threads(greenlets: Mapping[int, FrameType] = {}) -> dict[int, Stack]:
+    """Return the stack of each other thread by its ``ident``, all taken at the same instant.
+    ``greenlets`` has the innermost frames of further stacks to return.
+
+    The caller's own stack is left out. Its frames would refer to the result, and that cycle would
+    keep the variables of all threads alive until the next garbage collection.
+    """
+    innermost = dict(greenlets)
+    frames: list[FrameType] = []
+    callers: list[FrameType | None] = []
+    _run_without_collector(
+        map(innermost.update, _later(sys._current_frames)),
+        map(innermost.pop, [get_ident()], [None]),
+        map(frames.extend, [innermost.values()]),
+        # The list grows while it is read, until it has the outermost frame of each stack.
+        map(frames.append, filter(None, map(_caller_of, frames))),
+        map(callers.append, map(_caller_of, frames)),
+    )
+    caller_by_frame = dict(zip(frames, callers, strict=True))
+    stacks = {thread: [frame] for thread, frame in innermost.items()}
+    for stack in stacks.values():
+        while caller := caller_by_frame[stack[-1]]:
+            stack.append(caller)
+    return stacks
+
+
+def variables_of(frame: FrameType) -> dict[str, Any]:
+    """Return the local variables of another thread's frame.
+
+    Never pass a frame of the user's code. Before Python 3.13, a read stores the values in the
+    frame. That keeps deleted objects alive, and the next read runs their finalizers in its middle.
+    """
+    variables: dict[str, Any] = {}
+    _run_without_collector(map(variables.update, map(attrgetter("f_locals"), [frame])))
+    return variables
+
+
+def _run_without_collector(*steps: Iterator[object]) -> None:
+    """Consume the iterators in turn. On Python 3.11, the collector cannot start meanwhile.
+
+    Other code can run during the pause in one case: ``sys._current_frames`` calls the application's
+    audit hooks. So the pause is a threshold of 0, which leaves ``gc.disable`` and ``gc.enable`` to
+    the application. A threshold that is set meanwhile stays, and a fork ends the child's pause.
+    """
+    if not _NEEDS_PAUSE:
+        deque(chain(*steps), maxlen=0)
+        return
+    thresholds: list[int] = []
+    before, after = (
+        map(thresholds.append, map(itemgetter(0), _later(gc.get_threshold))) for _ in range(2)
+    )
+    end = map(gc.set_threshold, filter(None, thresholds))
+    pause = chain(map(_ends_of_pauses.add, [end]), starmap(gc.set_threshold, [(0,)]))
+    try:
+        deque(chain(before, pause, *steps, after, end), maxlen=0)
+    finally:
+        deque(end, maxlen=0)  # it is used up already, unless a step has raised
+        _ends_of_pauses.discard(end)
+
+
+def _later(function: Callable[[], Any]) -> Iterator[Any]:
+    """Return an iterator that calls the function once, when it is consumed."""
+    return starmap(function, [()])
+
+
+if _NEEDS_PAUSE:
+    os.register_at_fork(after_in_child=lambda: deque(chain(*_ends_of_pauses), maxlen=0))
