@@ -54,7 +54,7 @@ def _parts_of_job(stack: Stack, module: str, function: str, arguments: str) -> I
     # Since Python 3.14, a pool has the job in variables, and before in attributes of a work item.
     job = variables if function in variables else getattr(variables.get("self"), "__dict__", {})
     given = job.get(arguments)
-    parts = [job.get(function), *(given if type(given) in (tuple, list) else ())]
+    parts = [job.get(function), *(given if isinstance(given, tuple | list) else ())]
     seen = set()
     for part in parts:
         if id(part) not in seen:
