@@ -6,7 +6,7 @@ Python 3.11 may start the garbage collector in the middle of ``sys._current_fram
 
 So the collector is paused for these calls. The pause, the calls and the end of the pause are lazy
 iterators over C functions, and a single call consumes them all. No bytecode runs in between, so no
-other thread can run, and the application never sees the pause.
+other thread can run and see the pause.
 """
 
 import gc
@@ -59,20 +59,35 @@ def stacks_of_other_threads(greenlets: Mapping[int, FrameType] = {}) -> dict[int
 def variables_of(frame: FrameType) -> dict[str, Any]:
     """Return the local variables of another thread's frame.
 
-    Never pass a frame of the user's code. Before Python 3.13, a read stores the values in the
-    frame. That keeps deleted objects alive, and the next read runs their finalizers in its middle.
+    Read as few frames as possible. Before Python 3.13, a read stores the values in the frame's
+    ``locals()``, which keeps them alive until the next read or the end of the frame.
     """
     variables: dict[str, Any] = {}
     _run_without_collector(map(variables.update, map(attrgetter("f_locals"), [frame])))
+    if sys.version_info < (3, 13) and isinstance(frame.f_trace, _StoredValues | None):
+        frame.f_trace = _StoredValues(variables)
     return variables
+
+
+class _StoredValues(dict[str, Any]):
+    """A second reference to the values that a read has stored in a frame.
+
+    Without it, the next read would run the finalizers of old values in the middle of ``f_locals``.
+    It must end with the frame, and the only attribute of a frame that can hold it is ``f_trace``.
+    So it is also a trace function that does nothing.
+    """
+
+    def __call__(self, *_: object) -> None:
+        return None
 
 
 def _run_without_collector(*steps: Iterator[object]) -> None:
     """Consume the iterators in turn. On Python 3.11, the collector cannot start meanwhile.
 
-    Other code can run during the pause in one case: ``sys._current_frames`` calls the application's
-    audit hooks. So the pause is a threshold of 0, which leaves ``gc.disable`` and ``gc.enable`` to
-    the application. A threshold that is set meanwhile stays, and a fork ends the child's pause.
+    The application's code can still run during the pause, because ``sys._current_frames`` calls
+    its audit hooks. So the pause is a threshold of 0, which leaves ``gc.disable`` and ``gc.enable``
+    to the application. A threshold that is set meanwhile stays, and a fork ends the child's pause.
+    But ``gc.get_threshold`` returns the 0 while such a hook runs.
     """
     if not _NEEDS_PAUSE:
         deque(chain(*steps), maxlen=0)

@@ -1,6 +1,6 @@
 """Find the context variables in which another thread runs its job. They name the job's request.
 
-No thread pool tells that, so this module reads the variables of the pool's own frames.
+No thread pool tells that, so this module reads the variables of the thread's frames.
 """
 
 import gc
@@ -11,27 +11,29 @@ from types import BuiltinMethodType, FrameType, FunctionType
 
 from balancer.process.thread_stacks import Stack, variables_of
 
-POOL_JOB = "concurrent.futures.thread", "fn", "args"
-THREAD_TARGET = "threading", "_target", "_args"
-"""Each names a module whose method ``run`` calls a job, and the names under which that module keeps
-the job's function and arguments."""
+OUTER_FRAMES = 4
+"""How many of a thread's outermost frames are searched for a context that the user's code has
+passed to the thread, not counting the frames of ``threading``."""
 
 
 def context_of_job(stack: Stack) -> Context | None:
     """Return the context of the thread's job, if AnyIO or ``asyncio.to_thread`` has made the job.
-    An idle thread may still have the context of its last job."""
+    An idle thread may still have the context of its last job. Only frames of the pool are read."""
     for frame in stack:
         if _module_of(frame).startswith("anyio.") and "WorkerThread." in frame.f_code.co_qualname:
             for value in variables_of(frame).values():
                 if type(value) is Context:
                     return value
-    return next(filter(None, map(_context_bound_in, _parts_of_job(stack, *POOL_JOB))), None)
+    return next(filter(None, map(_context_bound_in, _parts_of_job(stack))), None)
 
 
-def contexts_passed_to(stack: Stack) -> list[Context]:
-    """Return the contexts that a thread or its job has got as arguments, or in a closure."""
-    parts = [*_parts_of_job(stack, *POOL_JOB), *_parts_of_job(stack, *THREAD_TARGET)]
-    return [part for part in parts if type(part) is Context]
+def possible_contexts(stack: Stack) -> Iterator[Context]:
+    """Yield the contexts in which any kind of thread may be running. This also reads frames of the
+    user's code, so do not call it regularly."""
+    if (context := context_of_job(stack)) is not None:
+        yield context
+    for frame in [one for one in stack if _module_of(one) != "threading"][-OUTER_FRAMES:]:
+        yield from (value for value in variables_of(frame).values() if type(value) is Context)
 
 
 def is_entered(context: Context) -> bool:
@@ -43,18 +45,17 @@ def is_entered(context: Context) -> bool:
     return False
 
 
-def _parts_of_job(stack: Stack, module: str, function: str, arguments: str) -> Iterator[object]:
-    """Yield the function and the arguments of a thread's job, and all that they wrap.
+def _parts_of_job(stack: Stack) -> Iterator[object]:
+    """Yield the function and the arguments of a ``ThreadPoolExecutor``'s job, and what they wrap.
 
     Monitoring libraries wrap each job, in any order. Sentry and OpenTelemetry put it into a
     closure, and others make it an argument of their own function.
     """
-    runs = (one for one in stack if one.f_code.co_name == "run" and _module_of(one) == module)
-    variables = variables_of(frame) if (frame := next(runs, None)) else {}
+    of_pool = (frame for frame in stack if _module_of(frame) == "concurrent.futures.thread")
+    variables = next((variables_of(one) for one in of_pool if one.f_code.co_name == "run"), {})
     # Since Python 3.14, a pool has the job in variables, and before in attributes of a work item.
-    job = variables if function in variables else getattr(variables.get("self"), "__dict__", {})
-    given = job.get(arguments)
-    parts = [job.get(function), *(given if isinstance(given, tuple | list) else ())]
+    job = variables if "fn" in variables else getattr(variables.get("self"), "__dict__", {})
+    parts = [job.get("fn"), *job.get("args", ())]
     seen = set()
     for part in parts:
         if id(part) not in seen:

@@ -161,3 +161,58 @@ try:
 except ZeroDivisionError:
     print(gc.get_threshold()[0])"""
     assert output_of(program) == "5000"
+
+
+def test_a_second_read_of_variables_survives_a_finalizer_that_lets_the_thread_end():
+    program = """
+class Upload:
+    def __del__(self):
+        may_end.set()
+        if threading.current_thread() is not thread:
+            thread.join()
+        print("freed")
+
+def work():
+    upload, name, size, kind = Upload(), "a", 1, "b"
+    turns.wait(), turns.wait()
+    upload = None
+    turns.wait()
+    may_end.wait()
+
+def read():
+    stack = stacks_of_other_threads().get(thread.ident, [])
+    return [variables_of(frame)["name"] for frame in stack if frame.f_code is work.__code__]
+
+turns, may_end = threading.Barrier(2), threading.Event()
+(thread := threading.Thread(target=work)).start()
+turns.wait()
+assert read() == ["a"]
+turns.wait(), turns.wait()
+read()
+thread.join()"""
+    assert output_of(program) == "freed"
+
+
+def test_a_read_of_variables_leaves_a_debugger_and_the_variables_alone():
+    program = """
+def trace(frame, event, _):
+    events.append((frame.f_code.co_name, event))
+    return trace if frame.f_code.co_name == "traced" else None
+
+def untraced(name):
+    turns.wait(), turns.wait()
+    print(sorted(locals()))
+
+def traced():
+    untraced("a")
+
+events, turns = [], threading.Barrier(2)
+threading.settrace(trace)
+(thread := threading.Thread(target=traced)).start()
+turns.wait()
+for frame in stacks_of_other_threads()[thread.ident][-5:-3]:
+    variables_of(frame)
+turns.wait()
+thread.join()
+print(("traced", "return") in events)"""
+    assert output_of(program).splitlines() == ["['name']", "True"]

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from balancer.process.thread_stacks import stacks_of_other_threads
-from balancer.worker.lanes.job_contexts import context_of_job, contexts_passed_to
+from balancer.worker.lanes.job_contexts import context_of_job, possible_contexts
 from tests.support.waiting import PATIENCE_S
 
 
@@ -76,12 +76,15 @@ def test_the_job_of_to_thread_is_found_in_any_wrappers(waiter, wrappers):
         job = wrap(*job)
     in_pool(*job)
     assert context_of_job(waiter.stack()) is context
+    assert next(possible_contexts(waiter.stack())) is context
 
 
 @pytest.mark.parametrize("start", [in_pool, in_thread])
-@pytest.mark.parametrize("wrap", [as_argument, in_closure])
-def test_a_context_that_user_code_passes_is_found_but_is_no_job_of_to_thread(waiter, start, wrap):
-    context = copy_context()
-    start(*wrap(lambda given: given.run(waiter), context))
+def test_a_context_that_user_code_passes_is_found_but_is_no_job_of_to_thread(waiter, start):
+    def job(queue):
+        given = queue.pop()
+        given.run(waiter)
+
+    start(job, [context := copy_context()])
     assert context_of_job(waiter.stack()) is None
-    assert [one is context for one in contexts_passed_to(waiter.stack())] == [True]
+    assert [one is context for one in possible_contexts(waiter.stack())] == [True]
