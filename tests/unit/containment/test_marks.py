@@ -1,5 +1,6 @@
 """A mark finds the processes that a worker has started."""
 
+import resource
 import subprocess
 import sys
 
@@ -24,7 +25,10 @@ signal.pause()
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has marks")
-def test_a_mark_finds_the_processes_of_an_inner_worker_and_no_others():
+@pytest.mark.parametrize("has_prlimit", [True, False])
+def test_a_mark_finds_the_processes_of_an_inner_worker_and_no_others(monkeypatch, has_prlimit):
+    if not has_prlimit:
+        monkeypatch.delattr(resource, "prlimit", raising=False)
     mark = marks.new_mark()
     with running([sys.executable, "-c", NESTED, str(mark)], stdout=subprocess.PIPE) as process:
         pids = {int(process.stdout.readline()) for _ in range(32)}
@@ -32,3 +36,4 @@ def test_a_mark_finds_the_processes_of_an_inner_worker_and_no_others():
         assert marks.kill_all_marked(marks.NO_MARK) == set()
         assert marks.kill_all_marked(mark) == pids
         wait_until(lambda: not any(map(is_alive, pids)))
+    assert marks.marks_of(process.pid) is None
