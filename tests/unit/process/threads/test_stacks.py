@@ -9,13 +9,13 @@ import weakref
 
 import pytest
 
-from balancer.process.thread_stacks import stacks_of_other_threads, variables_of
+from balancer.process.threads.stacks import stacks_of_other_threads, variables_of
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S
 
 BEFORE = """
 import gc, os, sys, threading, time
-from balancer.process.thread_stacks import stacks_of_other_threads, variables_of
+from balancer.process.threads.stacks import stacks_of_other_threads, variables_of
 
 def wait(depth, has_begun):
     return wait(depth - 1, has_begun) if depth else (has_begun.set(), threading.Event().wait())
@@ -216,3 +216,49 @@ turns.wait()
 thread.join()
 print(("traced", "return") in events)"""
     assert output_of(program).splitlines() == ["['name']", "True"]
+
+
+def test_a_function_that_has_returned_is_left_out_while_its_variables_are_freed():
+    program = """
+class Connection:
+    def __del__(self):
+        wait(0, is_closing)
+
+def has_returned():
+    connection = Connection()
+
+is_closing = threading.Event()
+threading.Thread(target=lambda: has_returned(), daemon=True).start()
+is_closing.wait()
+[stack] = stacks_of_other_threads().values()
+print(*(frame.f_code.co_name for frame in stack))"""
+    assert " __del__ <lambda> run " in output_of(program)
+
+
+def test_a_comprehension_that_reuses_the_name_of_a_cell_can_be_read():
+    program = """
+def work():
+    name = 1
+    return lambda: name, [wait(0, has_begun) for name in range(2)]
+
+has_begun = threading.Event()
+threading.Thread(target=work, daemon=True).start()
+has_begun.wait()
+[stack] = stacks_of_other_threads().values()
+print(any("self" in variables for variables in [*map(variables_of, stack)]))"""
+    assert output_of(program) == "True"
+
+
+if sys.version_info >= (3, 14):
+
+    def test_a_running_subinterpreter_does_not_crash_it():
+        program = """
+from concurrent.futures import InterpreterPoolExecutor
+
+with InterpreterPoolExecutor(1) as pool:
+    job = pool.submit(exec, "def f(k): return k if k < 2 else f(k - 1) + f(k - 2)\\nf(30)", {})
+    while not job.done():
+        stacks_of_other_threads()
+start_waiting_thread(1)
+print(len(stacks_of_other_threads()))"""
+        assert output_of(program) == "1"

@@ -1,4 +1,4 @@
-"""Read the stacks of other threads. No other module may do that, because of Python 3.11.
+"""Read the stacks of other threads. No other module may do that, because it can crash Python.
 
 Python 3.11 may start the garbage collector in the middle of ``sys._current_frames``, ``f_back`` or
 ``f_locals``. The first then deadlocks if the garbage has a ``threading.local`` (CPython's issue
@@ -7,6 +7,8 @@ Python 3.11 may start the garbage collector in the middle of ``sys._current_fram
 So the collector is paused for these calls. The pause, the calls and the end of the pause are lazy
 iterators over C functions, and a single call consumes them all. No bytecode runs in between, so no
 other thread can run and see the pause.
+
+``balancer/README.md`` lists the other faults of CPython that this module avoids.
 """
 
 import gc
@@ -16,7 +18,7 @@ from _thread import get_ident
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain, starmap
-from operator import attrgetter, itemgetter
+from operator import attrgetter, getitem, itemgetter
 from types import FrameType
 from typing import Any
 
@@ -25,21 +27,36 @@ Stack = list[FrameType]
 safe to read. A frame keeps its variables alive, so do not store it."""
 
 _NEEDS_PAUSE = sys.version_info < (3, 12)
+_HAS_RETURNED_FRAMES = sys.version_info < (3, 11, 1)
+"""True if a stack includes a frame that has returned, while its variables are being freed."""
+_RETURN_VALUE = 83  # the opcode in Python 3.11
 _caller_of = attrgetter("f_back")
 _ends_of_pauses: set[Iterator[None]] = set()
 """For each pause that is under way, the iterator that ends it."""
 
 
+def can_read_stacks() -> bool:
+    """Return False while a subinterpreter exists, if this Python would then crash in the read."""
+    is_fixed = (3, 13, 16) <= sys.version_info < (3, 14) or sys.version_info >= (3, 14, 8)
+    interpreters = sys.modules.get("_interpreters")
+    return is_fixed or interpreters is None or len(interpreters.list_all()) == 1
+
+
 def stacks_of_other_threads(greenlets: Mapping[int, FrameType] = {}) -> dict[int, Stack]:
     """Return the stack of each other thread by its ``ident``, all taken at the same instant.
-    ``greenlets`` has the innermost frames of further stacks to return.
+    ``greenlets`` has the innermost frames of further stacks to return. The result is empty unless
+    ``can_read_stacks``.
 
     The caller's own stack is left out. Its frames would refer to the result, and that cycle would
     keep the variables of all threads alive until the next garbage collection.
     """
+    if not can_read_stacks():
+        return {}
     innermost = dict(greenlets)
     frames: list[FrameType] = []
     callers: list[FrameType | None] = []
+    opcodes: list[Any] = []
+    bytecodes, places = (map(attrgetter(name), frames) for name in ("f_code.co_code", "f_lasti"))
     _run_without_collector(
         map(innermost.update, _later(sys._current_frames)),
         map(innermost.pop, [get_ident()], [None]),
@@ -47,13 +64,24 @@ def stacks_of_other_threads(greenlets: Mapping[int, FrameType] = {}) -> dict[int
         # The list grows while it is read, until it has the outermost frame of each stack.
         map(frames.append, filter(None, map(_caller_of, frames))),
         map(callers.append, map(_caller_of, frames)),
+        map(opcodes.append, map(getitem, bytecodes, places) if _HAS_RETURNED_FRAMES else ()),
     )
     caller_by_frame = dict(zip(frames, callers, strict=True))
-    stacks = {thread: [frame] for thread, frame in innermost.items()}
-    for stack in stacks.values():
-        while caller := caller_by_frame[stack[-1]]:
-            stack.append(caller)
-    return stacks
+    returned = {
+        one for one, opcode in zip(frames, opcodes, strict=False) if opcode == _RETURN_VALUE
+    }
+    return {
+        thread: [one for one in _walk(frame, caller_by_frame) if one not in returned]
+        for thread, frame in innermost.items()
+    }
+
+
+def _walk(
+    frame: FrameType | None, caller_by_frame: Mapping[FrameType, FrameType | None]
+) -> Iterator[FrameType]:
+    while frame is not None:
+        yield frame
+        frame = caller_by_frame[frame]
 
 
 def variables_of(frame: FrameType) -> dict[str, Any]:
@@ -62,6 +90,10 @@ def variables_of(frame: FrameType) -> dict[str, Any]:
     Read as few frames as possible. Before Python 3.13, a read stores the values in the frame's
     ``locals()``, which keeps them alive until the next read or the end of the frame.
     """
+    code = frame.f_code
+    has_reused_name = not {*code.co_varnames}.isdisjoint(code.co_cellvars + code.co_freevars)
+    if has_reused_name and (3, 13) <= sys.version_info < (3, 13, 3):
+        return {}  # the read may crash
     variables: dict[str, Any] = {}
     _run_without_collector(map(variables.update, map(attrgetter("f_locals"), [frame])))
     if sys.version_info < (3, 13) and isinstance(frame.f_trace, _StoredValues | None):
