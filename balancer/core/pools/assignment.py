@@ -45,6 +45,9 @@ class Assignment:
     """All workers that were sent a request of this assignment which has since ended without an
     answer, for example at its deadline. If this worker still answers, and some of them still run
     the request, their assignments are marked ``is_superseded``."""
+    fix_for_call: str = ""
+    """The advice to give if the attempt takes too long. It is empty unless the call has its own
+    ``try_timeout``, in which case raising the pool's limit would not help."""
 
     @property
     def has_timed_out(self) -> bool:

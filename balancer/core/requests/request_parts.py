@@ -13,7 +13,7 @@ a worker that runs several at once. A request marked ``once`` must never run twi
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from balancer.core.events import FailedAttempt, WorkerId
+from balancer.core.events import FailedAttempt, UnfinishedAttempt, WorkerId
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.session_affinity import Affinity
 from balancer.core.timers import Timer
@@ -145,6 +145,21 @@ class Runs:
         """Return True if this worker has an attempt of the request that has not timed out."""
         return worker_id == self.worker or (
             self.other_attempt is not None and worker_id == self.other_attempt.worker
+        )
+
+    def number_of(self, worker_id: WorkerId) -> int:
+        """Return the number of this worker's latest attempt, counted from 1."""
+        return self.attempts - self.workers[::-1].index(worker_id)
+
+    def unfinished(self, but: WorkerId | None = None) -> tuple[UnfinishedAttempt, ...]:
+        """Return the running attempts that have not timed out, without that of ``but``."""
+        running = [(self.worker, self.started_at), self.other_attempt or (None, 0.0)]
+        return tuple(
+            [
+                UnfinishedAttempt(worker, self.number_of(worker), started_at)
+                for worker, started_at in running
+                if worker is not None and worker != but
+            ]
         )
 
     def select_attempt(self, worker_id: WorkerId) -> None:

@@ -42,3 +42,8 @@ def test_a_call_that_may_have_run_counts_as_lost_instead_of_refused_or_unreachab
     refused = error_replies.refused_reply(True, {ADDRESSES[0]: "wrong_key"})
     for reply in (refused, error_replies.unreachable_reply(True, ADDRESSES, {})):
         assert (reply.status, reply.reason, reply.may_have_run) == (503, "connection_lost", True)
+
+
+def test_a_call_with_its_own_try_timeout_is_not_advised_to_raise_that_of_the_cluster():
+    reply = error_replies.timed_out_reply(True, 1.5, False, has_own_try_timeout=True)
+    assert reply.error.endswith("If requests need this long, give the call a longer timeout.")

@@ -1,14 +1,17 @@
 """The launcher is told what happens to workers, and which it must start, stop or kill."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
 
 from balancer.core.events import (
+    AttemptFailed,
     Kill,
     Released,
     Replace,
+    SlotAdded,
     StartWorker,
     StopWorker,
     WorkerConnected,
@@ -19,7 +22,8 @@ from balancer.core.events import (
 from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.reports.monitoring import Monitoring
 from balancer.server.worker_changes import WorkerChanges
-from tests.support.core.story import START, Story, request
+from tests.support.core.story import POOL, START, Story, request
+from tests.unit.core.worker_replies import asks, begins, chunk
 
 FIRST = WorkerId("a", 1)
 
@@ -35,7 +39,7 @@ def balancer():
     launcher, slots = MagicMock(send=reports.append), EndpointSlots(transport)
     changes = WorkerChanges(transport, story.core, Monitoring(str), launcher, slots)
     return SimpleNamespace(
-        changes=changes, transport=transport, listeners=listeners, reports=reports
+        story=story, changes=changes, transport=transport, listeners=listeners, reports=reports
     )
 
 
@@ -62,6 +66,23 @@ def test_a_worker_is_reported_when_it_is_ready_and_when_it_is_lost(balancer):
     ready, lost = balancer.reports
     assert ready == {"op": "ready", "slot": FIRST.slot, "incarnation": 1}
     assert (lost["op"], lost["cause"], lost["request"]) == ("lost", "it crashed", "1")
+
+
+@pytest.mark.parametrize("lanes", [1, 4])
+@pytest.mark.parametrize(("has_streamed", "why"), [(True, "died"), (False, "undelivered")])
+def test_a_worker_held_an_unread_request_only_if_its_stream_had_begun(
+    balancer, lanes, has_streamed, why
+):
+    story, worker = balancer.story, WorkerId("b", 1)
+    story.at(START, SlotAdded("b", POOL), WorkerConnected(worker), WorkerReady(worker, lanes=lanes))
+    story.at(START, begins(2))
+    lane = worker._replace(lane=int(lanes > 1))
+    if has_streamed:
+        story.at(START, replace(chunk("b"), worker=lane), asks(3))
+    loss = WorkerLost(worker, undelivered=lanes == 1, undelivered_lanes=(1,) * (lanes > 1))
+    balancer.changes.before_loss(loss)
+    assert (balancer.reports[0]["request"] is not None) is has_streamed
+    assert [one.why for one in story.core.step(loss, START) if type(one) is AttemptFailed] == [why]
 
 
 def test_a_worker_that_the_core_has_not_accepted_is_released(balancer):

@@ -140,10 +140,9 @@ def check_attempt_failed(model: CoreModel, now: float, action: ev.AttemptFailed)
     attempt = request.attempt_at(action.worker) if request is not None else None
     if request is None or attempt is None:
         raise Violation("P4 failover", f"{action} ends an attempt that is not the current one")
-    if action.attempt != len(request.attempts):
-        raise Violation(
-            "P4 failover", f"attempt {len(request.attempts)} is called {action.attempt}"
-        )
+    number = [one is attempt for one in request.attempts].index(True) + 1
+    if action.attempt != number:
+        raise Violation("P4 failover", f"attempt {number} is called {action.attempt}")
     if abs(action.took_s - (now - attempt.started_at)) > TINY_S:
         raise Violation("P5 list of attempts", f"{action} began at {attempt.started_at}")
     if not _is_true(model, now, request, attempt, action):

@@ -106,12 +106,28 @@ def test_only_a_long_wait_in_the_queue_is_named(waited_s, hint):
     assert story.refusal().detail == hint
 
 
-def test_a_wait_behind_an_overdue_worker_is_a_wait_in_the_queue():
-    story = Story("a", overtime=True, try_timeout_s=2.0)
-    story.at(START, request(1))
-    story.at(START + 3, request(2, timeout_s=1.0))
+BEHIND_OVERDUE = ", behind workers that still run requests which have timed out: see the log"
+
+
+@pytest.mark.parametrize(
+    ("limits_of_others", "cause"),
+    [
+        ([{"try_timeout_s": 1.0, "once": True}], BEHIND_OVERDUE),
+        ([{"try_timeout_s": 3.5, "once": True}], BEHIND_OVERDUE),
+        ([{"timeout_s": 1.0}], BEHIND_OVERDUE),
+        ([{"timeout_s": 1.0}, {}], BEHIND_OVERDUE),
+        ([{"timeout_s": 1.0}, {}, {}], ": add workers"),
+        ([{"timeout_s": 3.5}], ": add workers"),
+    ],
+)
+def test_a_caller_behind_overdue_workers_is_not_told_to_add_workers(limits_of_others, cause):
+    story = Story(*"abc"[: len(limits_of_others)], try_timeout_s=20.0, hang_kill_after_s=100.0)
+    story.at(START, *(request(number, **one) for number, one in enumerate(limits_of_others)))
+    story.at(START + 1)
+    story.at(START + 3, request(9, timeout_s=1.0))
+    story.at(START + 3.5)
     story.at(START + 4)
-    assert story.refusal().detail == f"it waited 1.0 s in the queue: add workers, or {LONGER}"
+    assert story.refusal().detail == f"it waited 1.0 s in the queue{cause}, or {LONGER}"
 
 
 def test_the_wait_of_an_item_before_its_timeout_began_is_not_named():

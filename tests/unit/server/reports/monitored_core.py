@@ -96,7 +96,8 @@ def forward(worker: WorkerId, attempt: int, request: RequestId = R) -> Forward:
 
 def answer(worker: WorkerId, attempts: int, *tried: FailedAttempt, status: int = 200) -> Answer:
     error = "ValueError: no good" if status != 200 else ""
-    return Answer(R, worker, WorkerReply(Outcome.ANSWER, status, error=error), attempts, tried)
+    reply = WorkerReply(Outcome.ANSWER, status, error=error)
+    return Answer(R, worker, reply, attempts, tried, attempt=attempts)
 
 
 def stories(

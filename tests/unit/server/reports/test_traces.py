@@ -2,6 +2,7 @@
 
 import pytest
 
+from balancer.cli.events_and_trace import format_trace
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
@@ -33,6 +34,7 @@ from tests.unit.server.reports.monitored_core import (
     forward,
     stories,
 )
+from tests.unit.server.reports.watched_core import Watched
 
 
 def test_a_trace_lists_every_attempt(story: Story) -> None:
@@ -185,3 +187,21 @@ def test_an_error_of_the_handler_is_reported_with_its_text(has_access_log: bool)
     assert (line.level, line.is_logged) == ("warning", has_access_log)
     assert line.fields["event"] == line.fields["reason"] == "handler_error"
     assert line.fields["error"] == "ValueError: no good"
+
+
+def test_the_log_and_the_trace_credit_a_late_answer_to_the_attempt_that_gave_it() -> None:
+    watched = Watched(lanes=1)
+    watched.tell(ev.Reconfigured(Limits(overtime=True), ("a",), {}))
+    watched.add(WorkerId("a-2", 1))
+    request = watched.ask()
+    slow = watched.holders[request]
+    watched.wait_until(11)
+    second = watched.holders[request]
+    watched.tell(ev.ReplyArrived(slow, WorkerReply(Outcome.ANSWER, 200)))
+    assert f"by {slow.slot} in 11.00 s, attempt 1 of 2 after" in watched.lines[-1]
+    [trace] = watched.monitoring.trace(watched.core, {"request": str(request)}, 11, 11)
+    assert [line.partition(" ms  ")[2] for line in format_trace(trace)][2:] == [
+        f"attempt 1: {slow.slot} timed out after 10000 ms",
+        f"attempt 2: {second.slot} was still running when the request ended, after 1000 ms",
+        f"attempt 1: {slow.slot} answered after 11000 ms",
+    ]
