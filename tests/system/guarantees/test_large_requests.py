@@ -9,7 +9,6 @@ import pytest
 
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, Cluster
-from tests.support.clusters.steps import balancer_pid, paused
 from tests.support.processes import is_stopped, python_path
 from tests.support.timing.patience import sitecustomize as raised_limits
 from tests.support.waiting import wait_until
@@ -47,12 +46,7 @@ def test_an_unread_once_request_goes_on_if_the_kernel_took_all_of_it(size_bytes,
     with Cluster(*ECHO) as cluster, asker(cluster.address) as client:
         frozen = freeze_next_worker(cluster, client)
         number = client.send(bytes(size_bytes), once=True)
-        pid = cluster.wait_for_holder()["pid"]
-        # A dying process closes its sockets one by one. If the balancer hears of the heartbeat's
-        # end first, it cannot know that the request is unread, and takes the safe way.
-        with paused(balancer_pid(cluster)):
-            os.kill(pid, signal.SIGKILL)
-            wait_until(lambda: not os.path.exists(f"/proc/{pid}"))
+        os.kill(cluster.wait_for_holder()["pid"], signal.SIGKILL)
         reply = client.reply(number)
         assert (reply.status, reply.tried) == (status, [(frozen, why)])
 

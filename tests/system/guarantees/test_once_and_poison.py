@@ -3,7 +3,6 @@
 import os
 import signal
 import sys
-from itertools import count
 
 import pytest
 
@@ -45,24 +44,28 @@ def test_a_once_request_whose_worker_dies_is_not_run_again_and_says_that_it_may_
 
 @pytest.mark.skipif(sys.platform != "linux", reason="its kernel tells who has read")
 def test_a_once_request_that_its_dead_worker_never_read_goes_to_the_next(cluster, client, record):
-    """Unless the end of the other connection is known first: then nobody else may have it. Only
-    our own REQ socket tells who has read, so with ``req_rep_only`` that is always so."""
-    names = map(str, count())
+    """Only our own REQ socket tells who has read, so with ``req_rep_only`` nobody else gets it."""
+    last = client.ask({})  # the worker that has replied last is asked first
+    with paused(last.body["pid"]):
+        number = client.send({"record": record.path}, once=True)
+        wait_until(lambda: cluster.worker(last.worker)["state"] == "busy" or client.receive(0))
+        os.kill(last.body["pid"], signal.SIGKILL)
+    reply = client.reply(number)
+    status, why, runs = (503, "died", 0) if is_req_rep_only() else (200, "undelivered", 1)
+    assert (reply.status, reply.tried, len(record.runs())) == (status, [(last.worker, why)], runs)
 
-    def is_undelivered():
+
+@pytest.mark.skipif(sys.platform != "linux", reason="its kernel tells who has read")
+@pytest.mark.real_limits
+def test_an_unread_once_request_goes_on_when_the_cluster_kills_its_frozen_worker(record):
+    with Cluster(WORK, "-w", "2", *LONG_TIMEOUTS) as cluster, asker(cluster.address) as client:
         wait_until_all(cluster, "idle")
-        name, last = next(names), client.ask({})  # the worker that has replied last is asked first
+        last = client.ask({})
         with paused(last.body["pid"]):
-            number = client.send({"record": record.path, "name": name}, once=True)
-            wait_until(lambda: cluster.worker(last.worker)["state"] == "busy" or client.receive(0))
-            os.kill(last.body["pid"], signal.SIGKILL)
-        reply = client.reply(number)
-        [(worker, why)] = reply.tried
-        assert (worker, reply.status) == (last.worker, 200 if why == "undelivered" else 503)
-        assert len(record.runs(name)) == (why == "undelivered")
-        return why == "undelivered"
-
-    assert not is_undelivered() if is_req_rep_only() else wait_until(is_undelivered)
+            reply = client.ask({"record": record.path}, once=True)
+            cluster.wait_for_log("it was frozen")
+    status, why, runs = (503, "died", 0) if is_req_rep_only() else (200, "undelivered", 1)
+    assert (reply.status, reply.tried, len(record.runs())) == (status, [(last.worker, why)], runs)
 
 
 def test_once_calls_over_a_connection_that_is_cut_run_at_most_once(cluster, record, gate):
