@@ -71,6 +71,7 @@ def test_a_worker_can_have_a_cluster_of_its_own() -> None:
     ("handler", "options", "error", "text"),
     [
         (jobs.double, {"wokers": 2}, ValueError, "the nearest is 'workers'"),
+        (jobs.double, {"worker": 2}, ValueError, "the nearest is 'workers'"),
         (jobs.double, {"try_timeout": "soon"}, ValueError, "try_timeout"),
         (jobs.double, {"retries": 2}, ValueError, r"@task\(retries=…\) above it"),
         (jobs.double, {"weight": 3}, ValueError, "belongs to one pool"),

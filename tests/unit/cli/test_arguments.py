@@ -49,6 +49,7 @@ def test_the_last_of_two_switches_counts(capsys: pytest.CaptureFixture[str]) -> 
         (["--debug"], "unknown option '--debug'; --access-log adds"),
         (["--dead", "3s"], "unknown option '--dead'"),
         (["--weight=3"], "weight belongs to one pool; write it below a line [[pool]] in a file"),
+        (["--worker", "2"], "unknown option '--worker'; did you mean '--workers'?"),
         (["--deadline"], f"argument --deadline: expected one argument (see {TO_TYPE} --help)"),
         (["--deadline", "soon"], "--deadline: 'soon' is not a duration"),
         (
