@@ -86,12 +86,12 @@ LANES: dict[str, Slips] = {
             "        worker = worker.process\n        if worker.is_lane:\n            order =",
         ),
         "lanes: a death fails only the first lane": (
-            "for lane in worker.at_work():\n            its_failure",
-            "for lane in worker.at_work()[:1]:\n            its_failure",
+            "for lane in worker.at_work():\n            self._lose",
+            "for lane in worker.at_work()[:1]:\n            self._lose",
         ),
         "lanes: one undelivered lane marks all lanes as undelivered": (
-            "if lane.id.lane in undelivered else",
-            "if undelivered else",
+            "holder.id.lane in loss.undelivered_lanes",
+            "loss.undelivered_lanes",
         ),
         "lanes: a shared death after the timeout is a strike": (
             "worker.state is State.DOWN and worker.process.load > 1",

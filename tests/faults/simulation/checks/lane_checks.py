@@ -157,9 +157,8 @@ def _check_attempt_failed(model: LaneModel, now: float, action: ev.AttemptFailed
     worker = model.process(action.worker)
     if worker.id in model.lost:
         is_undelivered = action.worker.lane in getattr(event, "undelivered_lanes", ())
-        is_true = action.why is (
-            AttemptFailure.UNDELIVERED if is_undelivered else AttemptFailure.DIED
-        )
+        has_begun = request.is_next_chunk or not is_undelivered
+        is_true = action.why is (AttemptFailure.DIED if has_begun else AttemptFailure.UNDELIVERED)
     elif action.why is AttemptFailure.TIMEOUT and isinstance(event, ev.WorkerBlocked):
         is_neighbour = worker.blocker is not None and worker.blocker.worker != action.worker
         may_run_twice = not (
