@@ -59,9 +59,10 @@ class Channel:
             if len(self._stream.unsent) > self._backlog_bytes_max:
                 self.close()
 
-    def send_log(self, message: Mapping[str, object]) -> None:
-        """Queue a log message, or drop and count it if the peer is too far behind."""
-        if len(self._stream.unsent) > LOG_BACKLOG_BYTES_MAX:
+    def send_log(self, message: Mapping[str, object], *, is_important: bool = False) -> None:
+        """Queue a log message, or drop and count it if the peer is too far behind. For an important
+        message the peer may be twice as far behind, so other messages cannot use up its room."""
+        if len(self._stream.unsent) > LOG_BACKLOG_BYTES_MAX * (2 if is_important else 1):
             self._dropped += 1
             return
         if self._dropped:

@@ -97,7 +97,9 @@ class App:
             return
         self._channel = Channel(connection, self._loop.selector, self._on_message, self._on_close)
         self._model.on_connected()
-        self._channel.send({"op": "events", "last": EVENTS_MAX, "follow": True})
+        self._channel.send(
+            {"op": "events", "last": EVENTS_MAX, "of_each_kind": True, "follow": True}
+        )
 
     def _on_message(self, message: Message) -> None:
         self._model.on_message(monotonic(), message)

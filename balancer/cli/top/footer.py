@@ -20,6 +20,7 @@ from balancer.cli.top.styled_text import (
 )
 from balancer.cli.top.worker_table import STYLES
 from balancer.control.channel import Message
+from balancer.control.log_events import RecentEvents, is_of_request
 
 NOTICE_LINES_MAX = 3
 _LEVELS = {"warning": WARNING, "error": "red"}
@@ -39,16 +40,20 @@ _KEYS = (
 def event_lines(model: Model, width: int, rows: int) -> list[Text]:
     """Return the latest events in at most ``rows`` lines, the newest one last.
 
-    A long event takes two lines.
+    A long event takes two lines. Events about requests get at most half of the lines, so that they
+    do not push a worker's death off the screen.
     """
-    latest = list(model.events)[-rows:] if rows else []
+    latest = list(RecentEvents(rows, model.events))
     sources = [cell_len(escaped(event.get("source", ""))) for event in latest]
     source_width = min(max([_SOURCE_MIN, *sources]), _SOURCE_MAX)
     lines: list[Text] = []
+    rows_for_requests = rows // 2
     for event in reversed(latest):
-        lines[:0] = _lines_of_event(event, source_width, width, min(2, rows - len(lines)))
-        if len(lines) == rows:
-            break
+        lines_max = min(2, rows - len(lines), rows_for_requests if is_of_request(event) else rows)
+        own = _lines_of_event(event, source_width, width, lines_max) if lines_max else []
+        lines[:0] = own
+        if is_of_request(event):
+            rows_for_requests -= len(own)
     return lines
 
 

@@ -1,12 +1,12 @@
 """Hold the state of ``top`` and update it from replies, events and keys. Performs no I/O."""
 
-from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from balancer.control.channel import Message
 from balancer.control.chart_points import ChartPoints
+from balancer.control.log_events import RecentEvents
 
 EVENTS_MAX = 100
 SILENCE_S = 2.5
@@ -56,7 +56,7 @@ class Model:
         self.status: Message | None = None
         """The last status, or None without a connection to a cluster."""
         self.history = ChartPoints()
-        self.events: deque[Message] = deque(maxlen=EVENTS_MAX)
+        self.events = RecentEvents(EVENTS_MAX)
         self.selected = ""
         """The name of the selected worker."""
         self.selected_place = 0
@@ -101,7 +101,7 @@ class Model:
     def on_connected(self) -> None:
         """Reset the state for a new connection. The events are cleared, because the cluster sends
         its recent events again on each connection."""
-        self.events.clear()
+        self.events = RecentEvents(EVENTS_MAX)
         self.ended_at = self._requested_at = None
 
     def on_status_requested(self, now: float) -> None:

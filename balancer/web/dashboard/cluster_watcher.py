@@ -24,6 +24,7 @@ balancer does not respond."""
 RECONNECT_DELAY_S = 0.5
 ACTION_TIMEOUT_S = 10.0
 PAST_EVENTS_MAX = 1000
+"""How many past events about requests the watcher asks for, and how many others."""
 
 
 @dataclass
@@ -84,7 +85,8 @@ class Watcher:
 
     async def _follow_events(self) -> None:
         async with _connection(self.name) as connection:
-            connection.send({"op": "events", "last": PAST_EVENTS_MAX, "follow": True})
+            past = {"last": PAST_EVENTS_MAX, "of_each_kind": True}
+            connection.send({"op": "events", **past, "follow": True})
             self.on_replay()
             while True:
                 record = await connection.receive(None)

@@ -9,6 +9,7 @@ from dataclasses import asdict
 from typing import Any
 
 from balancer.control.channel import Message
+from balancer.control.log_events import RecentEvents
 from balancer.web.dashboard.cluster_watcher import Watcher
 from balancer.web.dashboard.recent_history import FEED_MAX, RecentHistory
 
@@ -91,7 +92,8 @@ class LiveState:
         self._cluster = cluster
         self._is_admin = is_admin
         self._loop = loop
-        self._events: list[Message] = []
+        self._events = RecentEvents(FEED_MAX)
+        """The events that are not sent yet. The page would not keep more of a burst than these."""
 
     def add_viewer(self) -> Viewer:
         """Register a browser and return its queue, which begins with the recent history and the
@@ -123,9 +125,8 @@ class LiveState:
 
     def _send_events(self) -> None:
         if self._events:
-            # Send only the newest events of a burst, because the page shows no more than FEED_MAX.
-            self.viewers.publish(encode("event", event) for event in self._events[-FEED_MAX:])
-            self._events.clear()
+            self.viewers.publish(encode("event", event) for event in self._events)
+            self._events = RecentEvents(FEED_MAX)
 
     def _state(self, point: dict[str, Any] | None) -> bytes:
         state = {

@@ -30,15 +30,30 @@ def test_an_event_without_a_name_is_kept_and_published() -> None:
     assert feed.latest(1) == told == [{"text": "of a balancer that knows no better"}]
 
 
-@pytest.mark.parametrize("kind", ["try_failed", "hedged", "too_large"])
-def test_many_request_events_do_not_displace_a_death(kind: str) -> None:
+@pytest.mark.parametrize(
+    "fields",
+    [{"event": "try_failed"}, {"event": "hedged"}, {"event": "too_large"}, {"request": "7f3a-1"}],
+)
+def test_many_request_events_do_not_displace_a_death(fields: Record) -> None:
     feed = Feed()
     feed.publish(event("death", "died"))
     for number in range(2 * EVENTS_MAX):
-        feed.publish(event(str(number), kind))
+        feed.publish({"text": str(number), **fields})
     latest = texts(feed.latest(10 * EVENTS_MAX))
     assert len(latest) == EVENTS_MAX + 1
     assert (latest[0], latest[-1]) == ("death", str(2 * EVENTS_MAX - 1))
+
+
+def test_the_number_of_latest_events_may_apply_to_each_kind() -> None:
+    feed = Feed()
+    for kind in ("died", "refused"):
+        for number in range(3):
+            feed.publish(event(f"{kind} {number}", kind))
+    assert texts(feed.latest(2)) == ["refused 1", "refused 2"]
+    latest = texts(feed.latest(2, of_each_kind=True))
+    assert latest == ["died 1", "died 2", "refused 1", "refused 2"]
+    assert len(feed.latest(10**30, of_each_kind=True)) == 6
+    assert feed.latest(-1, of_each_kind=True) == []
 
 
 def test_subscribers_get_new_events_and_the_first_and_last_change_the_watched_state() -> None:

@@ -1,5 +1,8 @@
 """The bottom lines of ``top``: events, messages and help."""
 
+import pytest
+
+from balancer.cli.top.footer import event_lines
 from balancer.cli.top.worker_table import STYLES
 from tests.support.fakes.fake_cluster import event, worker
 from tests.support.top.screen import NOW, model_of, shown
@@ -15,6 +18,20 @@ def test_the_latest_events_are_at_the_bottom_and_long_ones_take_two_lines() -> N
     assert before.endswith("slow-1     event 8")
     assert "request 7f3a-9 lost slow-3" in first
     assert (second.strip().endswith("the end"), gap) == (True, "")
+
+
+@pytest.mark.parametrize("rows", [3, 6, 12])
+@pytest.mark.parametrize("words", [1, 30])
+def test_events_about_requests_do_not_push_a_death_off_the_screen(rows, words):
+    model = model_of(worker("slow-1"))
+    for text in ["ready"] * 20 + ["killed by SIGKILL", "back after 9 ms"]:
+        model.on_message(NOW, event(text))
+    for number in range(300):
+        model.on_message(NOW, event(f"request {number}" + " declined" * words, event="try_failed"))
+    lines = [line.plain for line in event_lines(model, 80, rows)]
+    assert len(lines) == rows
+    assert lines[-(rows // 2) - 2].endswith("killed by SIGKILL")
+    assert "request 299" in "".join(lines[-2:])
 
 
 def test_a_stack_is_one_line_that_says_how_long_it_is() -> None:

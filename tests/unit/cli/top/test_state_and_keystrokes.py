@@ -180,7 +180,7 @@ def test_only_the_last_events_are_kept() -> None:
     for number in range(10 * EVENTS_MAX):
         model.on_message(1_001.0, event(str(number)))
     assert len(model.events) == EVENTS_MAX
-    assert model.events[-1]["text"] == str(10 * EVENTS_MAX - 1)
+    assert [*model.events][-1]["text"] == str(10 * EVENTS_MAX - 1)
 
 
 def test_each_status_with_figures_adds_a_point_to_the_history() -> None:
