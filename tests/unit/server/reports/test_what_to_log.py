@@ -82,6 +82,13 @@ def test_a_storm_of_failures_costs_a_bounded_number_of_lines(story: Story) -> No
     assert story.totals()["by_reason"] == {"exhausted": 10_001}
 
 
+def test_an_event_about_a_worker_is_logged_even_in_a_storm_of_lines(story: Story) -> None:
+    for _ in range(2 * LINES_BURST):
+        story.at(NOW, arrived(), Refuse(R, Reason.EXHAUSTED))
+    (message,) = story.at(NOW, None, Ejected(A, 1.0))
+    assert message.fields["event"] == "ejected"
+
+
 def test_the_first_pause_after_errors_is_logged_even_in_a_storm_of_lines(story: Story) -> None:
     for _ in range(2 * LINES_BURST):
         story.at(NOW, arrived(), Refuse(R, Reason.EXHAUSTED))
