@@ -18,7 +18,9 @@ from balancer.wire.http_messages import HttpRequest
 _INSTRUMENTATIONS = ("opentelemetry.instrumentation.asgi", "opentelemetry.instrumentation.wsgi")
 """The modules by which to recognise instrumentation: OpenTelemetry's instrumentation of each web
 framework imports one of them."""
-_KNOWN_METHODS = {"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "TRACE"}
+_KNOWN_METHODS = {
+    *("CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "PATCH", "POST", "PUT", "QUERY", "TRACE"),
+}
 
 
 def has_instrumentation() -> bool:
