@@ -27,14 +27,14 @@ def cluster(app, *arguments, workers=2, **options):
 
 
 @contextmanager
-def other_server(name, app, workers=1, cwd=PROJECT, env=None):
+def other_server(name, app, workers=1, cwd=PROJECT, env=None, options=()):
     """Yield a client for gunicorn, uvicorn or mosec. Its ``pid`` is that of the first process."""
     client = HttpClient(free_port())
     module, _, attribute = app.partition(":")
-    options = COMMANDS[name].format(
+    words = COMMANDS[name].format(
         app=app, module=module, attribute=attribute, port=client.port, workers=workers
     )
-    command = [sys.executable, "-m", *options.split()]
+    command = [sys.executable, "-m", *words.split(), *options]
 
     def listens():
         with suppress(OSError), socket.create_connection(("127.0.0.1", client.port)):

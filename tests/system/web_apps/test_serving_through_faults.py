@@ -31,7 +31,8 @@ def running(app):
         yield running
     log = running.cluster.log()
     assert "AssertionError" not in log  # the complaints of wsgiref.validate
-    assert "WSGIWarning" not in log
+    # The standard library's validator is older than the method QUERY.
+    assert "WSGIWarning" not in log.replace("WSGIWarning: Unknown REQUEST_METHOD: 'QUERY'", "")
 
 
 @pytest.fixture
@@ -61,7 +62,7 @@ def opened(server, path):
 
 
 @pytest.mark.gate_takes_each_value
-@pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
+@pytest.mark.parametrize("method", ["GET", "PUT", "DELETE", "QUERY"])
 def test_an_idempotent_request_goes_to_the_next_worker_after_a_death(server, file, method):
     assert server.request(method, f"/dies-once?{file}").status == 200
     assert lines(file) == ["run", "run"]

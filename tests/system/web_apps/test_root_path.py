@@ -1,0 +1,51 @@
+"""An application gets its path prefix from ``--root-path`` as in uvicorn, or else from a proxy."""
+
+import json
+
+import pytest
+
+from tests.support.cluster import LONG_TIMEOUTS
+from tests.support.web.servers import cluster, other_server
+from tests.system.web_apps.remote_app import with_remote_worker
+
+APPS = "tests.system.web_apps.prefix_apps"
+PATHS = "/", "/admin", "/shop", "/shop/admin", "/shopping", "//a", "/caf%C3%A9", "/a%2Fb?c=d"
+TRUSTING = "--trusted-proxies", "127.0.0.1"
+WARNING = "the header SCRIPT_NAME has set"
+
+
+def seen_by(server, path, prefix_in_header=None):
+    headers = {"SCRIPT_NAME": prefix_in_header} if prefix_in_header else {}
+    return json.loads(server.request("GET", path, headers).text)
+
+
+@pytest.mark.gate_takes_each_value
+@pytest.mark.parametrize("prefix", ["/shop", "/shop/v:1", ""])
+@pytest.mark.parametrize(("app", "interface"), [("asgi", "asgi3"), ("wsgi", "wsgi")])
+def test_prefix_and_path_are_those_of_uvicorn_whatever_the_header_says(app, interface, prefix):
+    options = "--interface", interface, f"--root-path={prefix}"
+    with (
+        other_server("uvicorn", f"{APPS}:{app}", options=options) as uvicorn,
+        cluster(f"{APPS}:{app}", *TRUSTING, "--root-path", prefix or "/", workers=1) as ours,
+    ):
+        expected = [seen_by(uvicorn, path) for path in PATHS]
+        assert {one[0] for one in expected} == {prefix}
+        assert [seen_by(ours, path) for path in PATHS] == expected
+        assert [seen_by(ours, path, "/admin") for path in PATHS] == expected
+        assert WARNING not in ours.cluster.log()
+
+
+def test_a_remote_worker_gets_a_prefix_that_is_not_ascii(tmp_path):
+    options = *LONG_TIMEOUTS, "--root-path", "/café/"
+    with with_remote_worker(tmp_path, f"{APPS}:wsgi", options) as server:
+        prefix = "/café".encode().decode("latin-1")  # as PEP 3333 demands
+        assert seen_by(server, "/menu") == [prefix, "/menu"]
+
+
+def test_without_the_option_the_header_counts_and_the_log_warns_once():
+    with cluster(f"{APPS}:wsgi", *TRUSTING, workers=1) as server:
+        assert seen_by(server, "/a", "//other.example") == ["", "/a"]
+        assert seen_by(server, "/shop/a", "/shop") == ["/shop", "/a"]
+        assert seen_by(server, "/a", "/blog") == ["/blog", "/a"]
+        assert "--root-path" in server.cluster.wait_for_log(WARNING)
+    assert server.cluster.log().count(WARNING) == 1
