@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from balancer.core.events import Outcome, ReplyArrived, WorkerLost, WorkerReply
+from balancer.core.events import Continue, Forward, Outcome, ReplyArrived, WorkerLost, WorkerReply
 from balancer.server.links import all_links
 from tests.support.waiting import NEVER_S
 from tests.unit.server.links.linking import ANSWER
@@ -90,5 +90,17 @@ def test_a_request_that_gains_nothing_by_a_reset_does_not_wait(
     loop, own, end_heartbeat, size_bytes, once
 ):
     loop.forward(loop.request(bytes(size_bytes), once=once))
+    end_heartbeat()
+    assert loop.next() == DIED
+
+
+def test_the_next_chunk_of_a_once_stream_does_not_wait(loop, own, end_heartbeat):
+    request = loop.request("x", once=True)
+    loop.forward(request)
+    assert own.receive()
+    own.send([ANSWER])
+    loop.next()
+    loop.transport.links.tell_launcher_of_loss = lambda *report: pytest.fail("it waits")
+    loop.transport.perform([Continue(Forward(WORKER, request, 1, 2.5, 1_000.25))])
     end_heartbeat()
     assert loop.next() == DIED
