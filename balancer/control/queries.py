@@ -38,7 +38,10 @@ Django views.
 """
 
 import contextlib
+import os
 import socket
+import struct
+import sys
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -49,6 +52,7 @@ from balancer.control.discovery import control_paths, is_listening, known_names
 RESTORE_TIMEOUT_S = 2.0
 """How long a command waits for a running cluster to create its control socket again, if the
 socket's file has been removed."""
+_SOL_LOCAL, _LOCAL_PEERCRED = 0, 1  # from sys/un.h of macOS
 
 
 class NotRunning(Exception):
@@ -56,7 +60,7 @@ class NotRunning(Exception):
 
 
 def connect(name: str, timeout_s: float = 5.0) -> socket.socket:
-    """Return a connection to the running cluster. Raise NotRunning if there is none."""
+    """Return a connection to this user's running cluster. Raise NotRunning if there is none."""
     began_at = time.monotonic()
     while True:
         try:
@@ -82,12 +86,26 @@ def _connect_once(name: str, timeout_s: float | None) -> socket.socket:
         connection.settimeout(timeout_s)
         try:
             connection.connect(str(path))
+            # Whoever can write to a directory on the path may have replaced the socket since
+            # control_paths checked its owner.
+            if _peer_uid(connection) != os.getuid():
+                raise PermissionError
             return connection
         except OSError as error:
             connection.close()
             if isinstance(error, BlockingIOError | TimeoutError):
                 raise
     raise ConnectionRefusedError
+
+
+def _peer_uid(connection: socket.socket) -> int:
+    """Return the id of the user who listens at the other end of a Unix socket."""
+    if sys.platform == "linux":
+        credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+    else:
+        credentials = connection.getsockopt(_SOL_LOCAL, _LOCAL_PEERCRED, 76)
+    # The id is the second field both in Linux's struct ucred and in macOS's struct xucred.
+    return int(struct.unpack_from("II", credentials)[1])
 
 
 def ask(name: str, op: str, timeout_s: float = 5.0, **fields: Any) -> Message:

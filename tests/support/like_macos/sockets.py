@@ -4,6 +4,7 @@
 - A send ignores MSG_DONTWAIT (sosendcheck).
 - No option can be set once both directions are closed (sosetoptlock).
 - A socket has no TIOCOUTQ, but the option SO_NWRITE, which is 0 for a Unix socket (uipc_send).
+- The option LOCAL_PEERCRED gives the peer's user id in a struct xucred (uipc_ctloutput).
 """
 
 import _socket
@@ -11,8 +12,9 @@ import errno
 import fcntl
 import os
 import stat
+import struct
 import sys
-from _socket import AF_UNIX, MSG_DONTWAIT, SO_SNDBUF, SOL_SOCKET, socketpair
+from _socket import AF_UNIX, MSG_DONTWAIT, SO_PEERCRED, SO_SNDBUF, SOL_SOCKET, socketpair
 from _socket import socket as LinuxSocket
 from fcntl import ioctl
 from select import POLLHUP, POLLRDHUP, poll
@@ -20,6 +22,7 @@ from termios import TIOCOUTQ
 
 UNIX_BUFFER_BYTES = 8 * 1024
 SO_NWRITE = 0x1024
+SOL_LOCAL, LOCAL_PEERCRED = 0, 1
 LINUX_BUFFER_BYTES = 208 * 1024
 
 
@@ -81,6 +84,9 @@ class Socket(LinuxSocket):
         return any(ready & POLLHUP and ready & POLLRDHUP for _, ready in events.poll(0))
 
     def getsockopt(self, level, option, *size):
+        if (level, option) == (SOL_LOCAL, LOCAL_PEERCRED) and self.family == AF_UNIX:
+            _, uid, gid = struct.unpack("iII", super().getsockopt(SOL_SOCKET, SO_PEERCRED, 12))
+            return struct.pack("IIhI60x", 0, uid, 1, gid)
         if (level, option) != (SOL_SOCKET, SO_NWRITE):
             return super().getsockopt(level, option, *size)
         return 0 if self.family == AF_UNIX else _queued_bytes(self)
