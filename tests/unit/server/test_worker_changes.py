@@ -1,14 +1,17 @@
 """The launcher is told what happens to workers, and which it must start, stop or kill."""
 
-from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
 
 from balancer.core.events import (
+    CHUNK_STATUS,
     AttemptFailed,
+    ChunkArrived,
+    ChunkAsked,
     Kill,
+    Outcome,
     Released,
     Replace,
     SlotAdded,
@@ -18,12 +21,12 @@ from balancer.core.events import (
     WorkerId,
     WorkerLost,
     WorkerReady,
+    WorkerReply,
 )
 from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.reports.monitoring import Monitoring
 from balancer.server.worker_changes import WorkerChanges
 from tests.support.core.story import POOL, START, Story, request
-from tests.unit.core.worker_replies import asks, begins, chunk
 
 FIRST = WorkerId("a", 1)
 
@@ -75,10 +78,11 @@ def test_a_worker_held_an_unread_request_only_if_its_stream_had_begun(
 ):
     story, worker = balancer.story, WorkerId("b", 1)
     story.at(START, SlotAdded("b", POOL), WorkerConnected(worker), WorkerReady(worker, lanes=lanes))
-    story.at(START, begins(2))
+    story.at(START, request(2, stream="s"))
     lane = worker._replace(lane=int(lanes > 1))
     if has_streamed:
-        story.at(START, replace(chunk("b"), worker=lane), asks(3))
+        chunk = ChunkArrived(lane, WorkerReply(Outcome.ANSWER, CHUNK_STATUS))
+        story.at(START, chunk, ChunkAsked(request(3), "s"))
     loss = WorkerLost(worker, undelivered=lanes == 1, undelivered_lanes=(1,) * (lanes > 1))
     balancer.changes.before_loss(loss)
     assert (balancer.reports[0]["request"] is not None) is has_streamed
