@@ -14,6 +14,7 @@ MARKERS = {
     "native_runtimes": "needs a JVM, JPype and wasmtime, and is in no tier",
     "without_network": "reads pages of the manual with the installed packages, and is in no tier",
     "real_programs": "needs large programs of other projects, and is in no tier",
+    "real_proxies": "needs nginx, Caddy and HAProxy, and is in no tier",
 }
 
 
