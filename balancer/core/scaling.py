@@ -78,6 +78,8 @@ class Scaling:
         is_too_small = bounds is None or pool.own < bounds.least
         if not (is_too_small or self._queue.places or self._own_process.without_process):
             return
+        if Spare.FREE not in pool.spares.values():
+            return
         free = sorted([one for one in pool.spares if pool.spares[one] is Spare.FREE], key=by_number)
         while free and (bounds is None or pool.own < bounds.least):
             self._start(pool, free.pop(0))
@@ -211,7 +213,7 @@ def _needs_new_worker(request: Request, pool: Pool) -> bool:
     waits_for_key = placement.affinity is not None and placement.affinity.awaited_slot is not None
     if not waits_for_key:
         return True
-    usable = [one for one in pool.workers.values() if one.slot not in placement.excluded]
+    usable = (one for one in pool.workers.values() if one.slot not in placement.excluded)
     return not any(one.state in IN_ROTATION for one in usable)
 
 

@@ -1,6 +1,6 @@
 """The policies of a pool: which of its idle workers is asked first."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from balancer.core.events import Outcome, WorkerReply
 from balancer.core.pool_settings import RECENT, Policy
@@ -28,17 +28,28 @@ def by_preference(pool: Pool) -> Iterable[Worker]:
         latest_first = reversed(pool.idle.values())
         idle = sorted(latest_first, key=lambda worker: worker.mean_s)
     if pool.concurrency > 1:
-        idle = sorted(idle, key=_load)
+        idle = _fewest_requests_first(idle)
         if pool.settings.range is not None:
             idle = _fill_in_order(idle, pool, pool.settings.range.least)
     return sorted(idle, key=_probation_rank) if pool.streaks else idle
+
+
+def _fewest_requests_first(workers: Iterable[Worker]) -> Iterator[Worker]:
+    """Sort workers by their load. An empty worker is yielded before the others are looked at."""
+    loaded = []
+    for worker in workers:
+        if worker.load:
+            loaded.append(worker)
+        else:
+            yield worker
+    yield from sorted(loaded, key=_load)
 
 
 def _load(worker: Worker) -> int:
     return worker.load
 
 
-def _fill_in_order(idle: list[Worker], pool: Pool, least: int) -> list[Worker]:
+def _fill_in_order(idle: Iterable[Worker], pool: Pool, least: int) -> list[Worker]:
     """Order the workers of a pool that starts and stops workers on demand. The workers above the
     lower bound ``least`` come last, by their slot numbers, so that each gets a request only if all
     workers before it are full. If all workers shared the requests evenly, none would ever become

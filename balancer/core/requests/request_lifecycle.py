@@ -48,6 +48,7 @@ Only ``Request.move`` changes the phase, by a row of TRANSITIONS. A missing row 
 project, and raises KeyError.
 """
 
+from collections.abc import Callable
 from enum import StrEnum
 from math import inf
 
@@ -111,6 +112,7 @@ class Request:
         "deadline",
         "history",
         "id",
+        "on_change",
         "phase",
         "placement",
         "runs",
@@ -154,10 +156,15 @@ class Request:
         """What went wrong in the request's earlier attempts."""
         self.suspicion = NO_SUSPICION
         """The evidence that the request kills or hangs workers."""
+        self.on_change: Callable[[Request], None] | None = None
+        """Called when the request changes its phase, or may go to other workers. Only a request
+        that has been a suspect has such a function (``scheduling/suspects.py``)."""
 
     def move(self, step: Step) -> None:
         """Change the phase as TRANSITIONS says."""
         self.phase = TRANSITIONS[self.phase, step]
+        if self.on_change is not None:
+            self.on_change(self)
 
     def begin_attempt(self, worker_id: WorkerId, now: float, was_shared: bool) -> int:
         """Record that the request was sent to this worker, and return the number of the attempt.

@@ -23,7 +23,7 @@ whose attempt has timed out or was cancelled, may never end either. So a suspect
 late request, but runs in the same process. Only a proven suspect stays away from such a process.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from math import inf
 
 from balancer.core.core_state import CoreState
@@ -56,7 +56,7 @@ class OwnProcess:
     def is_active(self) -> bool:
         return bool(self._reserved or self.without_process)
 
-    def serve(self, waiting: Mapping[Pool, list[Request]], now: float) -> list[Request]:
+    def serve(self, waiting: Mapping[Pool, Iterable[Request]], now: float) -> list[Request]:
         """Send suspects to the processes that have become empty for them, and return the suspects
         that were sent. End each reservation that no suspect needs any more, or whose process other
         requests need."""
@@ -66,8 +66,8 @@ class OwnProcess:
         sent: list[Request] = []
         for pool in dict.fromkeys([*waiting, *self._reserved]):
             worker = self._reserved.get(pool)
-            suspects = sorted(waiting.get(pool, []), key=_turn)
             if worker not in self.running.values():
+                suspects = sorted(waiting.get(pool, []), key=_turn)
                 worker = self._serve_next(pool, suspects, sent, now)
             needed_at = -inf if worker is None else self._needed_at(worker)
             self._reserve(pool, worker if now < needed_at else None)

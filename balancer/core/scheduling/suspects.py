@@ -29,10 +29,19 @@ The reasons for the parts of rule 2:
 A suspect waits here, but counts towards the limits of the queue. When its turn comes, it is
 scheduled like any retry. ``requests/suspicion.py`` records the evidence for rule 1, and
 ``own_process.py`` carries out rule 4.
+
+Hundreds of suspects may wait at once, so an event does not look at all of them. Each suspect stands
+in the line of its pool and ``Stage``, and only the first of each line is asked whether it may go. A
+suspect is put into a line again only when it has changed, when a stage of its wait has ended, or
+when the whole queue is scheduled again.
 """
 
-from collections import Counter
+from bisect import bisect_left, insort
+from collections import Counter, defaultdict
 from dataclasses import replace
+from enum import Enum, auto
+from heapq import heappop, heappush
+from itertools import count
 from math import inf
 from typing import NamedTuple
 
@@ -52,9 +61,27 @@ SHARE = 4
 """Suspects together may occupy 1/SHARE of a pool's workers or lanes, but at least one."""
 
 
-class _Wait(NamedTuple):
-    """The instants until which a suspect lets other requests go first."""
+class Stage(Enum):
+    """What a suspect needs before it may go."""
 
+    LEAVES_LAST_IDLE = auto()
+    """Room in the suspects' share, and an idle worker that is not the last of a busy pool."""
+    NEEDS_IDLE = auto()
+    """Room in the share, and an idle worker."""
+    NEEDS_SHARE = auto()
+    """Only room in the share: its wait is over, but a worker that has timed out still runs it."""
+    FREE = auto()
+    """Nothing."""
+    NEEDS_OWN_PROCESS = auto()
+    """A process with lanes in which it runs alone."""
+
+
+class _Wait(NamedTuple):
+    """A suspect's wait, during which it lets other requests go first. Waits sort by their turns."""
+
+    priority: int
+    number: int
+    request: Request
     leaves_last_idle_until: float
     ends_at: float
 
@@ -69,15 +96,24 @@ class Suspects:
         self._requests = requests
         self._scheduler = scheduler
         self._own_process = own_process
+        self._numbers = count()
         self._waiting: dict[Request, _Wait] = {}
-        self._admitted: dict[Request, Pool] = {}
-        """The suspects that were handed to the scheduler, each with its pool, while they wait in
-        the queue or run without having timed out. They are kept in order to count how much of a
-        pool suspects occupy."""
+        self._lines: defaultdict[tuple[Pool, Stage], list[_Wait]] = defaultdict(list)
+        """The sorted waits of each pool and stage. There is no entry for an empty line."""
+        self._line_of: dict[Request, tuple[Pool, Stage]] = {}
+        """The line of each waiting suspect, unless it waits for a worker to come back."""
+        self._ends_of_stages: list[tuple[float, _Wait]] = []
+        """A heap of instants. Those of waits that are over are removed when they reach its top."""
+        self._admitted: dict[Request, tuple[Pool, Phase]] = {}
+        """The suspects that were handed to the scheduler, each with its pool and phase, while they
+        wait in the queue or run without having timed out."""
+        self._admitted_counts = Counter[tuple[Pool, Phase]]()
+        self._changed: dict[Request, None] = {}
+        """The suspects that ``serve`` must look at again."""
         self._timer: Timer | None = None
         self.is_active = False
-        """True while a suspect waits or a process is reserved for suspects. The dispatcher must
-        then call ``serve`` after each event."""
+        """True while a suspect waits or has changed, or a process is reserved for suspects. The
+        dispatcher must then call ``serve`` after each event."""
 
     def hold_back_if_suspect(self, request: Request, now: float) -> bool:
         """Take over a request that needs its next attempt, if it is a suspect, and return True.
@@ -85,18 +121,35 @@ class Suspects:
         The suspect then waits here for its turn, or is refused because the queue is full. Return
         False for any other request, which the caller schedules.
         """
-        self._admitted.pop(request, None)
+        if request in self._admitted:
+            self._admitted_counts[self._admitted.pop(request)] -= 1
         if not request.suspicion.is_suspect:
             return False
         if self._requests.queue.has_room_for(request, self._core):
             self._requests.queue.set_aside(request)
-            limits = awaited_limits(self._core, request, choose(request))
-            ends_at = request.wait_ends_at(now, limits.try_timeout_s)
-            self._waiting[request] = _Wait(now + (ends_at - now) / 10, ends_at)
-            self.is_active = True
+            self._begin_wait(request, now)
         else:
             self._requests.refuse(request, Reason.QUEUE_FULL, now)
         return True
+
+    def _begin_wait(self, request: Request, now: float) -> None:
+        limits = awaited_limits(self._core, request, choose(request))
+        ends_at = request.wait_ends_at(now, limits.try_timeout_s)
+        instants = now + (ends_at - now) / 10, ends_at
+        wait = _Wait(request.arrival.priority, next(self._numbers), request, *instants)
+        self._waiting[request] = wait
+        for instant in instants:
+            heappush(self._ends_of_stages, (instant, wait))
+        request.on_change = self._note_change
+        self._note_change(request)
+
+    def _note_change(self, request: Request) -> None:
+        self._changed[request] = None
+        self.is_active = True
+
+    def review_all(self) -> None:
+        """Have ``serve`` look at each waiting suspect, because it may belong to another pool."""
+        self._changed.update(dict.fromkeys(self._waiting))
 
     def clear_all_but(self, culprit: Request) -> None:
         """Stop suspecting the other requests, because ``culprit`` has been identified as the
@@ -112,80 +165,117 @@ class Suspects:
             is_unproven = suspicion.endangers_neighbours and not suspicion.is_proven
             if request is not culprit and is_unproven:
                 request.suspicion = replace(suspicion, deaths=1, may_have_blocked=False)
+                self._note_change(request)
 
     def serve(self, now: float) -> None:
         """Schedule the suspects whose turn has come, and set the timer for the next end of a
-        wait."""
-        is_open = self._core.open_requests.__contains__
-        self._waiting = {one: wait for one, wait in self._waiting.items() if is_open(one.id)}
-        alone: dict[Pool, list[Request]] = {}
-        sharing: dict[Request, Pool] = {}
-        for request in sorted(self._waiting, key=lambda one: one.arrival.priority):
-            if not request.suspicion.is_suspect:  # ``clear_all_but`` has cleared it
-                self._let_go(request, now)
-            elif (pool := self._pool_for(request, now)) is None:
-                continue
-            elif pool.has_lanes and _needs_own_process(request, self._waiting[request], now):
-                alone.setdefault(pool, []).append(request)
-            else:
-                sharing[request] = pool
+        stage."""
+        while self._next_end_of_stage() <= now:
+            self._note_change(heappop(self._ends_of_stages)[1].request)
+        self._review_changed(now)
         # The suspects that must run alone are served first. Otherwise a suspect that only hangs
         # would take each process that has just become empty for them.
+        alone = {
+            pool: (wait.request for wait in line)
+            for (pool, stage), line in self._lines.items()
+            if stage is Stage.NEEDS_OWN_PROCESS
+        }
         for request in self._own_process.serve(alone, now):
             self._end_wait(request)
-        self._admit(sharing, now)
-        self._set_timer(now)
-        self.is_active = bool(self._waiting) or self._own_process.is_active
+        while turns := [line[0] for key, line in self._lines.items() if self._has_turn(*key)]:
+            self._admit(min(turns).request, now)
+        self._set_timer()
+        self.is_active = bool(self._waiting or self._changed) or self._own_process.is_active
 
-    def _admit(self, suspects: dict[Request, Pool], now: float) -> None:
-        """Schedule each of these suspects if its pool has room for it under rules 2 and 3."""
-        self._admitted = {one: at for one, at in self._admitted.items() if self._is_under_way(one)}
-        taken = Counter(at for one, at in self._admitted.items() if self._takes_share(one, at))
-        for request, pool in suspects.items():
-            if _has_turn(request, pool, taken[pool], self._waiting[request], now):
-                self._let_go(request, now)
-                self._admitted[request] = pool
-                taken[pool] += self._takes_share(request, pool)
+    def _review_changed(self, now: float) -> None:
+        changed, self._changed = self._changed, {}
+        for request in changed:
+            if request in self._admitted:
+                self._count_admitted(request, self._admitted[request][0])
+        for wait in sorted(self._waiting[one] for one in changed if one in self._waiting):
+            self._put_into_line(wait, now)
 
-    def _is_under_way(self, request: Request) -> bool:
-        """Return True until the suspect's attempt has ended or timed out."""
-        return request.phase is Phase.RUNNING or request.id in self._requests.queue
-
-    def _takes_share(self, request: Request, pool: Pool) -> bool:
-        """Return True if the suspect counts towards the quarter of the pool that suspects may
-        occupy.
-
-        A queued suspect does not count while the pool has an idle worker. It cannot use that
-        worker, and must not keep another suspect from using it.
-        """
-        return request.phase is Phase.RUNNING or (self._is_under_way(request) and not pool.idle)
-
-    def _pool_for(self, request: Request, now: float) -> Pool | None:
-        """Return the pool that would get the suspect now. Return None if there is no such pool.
-        Like any other request, the suspect then waits for a worker to come back, or is ended."""
-        choice = choose(request)
-        if isinstance(choice, GiveUp):
+    def _put_into_line(self, wait: _Wait, now: float) -> None:
+        """Put a suspect into the line of the pool that would get it now. If there is no such pool,
+        the suspect waits for a worker to come back, or is ended, like any other request."""
+        request = wait.request
+        self._leave_line(wait)
+        if request.id not in self._core.open_requests:
+            self._end_wait(request)
+        elif not request.suspicion.is_suspect or isinstance(choice := choose(request), GiveUp):
             self._let_go(request, now)
-            return None
-        set_wait_timers(self._core, request, choice, now)
-        if isinstance(choice, AwaitWorker):
-            return None
-        return choice.pool if isinstance(choice, Worker) else choice
+        else:
+            set_wait_timers(self._core, request, choice, now)
+            if not isinstance(choice, AwaitWorker):
+                pool = choice.pool if isinstance(choice, Worker) else choice
+                self._line_of[request] = key = pool, _stage_of(wait, pool, now)
+                insort(self._lines[key], wait)
+
+    def _leave_line(self, wait: _Wait) -> None:
+        if (key := self._line_of.pop(wait.request, None)) is not None:
+            line = self._lines[key]
+            del line[bisect_left(line, wait)]
+            if not line:
+                del self._lines[key]
+
+    def _has_turn(self, pool: Pool, stage: Stage) -> bool:
+        """Return True if the first suspect of this line may be scheduled now, by rules 2 and 3.
+
+        A queued suspect does not count towards the share while the pool has an idle worker. It
+        cannot use that worker, and must not keep another suspect from using it.
+        """
+        if stage is Stage.FREE or stage is Stage.NEEDS_OWN_PROCESS:
+            return stage is Stage.FREE
+        counts = self._admitted_counts
+        taken = counts[pool, Phase.RUNNING] + (0 if pool.idle else counts[pool, Phase.QUEUED])
+        has_share = taken < max(1, len(pool.workers) * pool.concurrency // SHARE)
+        if stage is Stage.NEEDS_SHARE:
+            return has_share
+        kept = 1 if stage is Stage.LEAVES_LAST_IDLE else 0
+        return has_share and (len(pool.idle) > kept or len(pool.idle) == pool.serving)
+
+    def _admit(self, request: Request, now: float) -> None:
+        pool, _ = self._line_of[request]
+        self._let_go(request, now)
+        self._count_admitted(request, pool)
+        # The request may now wait for a reserved process, so the reservations are checked again.
+        self._core.pools.has_changed |= self._own_process.is_active
+
+    def _count_admitted(self, request: Request, pool: Pool) -> None:
+        """Count a suspect towards the pool's share, until its attempt has ended or timed out."""
+        if request in self._admitted:
+            self._admitted_counts[self._admitted.pop(request)] -= 1
+        if request.phase is Phase.RUNNING or request.id in self._requests.queue:
+            self._admitted[request] = pool, request.phase
+            self._admitted_counts[pool, request.phase] += 1
 
     def _let_go(self, request: Request, now: float) -> None:
         self._end_wait(request)
         self._scheduler.schedule(request, now, has_room=True)
 
     def _end_wait(self, request: Request) -> None:
-        del self._waiting[request]
+        self._leave_line(self._waiting.pop(request))
         self._requests.queue.end_aside(request)
 
-    def _set_timer(self, now: float) -> None:
-        ends = [until for wait in self._waiting.values() for until in wait if until > now]
-        due_at = min([*ends, self._own_process.needed_at])
+    def _next_end_of_stage(self) -> float:
+        ends = self._ends_of_stages
+        while ends and self._waiting.get(ends[0][1].request) is not ends[0][1]:
+            heappop(ends)
+        return ends[0][0] if ends else inf
+
+    def _set_timer(self) -> None:
+        due_at = min(self._next_end_of_stage(), self._own_process.needed_at)
         self._core.timers.cancel(self._timer)
         if due_at < inf:
             self._timer = self._core.timers.set(due_at, SuspectsDue())
+
+
+def _stage_of(wait: _Wait, pool: Pool, now: float) -> Stage:
+    if pool.has_lanes and _needs_own_process(wait.request, wait, now):
+        return Stage.NEEDS_OWN_PROCESS
+    if now >= wait.ends_at:
+        return Stage.NEEDS_SHARE if wait.request.runs.overdue else Stage.FREE
+    return Stage.LEAVES_LAST_IDLE if now < wait.leaves_last_idle_until else Stage.NEEDS_IDLE
 
 
 def _needs_own_process(request: Request, wait: _Wait, now: float) -> bool:
@@ -193,13 +283,3 @@ def _needs_own_process(request: Request, wait: _Wait, now: float) -> bool:
     suspicion = request.suspicion
     is_likely = suspicion.deaths > SUSPECT_FROM or suspicion.strikes or suspicion.may_have_blocked
     return suspicion.endangers_neighbours and (now < wait.ends_at or bool(is_likely))
-
-
-def _has_turn(request: Request, pool: Pool, taken: int, wait: _Wait, now: float) -> bool:
-    """Return True if the suspect may be scheduled now, in a pool in which other suspects already
-    occupy ``taken`` workers or lanes."""
-    has_share = taken < max(1, len(pool.workers) * pool.concurrency // SHARE)
-    if now >= wait.ends_at:
-        return has_share or not request.runs.overdue
-    kept = 1 if now < wait.leaves_last_idle_until else 0
-    return has_share and (len(pool.idle) > kept or len(pool.idle) == pool.serving)

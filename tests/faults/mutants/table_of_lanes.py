@@ -233,8 +233,8 @@ LANES: dict[str, Slips] = {
             "",
         ),
         "lanes: a suspect takes any process with room": (
-            "elif pool.has_lanes and",
-            "elif False and",
+            "if pool.has_lanes and",
+            "if False and",
         ),
         "lanes: two deaths do not give a request a process of its own": (
             "now < wait.ends_at or bool",

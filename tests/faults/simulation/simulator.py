@@ -30,6 +30,7 @@ from balancer.core.events import (
 )
 from tests.faults.simulation.checks.checkers import Checkers, Rest
 from tests.faults.simulation.checks.range_checks import RangeWatch
+from tests.faults.simulation.checks.skipped_work import check_nothing_was_skipped
 from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.tape import Recording, Tape
@@ -250,6 +251,7 @@ class Simulation:
         trace.append((now, event, []))
         actions = dispatcher.expire(now) if event is None else dispatcher.step(event, now)
         trace[-1] = (now, event, actions)
+        check_nothing_was_skipped(dispatcher, now)
         if self._twin is not None:
             again = self._twin.expire(now) if event is None else self._twin.step(event, now)
             if again != actions:

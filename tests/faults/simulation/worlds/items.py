@@ -16,6 +16,7 @@ from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.pool_settings import PoolSettings
+from tests.faults.simulation.checks.skipped_work import check_nothing_was_skipped
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.simulator import STEPS_MAX, Result
 from tests.faults.simulation.tape import Tape, Track
@@ -169,6 +170,7 @@ class ItemSimulation:
     def _step(self, event: ev.Event | None) -> None:
         now, core = self._world.now, self._dispatcher
         actions = core.expire(now) if event is None else core.step(event, now)
+        check_nothing_was_skipped(core, now)
         self.result.trace.append((now, event, actions))
         for action in actions:
             if isinstance(action, ev.Answer | ev.Refuse):

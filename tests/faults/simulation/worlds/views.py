@@ -14,6 +14,7 @@ from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.pool_settings import APP_ROUTE, PoolSettings
+from tests.faults.simulation.checks.skipped_work import check_nothing_was_skipped
 from tests.faults.simulation.records.records import TINY_S, Violation
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.tape import Tape
@@ -123,6 +124,7 @@ class ViewSimulation:
     def _step(self, event: ev.Event | None) -> None:
         now = self._world.now
         actions = self._core.expire(now) if event is None else self._core.step(event, now)
+        check_nothing_was_skipped(self._core, now)
         self.result.trace.append((now, event, actions))
         for action in actions:
             match action:

@@ -1,0 +1,54 @@
+"""The core looks only at what an event has changed. This checks that it has overlooked nothing."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from balancer.core.dispatcher import Dispatcher
+from tests.faults.simulation.records.records import Violation
+
+
+def check_nothing_was_skipped(dispatcher: Dispatcher, now: float) -> None:
+    """Have the core schedule all waiting requests again. That must change no queue and no timer."""
+    due_at = dispatcher.next_deadline()
+    if due_at is not None and due_at <= now:
+        return  # the core is behind its timers, and will change in the next step anyway
+    before = _waits_of(dispatcher)
+    with _keeping_turns(dispatcher):
+        dispatcher.pools.must_reschedule = True
+        dispatcher._serve_waiting_requests(now)
+        if changed := before ^ _waits_of(dispatcher):
+            raise Violation("skipped work", f"{changed - before} in place of {changed & before}")
+
+
+@contextmanager
+def _keeping_turns(dispatcher: Dispatcher) -> Iterator[None]:
+    """Undo the side effects of scheduling again, so that the check does not alter the world. It may
+    reorder the turns of clients, and makes the core's bounds of the waiting requests exact."""
+    queue, pools, scheduler = dispatcher.queue, dispatcher.pools, dispatcher._scheduler
+    others = dict(queue.places), pools.avoided_max, scheduler._has_keys
+    turns = [
+        (part, _copied(part.clients), _copied(part._further)) for part in {*queue.places.values()}
+    ]
+    yield
+    queue.places, pools.avoided_max, scheduler._has_keys = others
+    for part, clients, further in turns:
+        part.clients, part._further = clients, further
+
+
+def _copied(table: dict[Any, Any]) -> dict[Any, Any]:
+    return {key: value.copy() for key, value in table.items()}
+
+
+def _waits_of(dispatcher: Dispatcher) -> set[tuple[object, ...]]:
+    """Return where each request waits, why and until when, and all timers and pending actions."""
+    core, queue, suspects = dispatcher._core, dispatcher.queue, dispatcher._suspects
+    facts: set[tuple[object, ...]] = {("action", repr(action)) for action in core.actions}
+    facts |= {("outage", pool.name, pool.outage_since) for pool in core.pools}
+    if not len(queue):
+        return facts
+    places = {one: pool and pool.name for pool in (*core.pools, None) for one in queue.all_in(pool)}
+    for request, place in (dict.fromkeys(suspects._waiting) | places | suspects._line_of).items():
+        awaited = request.placement.affinity and request.placement.affinity.awaited_slot
+        facts.add((request.id, place, request.wait_cause, request.deadline, awaited))
+    return facts | {(at, timer.event) for at, _, timer in core.timers._heap if timer.event}
