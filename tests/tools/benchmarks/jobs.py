@@ -14,3 +14,9 @@ def work(request: Any) -> Any:
     while time.thread_time() < until:
         pass
     return request
+
+
+def sleep(request: Any) -> Any:
+    """Sleep for the time of ``[number, seconds]``, as if the work ran on a core of its own."""
+    time.sleep(request[1])
+    return request

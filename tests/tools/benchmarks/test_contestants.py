@@ -11,7 +11,7 @@ import pytest
 from tests.support.measured_processes import PeerFailed
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import wait_until
-from tests.tools.benchmarks import clients, picture, report, table
+from tests.tools.benchmarks import clients, one_balancer, picture, report, table
 from tests.tools.benchmarks.contestants import CONTESTANTS, Setting
 from tests.tools.benchmarks.plans import Plan
 from tests.tools.benchmarks.rounds import Scale, Turn, play
@@ -95,3 +95,12 @@ def test_each_method_of_our_clients_is_compared_with_a_bare_socket() -> None:
     _, *lines = clients.compare(rounds=2, plan_s=5.0, requests_max=40)
     assert [line.split()[0] for line in lines] == list(clients.METHODS)
     assert all(float(line.split()[4]) > 0 for line in lines)
+
+
+def test_the_cores_that_a_balancer_feeds_follow_from_its_time_for_a_request() -> None:
+    _, _, *lines = one_balancer.measure(workers=2, rounds=1, seconds=0.1)
+    rows = [[int(cell.split()[0]) for cell in line.strip("|").split("|")] for line in lines]
+    assert [row[0] for row in rows] == [1, 10, 100]
+    for call_ms, cost_us, cores, busy in rows:
+        assert cores == pytest.approx(1000 * call_ms / cost_us, rel=0.05, abs=1)
+        assert busy <= 2
