@@ -182,6 +182,7 @@ class Suspects:
         }
         for request in self._own_process.serve(alone, now):
             self._end_wait(request)
+            self._core.pools.has_changed = True  # the next of them may find a process, too
         while turns := [line[0] for key, line in self._lines.items() if self._has_turn(*key)]:
             self._admit(min(turns).request, now)
         self._set_timer()
