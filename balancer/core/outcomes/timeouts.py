@@ -154,7 +154,9 @@ class Timeouts:
             return
         due_at = due.replace_at
         if now >= due.replace_at:
-            if worker.process.can_take_no_request:
+            # A worker with ``keeps_slow_workers`` gets here only after a pause of the balancer,
+            # just before the deadline of its request is handled. It is then killed at once.
+            if worker.process.can_take_no_request and not limits.keeps_slow_worker:
                 self._workers.replace(worker)
             due_at = now + LOOK_AGAIN_S
         due_at = min(due_at, due.end_at) if now < due.end_at else due_at
