@@ -240,7 +240,7 @@ class Suspects:
         self._let_go(request, now)
         self._count_admitted(request, pool)
         # The request may now wait for a reserved process, so the reservations are checked again.
-        self._core.pools.has_changed |= self._own_process.is_active
+        self._core.pools.has_changed |= pool.has_lanes
 
     def _count_admitted(self, request: Request, pool: Pool) -> None:
         """Count a suspect towards the pool's share, until its attempt has ended or timed out."""
