@@ -78,7 +78,7 @@ def test_a_request_without_attempts_is_one_line(fields: dict[str, Any], line: st
     [
         ("answer", "answered"),
         ("error", "raised an error"),
-        ("running", "still running"),
+        ("running", "was still running when the request ended,"),
         (AttemptFailure.EMPTY, "returned nothing"),
         (AttemptFailure.TIMEOUT, "timed out"),
         (AttemptFailure.DIED, "died"),

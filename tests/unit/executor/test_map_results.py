@@ -56,12 +56,24 @@ def test_unordered_results_pass_a_slow_call(executor, tmp_path):
     assert [job for job, _ in pairs] == jobs[:1]
 
 
+def sign_and_wait(sign, gate):
+    sign.touch()
+    wait_until(gate.exists)
+
+
 @both_orders
 def test_closing_a_map_cancels_the_calls_that_have_not_begun(executor, tmp_path, ordered):
     gate, late = tmp_path / "gate", tmp_path / "late"
-    results = executor.map(
-        call, [int, *[partial(wait_until, gate.exists)] * 2, late.touch], ordered=ordered
-    )
+    signs = [tmp_path / "first", tmp_path / "second"]
+
+    def jobs():
+        yield int
+        yield from (partial(sign_and_wait, sign, gate) for sign in signs)
+        # Both waiting calls may be sent to one worker at first, and the other is then still free.
+        wait_until(lambda: all(sign.exists() for sign in signs))
+        yield late.touch
+
+    results = executor.map(call, jobs(), ordered=ordered)
     next(results)
     results.close()
     gate.touch()

@@ -13,12 +13,17 @@ def check_nothing_was_skipped(dispatcher: Dispatcher, now: float) -> None:
     due_at = dispatcher.next_deadline()
     if due_at is not None and due_at <= now:
         return  # the core is behind its timers, and will change in the next step anyway
+    if not len(dispatcher.queue) and all(pool.serving for pool in dispatcher.pools):
+        if any(pool.outage_since is not None for pool in dispatcher.pools):
+            raise Violation("skipped work", "the end of an outage was not noted")
+        return
     before = _waits_of(dispatcher)
     with _keeping_turns(dispatcher):
         dispatcher.pools.must_reschedule = True
         dispatcher._serve_waiting_requests(now)
-        if changed := before ^ _waits_of(dispatcher):
-            raise Violation("skipped work", f"{changed - before} in place of {changed & before}")
+        after = _waits_of(dispatcher)
+        if after != before and (changed := {*before} ^ {*after}):
+            raise Violation("skipped work", f"{changed - {*before}} replaces {changed - {*after}}")
 
 
 @contextmanager
@@ -40,15 +45,16 @@ def _copied(table: dict[Any, Any]) -> dict[Any, Any]:
     return {key: value.copy() for key, value in table.items()}
 
 
-def _waits_of(dispatcher: Dispatcher) -> set[tuple[object, ...]]:
+def _waits_of(dispatcher: Dispatcher) -> list[tuple[object, ...]]:
     """Return where each request waits, why and until when, and all timers and pending actions."""
     core, queue, suspects = dispatcher._core, dispatcher.queue, dispatcher._suspects
-    facts: set[tuple[object, ...]] = {("action", repr(action)) for action in core.actions}
-    facts |= {("outage", pool.name, pool.outage_since) for pool in core.pools}
+    facts: list[tuple[object, ...]] = [("action", repr(action)) for action in core.actions]
+    facts += [("outage", pool.name, pool.outage_since) for pool in core.pools]
     if not len(queue):
         return facts
-    places = {one: pool and pool.name for pool in (*core.pools, None) for one in queue.all_in(pool)}
-    for request, place in (dict.fromkeys(suspects._waiting) | places | suspects._line_of).items():
+    for id in sorted([*queue.places, *queue._aside]):
+        request = core.open_requests[id]
+        place = queue.places.get(id) or suspects._line_of.get(request)
         awaited = request.placement.affinity and request.placement.affinity.awaited_slot
-        facts.add((request.id, place, request.wait_cause, request.deadline, awaited))
-    return facts | {(at, timer.event) for at, _, timer in core.timers._heap if timer.event}
+        facts.append((id, place, request.wait_log[-1:], request.deadline, awaited))
+    return facts + [(at, timer.event) for at, _, timer in core.timers._heap if timer.event]
