@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
 from balancer.core.events import AttemptFailure, FailedAttempt, Outcome, RequestId
-from tests.faults.simulation.records.records import TINY_S, Attempt, OpenRequest, Worker
+from tests.faults.simulation.records.records import Attempt, OpenRequest, Worker
 
 _HOUR_S = 3600.0
 
@@ -94,7 +94,7 @@ def begin(
         ends_at,
         last_of(requests),
         limits,
-        is_full=ends_at >= now + usual_s - TINY_S,
+        is_full=ends_at >= now + usual_s,
         may_run_over=limits.overtime and own_s is None,
         is_kept=limits.keeps_slow_workers and own_s is None,
     )
