@@ -67,6 +67,7 @@ class Arrivals:
             self._scheduler.enqueue(pool, joining, now)
             if pool is not choice:
                 self._scheduler.serve_all(pool, now)
+            self._scheduler.serve_full_batches(pool, now)
             left = left[len(joining) :]
 
     def _shared_queue_for(self, requests: list[Request], choice: Choice) -> Pool | None:

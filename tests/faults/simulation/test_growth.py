@@ -216,6 +216,8 @@ def test_the_simulation_notices_skipped_work(file, old, new):
     assert any(error.startswith("skipped work") for error in errors)
 
 
-@pytest.mark.parametrize("seed", [624, 1898, 1999, 2067, 3723, 3875, 3992, 4283, 6357, 7782, 8296])
+@pytest.mark.parametrize(
+    "seed", [624, 1898, 1999, 2067, 3608, 3723, 3875, 3992, 4283, 6357, 7782, 8296]
+)
 def test_rare_worlds_with_batches_lanes_and_overflow_skip_no_work(seed):
     assert play(seed).error is None
