@@ -13,7 +13,12 @@ CLOCK, WAITS = "scheduling/item_clock.py", "scheduling/wait_timers.py"
 WRONG_RULES = [
     Mutant("a death costs time", CLOCK, ", AttemptFailure.DIED}", "}"),
     Mutant("a block costs time", CLOCK, " or is_neighbours", ""),
-    Mutant("loading costs time", CLOCK, "pools.loading.get(worker.slot, worker.is_ours)", "False"),
+    Mutant(
+        "loading costs time",
+        "pools/pool.py",
+        "self.loading.get(worker.slot, worker.is_ours)",
+        "False",
+    ),
     Mutant("an outage refuses early", WAITS, "if is_patient and", "if False and"),
     Mutant("a block ends a short timeout", WAITS, "return is_shared and", "return False and"),
     Mutant("a stop begins items to its end", "dispatcher.py", " * event.items_share", ""),
