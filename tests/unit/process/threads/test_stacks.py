@@ -35,7 +35,9 @@ def during_the_read(action):
 
 
 def output_of(program):
-    command = [sys.executable, "-W", "ignore", "-c", BEFORE + program]
+    # The imitation of macOS adds an audit hook through a .pth file. -S leaves that out, so that
+    # only the programs that add a hook have one.
+    command = [sys.executable, "-S", "-W", "ignore", "-c", BEFORE + program]
     done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S)
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout.strip()
