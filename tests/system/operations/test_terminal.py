@@ -7,12 +7,15 @@ import select
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+import psutil
 import pytest
 
 from balancer.control.queries import ask
+from balancer.launcher.hangups import CLOSING_S
 from tests.support.cluster import run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree
@@ -20,6 +23,8 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 IN_THE_BACKGROUND = ("sh", "-c", 'stty tostop; set -m; "$@" & wait', "sh")
 AS_NOHUP_DOES = ("env", "--ignore-signal=HUP")
+# This shell exits when a line is typed. Its job is not in the foreground, and gets no signal then.
+AS_A_JOB = ("sh", "-c", 'set -m; "$@" & read line', "sh")
 
 
 @contextmanager
@@ -74,6 +79,52 @@ def test_the_cluster_ends_with_its_terminal_unless_started_with_nohup(
             launcher.terminate()
         assert launcher.wait(PATIENCE_S) == 0
         wait_until(lambda: not any(map(is_alive, tree)), what="all have ended with it")
+
+
+@contextmanager
+def job_of_a_shell(name: str) -> Iterator[tuple[int, Callable[[], None], int]]:
+    """A cluster's pid, a function that closes its terminal, and the other end of the terminal."""
+    with at_terminal(name, *AS_A_JOB) as (shell, terminal):
+        read_until(terminal, b"ready on")
+        pid = psutil.Process(shell.pid).children()[0].pid
+
+        def close_terminal() -> None:
+            os.write(terminal, b"\n")
+            shell.wait(PATIENCE_S)
+            os.close(terminal)
+
+        try:
+            yield pid, close_terminal, terminal
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGTERM)
+            wait_until(lambda: not is_alive(pid), what="the end of the cluster")
+
+
+def worker_pids(name: str) -> set[int]:
+    return {worker["pid"] for worker in ask(name, "status", PATIENCE_S)["workers"]} - {None}
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs the tools of Linux")
+@pytest.mark.real_limits
+def test_the_cluster_ends_if_its_shell_passes_the_signal_on_before_the_terminal_closes() -> None:
+    with job_of_a_shell(f"terminal-{os.getpid()}-job") as (pid, close_terminal, terminal):
+        os.kill(pid, signal.SIGHUP)
+        read_until(terminal, b"reload requested")
+        close_terminal()
+        wait_until(lambda: not is_alive(pid), what="the end of the cluster")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs the tools of Linux")
+@pytest.mark.real_limits
+def test_a_detached_cluster_outlives_its_terminal_and_reloads_at_a_later_signal() -> None:
+    name = f"terminal-{os.getpid()}-detached"
+    with job_of_a_shell(name) as (pid, close_terminal, _):
+        close_terminal()
+        time.sleep(3 * CLOSING_S)  # nothing shows when the cluster has forgotten its terminal
+        before = worker_pids(name)
+        os.kill(pid, signal.SIGHUP)
+        wait_until(lambda: len(worker_pids(name) - before) == 2, what="two new workers")
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs the tools of Linux")

@@ -181,11 +181,15 @@ def test_long_lines_fill_the_log_sooner(tmp_path) -> None:
     assert f"{2000 - len(kept)} lines dropped" in notice
 
 
-def test_closing_does_not_wait_for_a_reader_for_ever(terminal: Terminal, console: Console) -> None:
+def test_closing_does_not_wait_for_a_reader_for_ever_and_counts_what_it_drops(
+    terminal: Terminal, console: Console, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("balancer.launcher.console.LAST_LINES_S", 0.02)
     for _ in range(3000):
         console.write("a", "x" * 100)
     console.close(timeout_s=0.02)
-    terminal.wait_until(lambda text: text.count("\n") == 3000)
+    *kept, warning = terminal.wait_until(lambda text: text.endswith("faster\n")).splitlines()
+    assert f"{3000 - len(kept)} lines dropped: the log was read too slowly" in warning
 
 
 def test_writing_to_a_closed_pipe_raises_no_error(terminal: Terminal, console: Console) -> None:
