@@ -1,7 +1,11 @@
 """The command line of a worker. Nothing is bound here, and no file is read."""
 
+import os
+from unittest.mock import patch
+
 import pytest
 
+from balancer.text.advice import NO_EFFECT
 from balancer.worker.arguments import parse_arguments
 
 LOCAL = "jobs:resize --bind tcp://127.0.0.1:6001"
@@ -40,3 +44,31 @@ def test_an_empty_address_is_refused_as_an_address(capsys: pytest.CaptureFixture
     with pytest.raises(SystemExit):
         parse_arguments(["jobs:work", "--bind", ""])
     assert "argument --bind: '' is neither" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "variables", "names"),
+    [
+        (LOCAL, "KEY=k MAX_BODY=1MiB OTEL=true", "CLUSTER_KEY CLUSTER_MAX_BODY CLUSTER_OTEL"),
+        (LOCAL, "STOP_GRACE=3s CONCURRENCY=many", "CLUSTER_STOP_GRACE CLUSTER_CONCURRENCY"),
+        (LOCAL, "CONFIG=a.toml HANDLERS=a:b", "CLUSTER_CONFIG CLUSTER_HANDLERS"),
+        (f"{LOCAL} --key k", "KEY=k WORKERS=4 DEADLINE=5s", "CLUSTER_WORKERS CLUSTER_DEADLINE"),
+        (LOCAL, "KEY=off APP=off OTEL=false CONCURRENCY=1 DEADLINE=30s MAX_BODY=", ""),
+        (LOCAL, "BIND=tcp://127.0.0.1:1 NAME=blue RUNTIME_DIR=/run/jobs REGION=north", ""),
+        ("jobs:resize --bind ipc://worker.sock", "KEY=k", ""),
+        (f"{LOCAL} --max-requests 9 --max-rss 1GiB", "", "--max-requests --max-rss"),
+        (f"{LOCAL} --stop-grace 9s", "", "--stop-grace"),
+        (f"{LOCAL} --stop-grace 9s --app", "", ""),
+        (f"{LOCAL} --stop-grace 9s --concurrency 2", "", ""),
+        (f"{LOCAL} --stop-grace 9s --max-requests 9 --max-rss 1GiB --key k", "", ""),
+        (f"{LOCAL} --max-requests 9 --launcher-fd 9", "KEY=k", ""),
+        (f"{LOCAL} --app --import-in-loop asyncio", "KEY=k", ""),
+    ],
+)
+def test_a_flag_or_variable_without_effect_gets_a_warning(line, variables, names, capsys):
+    environ = dict(f"CLUSTER_{pair}".split("=") for pair in variables.split())
+    with patch.dict(os.environ, environ, clear=True):
+        parse_arguments(line.split())
+    lines = capsys.readouterr().err.splitlines()
+    assert sorted(line.split()[1] for line in lines) == sorted(names.split())
+    assert all(NO_EFFECT in line for line in lines)
