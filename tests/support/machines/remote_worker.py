@@ -45,7 +45,7 @@ class Worker:
             self.process.kill()
             raise
         self._shown_log.is_closed = False
-        self.address, port = re.match(r".* on (tcp://.*:(\d+))\n", self.log()).groups()
+        self.address, port = re.search(r" on (tcp://.*:(\d+))\n", self.log()).groups()
         self.port = int(port)
         return self
 

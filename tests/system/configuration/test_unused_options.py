@@ -51,6 +51,16 @@ def test_a_cluster_in_a_program_warns_through_logging(caplog):
     assert caplog.text.count(f"'hide_errors' {NO_EFFECT}") == 1
 
 
+def test_a_cluster_in_a_program_warns_of_a_number_of_workers_that_no_pool_takes(caplog):
+    with balancer.Cluster(pools=[{"handler": ECHO, "workers": 1}], workers=3):
+        assert caplog.text.count(f"'workers' {NO_EFFECT}") == 1
+
+
+def test_a_cluster_without_processes_warns_that_it_serves_no_http(caplog):
+    with balancer.Cluster(ECHO, workers=0, http="127.0.0.1:8000"):
+        assert f"http {NO_EFFECT} with workers=0" in caplog.text
+
+
 @pytest.mark.parametrize("log_format", ["text", "json"])
 @pytest.mark.parametrize("has_key", [False, True])
 def test_the_command_worker_warns_once_of_a_variable(tmp_path, has_key, log_format):

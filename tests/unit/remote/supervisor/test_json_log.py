@@ -4,13 +4,12 @@ import json
 from contextlib import closing
 from types import SimpleNamespace
 
-from balancer.remote.supervisor import json_log
 from balancer.remote.supervisor.json_log import JsonLog
 from tests.support.waiting import PATIENCE_S
 
 
 def test_own_lines_and_the_workers_output_are_records_with_its_name(capfd, monkeypatch):
-    monkeypatch.setattr(json_log, "CLOSE_TIMEOUT_S", PATIENCE_S)
+    monkeypatch.setattr("balancer.launcher.console.LAST_LINES_S", PATIENCE_S)
     with closing(JsonLog(SimpleNamespace(name="", handler="m:a"))) as log:
         log.write("cannot start:\nno GPU", "error")
         log.write_output("hello")
