@@ -117,7 +117,7 @@ def test_a_save_is_noticed_once_the_watcher_has_descriptors_again(project):
         (project / "meanwhile.py").touch()
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
         cluster.wait_for_log(" meanwhile.py saved: ")
-        assert cluster.log().count("ulimit -n") == 1
+        assert cluster.log().count("until a file descriptor is free") == 1
 
 
 def test_a_watcher_without_threads_says_so_and_notices_a_save(project):
