@@ -1,8 +1,9 @@
-"""Name a shortage of file descriptors or threads, together with its fix."""
+"""Name a shortage of file descriptors, threads, processes or disk space, together with its fix."""
 
 import errno
 
 MORE_PROCESSES = "raise `ulimit -u`, or the container's limit of pids"
+DISK_FULL = "No space left on device: delete files on that disk"
 LAST_LINE_PREFIX = "a system limit is reached: "
 """The beginning of the line that a child process prints when a shortage ends it."""
 

@@ -14,6 +14,7 @@ from http import HTTPStatus
 from typing import Any, Protocol
 from urllib.parse import unquote
 
+from balancer.text.shortages import describe_shortage
 from balancer.web.file_sender import FileSender
 from balancer.web.inline_task import InlineTask
 from balancer.web.request_parser import RawHeaders as RawHeaders
@@ -155,6 +156,8 @@ class HttpExchange:
             pass
         except Exception as error:
             report = {"message": "the web application failed", "exception": error}
+            if shortage := describe_shortage(error):
+                report = {"message": f"a request has failed ({shortage})"}
             asyncio.get_running_loop().call_exception_handler(report)
         if not self.is_over:
             self.keeps_alive = False

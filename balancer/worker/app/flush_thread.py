@@ -5,6 +5,7 @@ thread busy."""
 # threads then become greenlets.
 from _thread import allocate_lock, start_new_thread
 from collections.abc import Callable
+from contextlib import suppress
 from time import sleep
 
 TICK_S = 0.01
@@ -21,7 +22,9 @@ class Ticker:
     def start(self) -> None:
         """Start the ticks, or resume them. Only the main thread may call this."""
         if self.thread is None:
-            self.thread = start_new_thread(self._run, ())
+            # If the system refuses the thread, the output is only sent later.
+            with suppress(RuntimeError):
+                self.thread = start_new_thread(self._run, ())
         elif self._asleep.locked():
             self._asleep.release()
 
