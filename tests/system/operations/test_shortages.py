@@ -55,6 +55,15 @@ def error_of_start(*arguments, prefix):
         return cluster.log().splitlines()[-1]
 
 
+def log_of_serving_cluster(options, open_files):
+    """Return the log of a cluster that must answer, although not all its workers may get ready."""
+    with closing(Cluster(*SQRT, *options, prefix=("prlimit", f"--nofile={open_files}"))) as cluster:
+        cluster.start()
+        cluster.wait_for_log("ready on")
+        assert_answers(cluster)
+        return cluster.log()
+
+
 def assert_answers(cluster):
     with balancer.Client(cluster.address, timeout=PATIENCE_S) as client:
         assert client.call(9) == 3
@@ -63,11 +72,14 @@ def assert_answers(cluster):
 @pytest.mark.parametrize("options", [[], ["--preload"], ["--concurrency", "2"]], ids=str)
 def test_the_number_of_open_files_that_the_error_names_is_enough(options):
     options = ["-w", "3", *options]
-    error = error_of_start(*options, prefix=("prlimit", "--nofile=30"))
+    error = error_of_start(*options, prefix=("prlimit", "--nofile=26"))
     needed = error.partition("the balancer needs at least ")[2].partition(",")[0]
-    with Cluster(*SQRT, *options, prefix=("prlimit", f"--nofile={needed}")) as cluster:
-        cluster.wait_for_workers(3)
-        assert_answers(cluster)
+    assert "but the hard limit" in log_of_serving_cluster(options, needed)
+
+
+@pytest.mark.parametrize("limit", [*range(39, 44)])
+def test_a_command_with_too_few_open_files_for_all_workers_warns_and_serves(limit):
+    assert f"but the hard limit is {limit}" in log_of_serving_cluster(["-w", "5"], limit)
 
 
 @pytest.mark.parametrize(
