@@ -1,0 +1,1 @@
+"""Starts under each real limit of file descriptors and of processes."""
