@@ -135,8 +135,10 @@ def test_our_own_error_leaves_the_terminal_as_before() -> None:
         assert b"KeyError: 'queue'" in re.sub(rb"\x1b\[[\d;]*m", b"", terminal.output)
 
 
-def test_ctrl_z_suspends_top_and_fg_continues_it() -> None:
-    shell = ("bash", "-c", 'set -m; "$@"; echo suspended; read; fg >/dev/null', "-")
+# ``wait`` returns when the kernel has stopped top again, because top sets the terminal's mode.
+@pytest.mark.parametrize("then", ["", "bg; wait %1; bg; wait %1;"], ids=["fg", "bg and fg"])
+def test_ctrl_z_suspends_top_and_fg_continues_it(then: str) -> None:
+    shell = ("bash", "-c", f'set -m; "$@"; {then} echo suspended; read; fg >/dev/null', "-")
     with FakeCluster(*THREE) as cluster, top(cluster.name, prefix=shell) as terminal:
         terminal.wait_for("▸ slow-1")
         terminal.press("\x1a")  # Ctrl-Z
