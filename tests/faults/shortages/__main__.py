@@ -2,24 +2,34 @@
 
 Each run must get a right answer, or fail within 30 s and name its cause. It must not abort, print a
 traceback of the package, or leave a process. Only Python's own imports may fail in another way,
-and libzmq may abort if it gets no thread. It needs Linux. The limit of processes also needs root,
-and a Python that other users can run.
+and libzmq may abort if it gets no thread. It needs Linux with util-linux. The limit of processes
+also needs root.
 """
 
 import argparse
 import os
 import sys
+import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import groupby
 
 from balancer import Cluster
-from tests.faults.shortages.runs import RESOURCES, Limit, adopt_orphans, run_launcher, run_script
+from balancer.net.keys.key_file import create_key_file
+from tests.faults.shortages.runs import (
+    RESOURCES,
+    Limit,
+    adopt_orphans,
+    run_client_command,
+    run_launcher,
+    run_script,
+)
 from tests.faults.shortages.verdict import WORKS, Run, verdict
 from tests.support.ports import free_address
 
-SUBJECTS = ("launcher", "cluster", "executor", "client", "async_client")
+SUBJECTS = ("launcher", "cluster", "executor", "client", "async_client", "client_command")
+ADDRESSES = ("tcp", "ipc", "name", "key", "several")
 FEWEST = {"descriptors": 3, "processes": 1}
 MOST = 200
 ENOUGH_IN_A_ROW = 5
@@ -30,10 +40,12 @@ def main() -> int:
     adopt_orphans()
     is_good = True
     for subject in options.subjects:
-        with ExitStack() as stack:
-            run = _runner(subject, stack)
-            for lacking in options.limits:
-                is_good &= _report(f"{subject}, {lacking}", _sweep(run, lacking, options))
+        for kind in options.addresses if "client" in subject else [""]:
+            with ExitStack() as stack:
+                run = _runner(subject, kind, options.user, stack)
+                for lacking in options.limits:
+                    title = ", ".join(filter(None, [subject, kind, lacking]))
+                    is_good &= _report(title, _sweep(run, lacking, options))
     return 0 if is_good else 1
 
 
@@ -41,6 +53,9 @@ def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser("python -m tests.faults.shortages", description=__doc__)
     parser.add_argument("--subjects", nargs="+", choices=SUBJECTS, default=SUBJECTS)
     parser.add_argument("--limits", nargs="+", choices=RESOURCES, default=[*RESOURCES])
+    parser.add_argument(
+        "--addresses", nargs="+", choices=ADDRESSES, default=ADDRESSES, help="those of the clients"
+    )
     parser.add_argument("--counts", nargs="+", type=int, help="try only these numbers")
     parser.add_argument("--user", type=int, default=54421, help="a user id that has no process")
     parser.add_argument("--verbose", action="store_true", help="print the output of each run")
@@ -50,15 +65,37 @@ def _parse_arguments() -> argparse.Namespace:
     return options
 
 
-def _runner(subject: str, stack: ExitStack) -> Callable[[Limit], Run]:
-    """Return the function for one run. A client gets a cluster that has no limit."""
+def _runner(subject: str, kind: str, user: int, stack: ExitStack) -> Callable[[Limit], Run]:
+    """Return the function for one run."""
     if subject == "launcher":
         return run_launcher
-    arguments = [subject]
-    if subject.endswith("client"):
-        arguments.append(free_address())
-        stack.enter_context(Cluster("math:sqrt", workers=1, bind=arguments[1]))
-    return lambda limit: run_script(limit, *arguments)
+    arguments = stack.enter_context(_cluster_for_client(kind, user)) if kind else []
+    if subject == "client_command":
+        return lambda limit: run_client_command(limit, *arguments)
+    return lambda limit: run_script(limit, subject, *arguments)
+
+
+@contextmanager
+def _cluster_for_client(kind: str, user: int) -> Iterator[list[str]]:
+    """Run a cluster that has no limit. Yield a client's addresses, and its key file if any."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        os.chmod(folder, 0o755)
+        bind, key = free_address(), f"{folder}/key"
+        options, arguments = {}, [bind]
+        if kind == "ipc":
+            bind = f"ipc://{folder}/socket"
+            options, arguments = {"ipc_access": "everyone"}, [bind]
+        elif kind == "name":  # getaddrinfo resolves this short form without a name server
+            arguments = [bind.replace("127.0.0.1", "127.1")]
+        elif kind == "several":
+            arguments = [f"{free_address()} {bind}"]
+        elif kind == "key":
+            create_key_file(key)
+            if os.geteuid() == 0:
+                os.chown(key, user, user)
+            options, arguments = {"key": key}, [bind, key]
+        with Cluster("math:sqrt", workers=1, bind=bind, **options):
+            yield arguments
 
 
 def _sweep(

@@ -21,20 +21,20 @@ def executor():
         return pool.submit(math.sqrt, 9).result()
 
 
-def client(address):
+def client(addresses, key=None):
     from balancer import Client
 
-    with Client(address, timeout=10) as connected:
+    with Client(addresses.split(), key=key, timeout=10) as connected:
         return connected.call(9)
 
 
-def async_client(address):
+def async_client(addresses, key=None):
     import asyncio
 
     from balancer import AsyncClient
 
     async def call():
-        async with AsyncClient(address, timeout=10) as connected:
+        async with AsyncClient(addresses.split(), key=key, timeout=10) as connected:
             return await connected.call(9)
 
     return asyncio.run(call())

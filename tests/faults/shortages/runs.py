@@ -2,7 +2,6 @@
 
 import ctypes
 import os
-import resource
 import signal
 import subprocess
 import sys
@@ -20,7 +19,7 @@ from tests.support.ports import free_address
 from tests.support.processes import PROJECT, process_tree, python_path
 
 PROGRAM = Path(__file__).with_name("program.py")
-RESOURCES = {"descriptors": resource.RLIMIT_NOFILE, "processes": resource.RLIMIT_NPROC}
+RESOURCES = {"descriptors": "nofile", "processes": "nproc"}
 LAST_EXITS_S = 10
 """How long the other processes of a run may outlive its first one."""
 PR_SET_CHILD_SUBREAPER = 36
@@ -34,13 +33,15 @@ class Limit:
     count: int
     user: int
 
-    def apply(self) -> None:
-        if self.lacking == "processes":
-            os.setgroups([])
-            os.setgid(self.user)
-            os.setuid(self.user)
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-        resource.setrlimit(RESOURCES[self.lacking], (self.count, self.count))
+    def command(self) -> list[str]:
+        """Return the words that run a command under this limit."""
+        limit = ["prlimit", "--core=0", f"--{RESOURCES[self.lacking]}={self.count}"]
+        if self.lacking == "descriptors":
+            return limit
+        user = [f"--reuid={self.user}", f"--regid={self.user}", "--clear-groups"]
+        # Python and the checkout may lie in a folder that only root can enter.
+        access = ["--inh-caps=+dac_override", "--ambient-caps=+dac_override"]
+        return ["setpriv", *user, *access, "env", "PYTHONDONTWRITEBYTECODE=1", *limit]
 
 
 def adopt_orphans() -> None:
@@ -56,6 +57,17 @@ def run_script(limit: Limit, *arguments: str) -> Run:
         run = started.end()
     run.has_answered = "answer: 3.0\n" in run.output
     run.error = run.output.partition("raised: ")[2].partition("\n")[0]
+    return run
+
+
+def run_client_command(limit: Limit, addresses: str, key: str | None = None) -> Run:
+    """Call a cluster from the command line."""
+    options = [f"--connect={address}" for address in addresses.split()]
+    options += ["--timeout=10s", "--json", *([f"--key={key}"] if key else [])]
+    with _started(limit, "-m", "balancer.client", *options, "9") as started:
+        started.wait()
+        run = started.end()
+    run.has_answered = "3.0" in run.output.splitlines()
     return run
 
 
@@ -79,7 +91,7 @@ def run_launcher(limit: Limit) -> Run:
 class _Started:
     """The processes of one run."""
 
-    def __init__(self, limit: Limit, command: list[str | Path], folder: Path) -> None:
+    def __init__(self, command: list[str | Path], folder: Path) -> None:
         self._others = process_tree(os.getpid())
         self._log = folder / "output"
         variables = {"PYTHONPATH": python_path(PROJECT), "HOME": folder, "TMPDIR": folder}
@@ -92,7 +104,6 @@ class _Started:
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
-                preexec_fn=limit.apply,
             )
         self.deadline = time.monotonic() + PATIENCE_S
 
@@ -134,7 +145,7 @@ def _started(limit: Limit, *arguments: str | Path) -> Iterator[_Started]:
     with tempfile.TemporaryDirectory(dir="/tmp") as folder:
         if limit.lacking == "processes":
             os.chown(folder, limit.user, limit.user)
-        started = _Started(limit, [sys.executable, *arguments], Path(folder))
+        started = _Started([*limit.command(), sys.executable, *arguments], Path(folder))
         try:
             yield started
         finally:

@@ -1,6 +1,7 @@
 """The calls of an ``AsyncClient`` that run in tasks, and ``map`` without an order."""
 
 import asyncio
+import gc
 from collections.abc import AsyncIterator
 
 import pytest
@@ -127,4 +128,38 @@ def test_map_without_an_order_gives_each_payload_with_its_result() -> None:
             assert 0 not in dict(pairs)
 
     with balancing(lambda asked: later(asked) if asked.payload else None) as up:
+        run(main())
+
+
+@pytest.mark.parametrize("payload", ["fails", "is still open"])
+def test_an_error_that_nobody_has_retrieved_is_logged(payload: str, caplog) -> None:
+    async def main() -> None:
+        client = AsyncClient(up.address)
+        task = client.submit(payload)
+        await wait_until_async(task.done if payload == "fails" else lambda: up.asked)
+        await client.close()
+        await wait_until_async(task.done)
+
+    with balancing(lambda asked: failed("no") if asked.payload == "fails" else None) as up:
+        run(main())
+    gc.collect()
+    assert "never retrieved" in caplog.text
+
+
+def test_other_tasks_get_their_error_if_a_cancelled_task_closes_the_client() -> None:
+    async def close_when_cancelled(client: AsyncClient) -> None:
+        async with client:
+            await asyncio.Event().wait()
+
+    async def main() -> None:
+        client = AsyncClient(up.address)
+        owner = asyncio.create_task(close_when_cancelled(client))
+        calls = [asyncio.create_task(client.call(1)), client.submit(2)]
+        await wait_until_async(lambda: len(up.asked) == 2)
+        owner.cancel()
+        for call in calls:
+            with pytest.raises(Unavailable, match="closed"):
+                await call
+
+    with balancing(silence) as up:
         run(main())
