@@ -6,7 +6,8 @@ import resource
 import sys
 import threading
 from contextlib import suppress
-from unittest import TestCase
+
+import pytest
 
 from balancer import AsyncClient, Client
 
@@ -55,7 +56,7 @@ def later_submit(address):
         shortage_ends = threading.Event()
         threading.Thread(target=_allow_threads, args=[shortage_ends], daemon=True).start()
         threading.stack_size(1 << 60)  # no thread can get such a stack
-        with TestCase().assertRaisesRegex(RuntimeError, "can't start new thread"):
+        with pytest.raises(RuntimeError, match="can't start new thread"):
             client.submit(1, timeout=0.1)
         shortage_ends.set()
         assert client.submit(2).result() == 2

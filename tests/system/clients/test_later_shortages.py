@@ -11,6 +11,9 @@ from tests.support.waiting import NEVER_S
 
 pytestmark = pytest.mark.newest_python
 
+# From 3.12 on, Python warns of a fork in a process with threads.
+SCRIPT = [sys.executable, "-Wignore:This process", "-m", "tests.system.clients.short_of_resources"]
+
 
 @pytest.mark.parametrize(
     ("program", "host"),
@@ -23,7 +26,6 @@ pytestmark = pytest.mark.newest_python
 )
 def test_a_call_outlasts_a_shortage_or_names_it(program, host):
     with balancing() as up:
-        command = [sys.executable, "-m", "tests.system.clients.short_of_resources", program]
-        command.append(f"tcp://{host}:{up.port}")
+        command = [*SCRIPT, program, f"tcp://{host}:{up.port}"]
         done = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=NEVER_S)
     assert (done.returncode, done.stderr) == (0, "")
