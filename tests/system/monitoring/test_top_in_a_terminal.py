@@ -136,6 +136,7 @@ def test_our_own_error_leaves_the_terminal_as_before() -> None:
 
 
 # ``wait`` returns when the kernel has stopped top again, because top sets the terminal's mode.
+@pytest.mark.job_control
 @pytest.mark.parametrize("then", ["", "bg; wait %1; bg; wait %1;"], ids=["fg", "bg and fg"])
 def test_ctrl_z_suspends_top_and_fg_continues_it(then: str) -> None:
     shell = ("bash", "-c", f'set -m; "$@"; {then} echo suspended; read; fg >/dev/null', "-")
