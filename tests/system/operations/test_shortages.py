@@ -117,14 +117,14 @@ def test_a_disk_without_room_for_a_workers_socket_is_named(folder):
 def test_a_worker_and_the_balancer_return_after_a_shortage_of_processes(as_user, folder, options):
     with Cluster(*SQRT, "-w", "1", "--runtime-dir", folder, *options, prefix=as_user) as cluster:
         launcher = cluster.launcher.pid
-        victims = [*workers_of(launcher), *children_of(launcher, "balancer.server")]
-        parents = {launcher, *children_of(launcher, "balancer.worker")} - {*victims}
+        [worker], [server] = workers_of(launcher), children_of(launcher, "balancer.server")
+        parents = {launcher, *children_of(launcher, "balancer.worker")} - {worker}
         for pid in parents:
             limit_processes(as_user, pid, 1)
-        for pid in victims:
-            os.kill(pid, signal.SIGKILL)
-        cluster.wait_for_log("the workers go on (5 failed starts in a row")
+        os.kill(worker, signal.SIGKILL)
         assert "raise `ulimit -u`" in cluster.wait_for_log(" s (5 failed starts in a row")
+        os.kill(server, signal.SIGKILL)
+        cluster.wait_for_log("the workers go on (5 failed starts in a row")
         for pid in parents:
             lift_limit(as_user, pid)
         cluster.wait_for_log("back after")
