@@ -8,6 +8,10 @@ OF_CONNECTION = 4
 """How many file descriptors a client's connection through libzmq needs on Linux."""
 OF_FIRST_CONNECTION = 9
 """The same with a new ZeroMQ context. The context alone needs 5 on Linux, and 8 on macOS."""
+OF_WORKER = 8
+"""How many a worker needs on Linux to listen on tcp, once it has created its ZeroMQ context."""
+OF_SELF_TEST = 10
+"""How many the self-test of the encryption needs on Linux."""
 
 
 def check_spare(count: int) -> None:

@@ -50,9 +50,9 @@ def show_logs_of_embedded_clusters() -> None:
         with closing(ShownLog("balancer.Cluster", lambda: "".join(lines.copy()))):
             pass_on_log(launcher, stream)
 
-    def keep_and_read(launcher: LauncherProcess, line: bytes) -> None:
+    def keep_and_read(launcher: LauncherProcess, line: bytes) -> dict:
         launcher.last_lines.append(line.decode(errors="replace"))
-        read(launcher, line)
+        return read(launcher, line)
 
     LauncherProcess._pass_on_log, LauncherProcess._read = show_and_pass_on_log, keep_and_read
 

@@ -13,6 +13,7 @@ from time import monotonic
 import zmq
 from zmq.utils import z85
 
+from balancer.net.spare_descriptors import OF_SELF_TEST, check_spare
 from balancer.net.zmq_socket import Monitor
 from balancer.text.run_and_install_commands import how_to_install
 
@@ -98,6 +99,8 @@ def prove_protection(context: zmq.SyncContext, authenticator: Authenticator, sec
     another. Raise Unprotected if they do not."""
     if not zmq.has("curve"):
         raise Unprotected(f"this libzmq has no CURVE; {_FIX}")
+    # Without file descriptors, libzmq aborts, or a handshake times out as if libzmq were faulty.
+    check_spare(OF_SELF_TEST)
     if _shake_hands(context, authenticator, secret, new_secret()) != _REFUSED:
         raise Unprotected(f"a test with a wrong key was not refused; {_FIX}")
     if _shake_hands(context, authenticator, secret, secret) != _ACCEPTED:

@@ -154,6 +154,33 @@ def test_ctrl_z_suspends_top_and_fg_continues_it(then: str) -> None:
         assert terminal.is_as_found()
 
 
+@pytest.mark.job_control
+def test_kill_ends_a_suspended_top() -> None:
+    # An interactive shell continues the job by itself after such a ``kill``.
+    script = 'set -m; "$@"; pid=$(jobs -p); kill %1; bg; while kill -0 $pid; do sleep 0.1; done'
+    shell = ("bash", "-c", f"{script}; echo ended; read", "-")
+    with FakeCluster(*THREE) as cluster, top(cluster.name, prefix=shell) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("\x1a")
+        terminal.wait_for("ended")
+        assert terminal.is_as_found()
+
+
+@pytest.mark.job_control
+def test_top_does_not_take_over_the_mode_of_the_shells_line_editor() -> None:
+    """zsh turns Ctrl-Z off while it reads a command."""
+    script = 'set -m; "$@"; stty susp undef; echo suspended; read; fg >/dev/null; echo again; read'
+    shell = ("bash", "-c", script, "-")
+    with FakeCluster(*THREE) as cluster, top(cluster.name, prefix=shell) as terminal:
+        terminal.wait_for("▸ slow-1")
+        terminal.press("\x1a")
+        terminal.wait_for("suspended")
+        terminal.press("\n")
+        terminal.wait_until(lambda _: terminal.output.count(b"\x1b[?1049h") >= 2)
+        terminal.press("\x1a")
+        terminal.wait_for("again")
+
+
 def test_ctrl_z_does_not_suspend_top_without_job_control() -> None:
     with FakeCluster(*THREE) as cluster, top(cluster.name) as terminal:
         terminal.wait_for("▸ slow-1")

@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 import balancer
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
 from tests.support.clusters.cluster_processes import children_of, workers_of
 from tests.support.clusters.steps import paused
 from tests.support.http import HttpClient
@@ -89,6 +89,25 @@ def test_too_few_processes_end_the_start_with_the_fix(as_user, folder, count, op
     limited = (*as_user, "prlimit", "--core=0", f"--nproc={count}")
     error = error_of_start("-w", "1", "--runtime-dir", folder, *options, prefix=limited)
     assert "raise `ulimit -u`" in error
+
+
+@pytest.mark.parametrize(("limit", "has_key"), [(7, False), (11, False), (19, True), (20, True)])
+def test_the_command_worker_names_a_lack_of_open_files(tmp_path, limit, has_key):
+    """At these limits, libzmq would abort, or the self-test of the encryption would time out."""
+    (key := tmp_path / "key").write_text(command_here("key").stdout)
+    key.chmod(0o600)
+    words = ["math:sqrt", "--bind", "tcp://127.0.0.1:*", *(["--key", str(key)] * has_key)]
+    command = ["prlimit", f"--nofile={limit}", *run_cluster_command("worker", *words)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert done.returncode > 0
+    assert "Too many open files: raise `ulimit -n`" in done.stderr
+    assert "Traceback" not in done.stderr
+
+
+def test_a_command_names_a_lack_of_open_files():
+    command = ["prlimit", "--nofile=5", *run_cluster_command("check", "math:sqrt")]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_S)
+    assert done.stderr.splitlines()[-1].endswith("Too many open files: raise `ulimit -n`")
 
 
 def test_a_gateway_that_can_never_start_ends_the_start(tmp_path):
