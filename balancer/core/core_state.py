@@ -1,10 +1,11 @@
 """The state that all parts of the core share."""
 
+from balancer.core.actions import Action
 from balancer.core.default_limits import Limits
-from balancer.core.events import Action, RequestId
-from balancer.core.pools.pool import Pools
+from balancer.core.pools.all_pools import Pools
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.timers import Timers
+from balancer.core.vocabulary import RequestId
 
 
 class CoreState:

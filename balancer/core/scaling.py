@@ -24,16 +24,9 @@ and gets no request until it has answered.
 
 from collections.abc import Iterator
 
+from balancer.core.actions import AskIdle, StartWorker, StopWorker
 from balancer.core.core_state import CoreState
-from balancer.core.events import (
-    AskIdle,
-    AttemptFailure,
-    IdleAnswered,
-    IdleDue,
-    IdleUnanswered,
-    StartWorker,
-    StopWorker,
-)
+from balancer.core.events import IdleAnswered
 from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.spare_slots import Spare, by_number
@@ -42,6 +35,8 @@ from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.scheduling.overflow import may_overflow
 from balancer.core.scheduling.own_process import OwnProcess
+from balancer.core.timer_events import IdleDue, IdleUnanswered
+from balancer.core.vocabulary import AttemptFailure
 
 ASK_AGAIN_MIN_S = 0.1
 """If an idle worker could not be stopped, at least this much time passes before it is asked again,

@@ -11,7 +11,8 @@ from collections import deque
 from collections.abc import Container
 from heapq import heapify, heappop, heappush
 
-from balancer.core.events import DeadlinePassed, RequestId, TimerEvent
+from balancer.core.timer_events import DeadlinePassed, TimerEvent
+from balancer.core.vocabulary import RequestId
 
 _TIDY_FROM = 512
 """The queue of deadlines is searched for the entries of ended requests only if it is longer than

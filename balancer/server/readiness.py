@@ -10,7 +10,8 @@ Clients call only the functions, so in such a cluster the usable worker must be 
 pools. ``/readyz`` requires a worker of the web application instead.
 """
 
-from balancer.core.pools.pool import Pool, Pools
+from balancer.core.pools.all_pools import Pools
+from balancer.core.pools.pool import Pool
 from balancer.core.pools.spare_slots import Spare
 from balancer.core.pools.worker_states import State
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
-from balancer.core.events import WorkerId
+from balancer.core.vocabulary import WorkerId
 from balancer.server.links.loss_causes import LossCause
 from balancer.wire.supervisor_messages import Answer
 

@@ -14,7 +14,7 @@ from opentelemetry import context
 from opentelemetry.context import Context
 from opentelemetry.trace import Span, SpanKind, StatusCode, set_span_in_context
 
-from balancer.core.events import Outcome
+from balancer.core.vocabulary import Outcome
 from balancer.tracing import http_requests
 from balancer.tracing.tracer import PROPAGATOR, TRACER, span_name
 from balancer.wire.http_messages import HttpRequest

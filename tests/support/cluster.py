@@ -46,7 +46,7 @@ def command_here(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.CompletedProcess(arguments, code, output.getvalue(), errors.getvalue())
 
 
-class Cluster:
+class LaunchedCluster:
     """A running cluster of its own name on an address of its own; use it as a context manager."""
 
     def __init__(
@@ -69,7 +69,7 @@ class Cluster:
         self._log_lines: list[str] = []
         self._shown_log: ShownLog | None = None
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> "LaunchedCluster":
         self.start()
         try:
             self.wait_for_log("ready on")

@@ -2,9 +2,7 @@
 
 import select
 
-from balancer.core.events import (
-    Event,
-)
+from balancer.core.events import Event
 from balancer.server.links.link import Link
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -18,7 +18,7 @@ import msgpack
 import psutil
 import zmq
 
-from balancer.core.events import WorkerReply
+from balancer.core.vocabulary import WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.task import Task
 from balancer.wire.worker_reply import HandlerRaised, decode_worker_reply

@@ -6,11 +6,11 @@ can fail through the fault of its neighbour, and its process may still take requ
 
 from dataclasses import replace
 
-from balancer.core.events import AttemptFailure
 from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.scheduling.suspects import Suspects
+from balancer.core.vocabulary import AttemptFailure
 
 
 def share_out_blame(

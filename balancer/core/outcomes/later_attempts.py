@@ -1,13 +1,14 @@
 """Give a request another attempt after a delay, because its handler has raised ``Retry``."""
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import AttemptFailure, Reason, RetryDue, RetryLater
 from balancer.core.outcomes.failover import Failover
 from balancer.core.pools.pool import Worker
 from balancer.core.requests.request_lifecycle import Request, Step
 from balancer.core.requests.requests import Requests
 from balancer.core.requests.wait_log import WaitCause
 from balancer.core.scheduling.item_clock import charge_attempt
+from balancer.core.timer_events import RetryDue
+from balancer.core.vocabulary import AttemptFailure, Reason, RetryLater
 
 FIRST_DELAY_S = 0.1
 """The delay after a request's first ``Retry``, if the handler names none."""

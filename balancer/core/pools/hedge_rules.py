@@ -3,7 +3,7 @@
 from collections import deque
 
 from balancer.core.default_limits import HEDGE_P95
-from balancer.core.events import HedgeDue
+from balancer.core.timer_events import HedgeDue
 from balancer.core.timers import Timer, Timers
 
 SAMPLES = 200

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable, Iterator
 
-from balancer.core.events import Outcome, WorkerReply
 from balancer.core.pool_settings import RECENT, Policy
 from balancer.core.pools.assignment import Assignment
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.spare_slots import by_number
 from balancer.core.pools.worker_states import State
+from balancer.core.vocabulary import Outcome, WorkerReply
 
 
 def by_preference(pool: Pool) -> Iterable[Worker]:

@@ -6,7 +6,7 @@ that the handler is working on.
 
 from collections import Counter
 
-from balancer.core.events import RequestId
+from balancer.core.vocabulary import RequestId
 
 
 class OpenCalls:

@@ -2,9 +2,9 @@
 further failures."""
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import AttemptFailure
 from balancer.core.requests.failed_attempts import STRIKES
 from balancer.core.requests.request_lifecycle import Request
+from balancer.core.vocabulary import AttemptFailure
 
 
 class RetryBudget:

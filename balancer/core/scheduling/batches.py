@@ -20,11 +20,12 @@ from math import inf
 
 from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
-from balancer.core.events import Batching, BatchWaitEnded
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
+from balancer.core.timer_events import BatchWaitEnded
+from balancer.core.vocabulary import Batching
 
 _GROUP_MIN = 3
 """The smallest number of requests that go to one worker as a batch although other workers are idle.

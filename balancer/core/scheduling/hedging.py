@@ -8,7 +8,6 @@ allowed.
 """
 
 from balancer.core.core_state import CoreState
-from balancer.core.events import AttemptFailure, HedgeDue
 from balancer.core.pools.hedge_rules import HedgeRules
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Pool, Worker
@@ -16,6 +15,8 @@ from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
 from balancer.core.scheduling.attempts import Attempts
 from balancer.core.scheduling.worker_choice import other_hosts_first
+from balancer.core.timer_events import HedgeDue
+from balancer.core.vocabulary import AttemptFailure
 
 
 class Hedging:

@@ -29,7 +29,6 @@ from collections.abc import Iterable
 
 from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
-from balancer.core.events import Reason
 from balancer.core.pools.backlog import Backlog
 from balancer.core.pools.pool import Pool
 from balancer.core.pools.spare_slots import Spare
@@ -37,6 +36,7 @@ from balancer.core.requests.error_texts import OVERLOADED
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.requests.requests import Requests
+from balancer.core.vocabulary import Reason
 
 
 def record_missed_deadline(request: Request, core: CoreState, queue: Queue, now: float) -> None:

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from balancer.control.balancer_protocol import WorkerActivity
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import RequestId, WorkerId
 from balancer.core.pools.lanes import Lanes
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import IN_ROTATION, State
+from balancer.core.vocabulary import RequestId, WorkerId
 from balancer.server.reports.log_messages import ms
 from balancer.server.reports.stream_requests import OpenStream
 

@@ -19,7 +19,7 @@ from prometheus_client.metrics_core import (
 from prometheus_client.registry import Collector
 
 from balancer.control.histogram import LIMITS_S, from_json
-from balancer.core.events import STATUS, AttemptFailure
+from balancer.core.vocabulary import STATUS, AttemptFailure
 from balancer.process.restart_policy import RestartCause
 
 BUCKETS = tuple(

@@ -35,7 +35,7 @@ from tests.faults.chaos.configuration import (
 from tests.faults.chaos.jobs import LOCKS_VARIABLE, RUNS_VARIABLE
 from tests.faults.chaos.pauses import Pauses
 from tests.faults.chaos.request_kinds import Request
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import (
     arguments_of,
     children_of,
@@ -57,7 +57,7 @@ SHELLS = [("sync", False), ("async", False), ("req", False), ("dealer", False)]
 PROXIED_SHELLS = [("sync", True), ("async", True), ("dealer", True)]
 
 
-class ChaosCluster(Cluster):
+class ChaosCluster(LaunchedCluster):
     """One that can be started again on its name and address, and whose log goes to a file."""
 
     def __init__(self, *arguments: str, log: Path, env: dict[str, str]) -> None:

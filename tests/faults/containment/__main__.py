@@ -20,7 +20,7 @@ from pathlib import Path
 import psutil
 
 from balancer import Client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.containment.clusters import JOBS, LIMIT, local, next_worker, submit, worker_of
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -47,7 +47,7 @@ def programs(folder: Path) -> bool:
         "--hang-kill-after=1s",
     )
     with (
-        Cluster(*options, "--memory-limit=600MiB", env={"TMPDIR": str(scratch)}) as cluster,
+        LaunchedCluster(*options, "--memory-limit=600MiB", env={"TMPDIR": str(scratch)}) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
         ThreadPoolExecutor(3) as callers,
     ):

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from balancer.control.queries import ask
 from balancer.control.readiness import IN_ROTATION
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.stream import TIMEOUTS, stream
 from tests.support.handlers import jobs
 from tests.support.load import Load, plain_sender
@@ -163,7 +163,7 @@ def main():
         shutil.copy(jobs.__file__, project)
         dask = DaskHosts(network, folder)
         arguments = ("jobs:work", "--on", f"dask://{dask.scheduler}", "-w", "2")
-        cluster = Cluster(
+        cluster = LaunchedCluster(
             *arguments, cwd=project, prefix=dask.head.prefix, bind=f"ipc://{folder}/s"
         )
         cluster.start()

@@ -22,7 +22,7 @@ from balancer.values.payloads import unpack_value
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.broken_peers import KINDS, BrokenPeers
 from tests.faults.fuzz.jobs import FORBIDDEN
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_address
 from tests.support.processes import process_tree, running
@@ -100,7 +100,7 @@ def run(folder, count, seed=0):
     config.write_text(f'[[pool]]\nname = "remote"\nprobe = true\nendpoints = ["{address}"]')
     with (
         remote_worker(address, key, log) as worker,
-        Cluster("--config", str(config), "--key", key, *PATIENT) as cluster,
+        LaunchedCluster("--config", str(config), "--key", key, *PATIENT) as cluster,
         Client(cluster.address, key=key, timeout=PATIENCE_S) as client,
         ThreadPoolExecutor(1) as thread,
     ):

@@ -3,7 +3,7 @@
 import math
 import re
 
-from balancer.core.events import Outcome, WorkerId, WorkerReply
+from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from balancer.errors import error_for
 from balancer.values.payloads import unpack_typed, unpack_value
 from balancer.wire import worker_messages, worker_reply

@@ -8,7 +8,7 @@ from dataclasses import replace
 from tests.faults.hosts.fault_rows import interrupt
 from tests.faults.hosts.site import Worker
 from tests.faults.hosts.verdict import judge
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import LaunchedCluster, run_cluster_command
 from tests.support.processes import PROJECT
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -62,7 +62,7 @@ class Head(Machine):
 
     def start(self):
         (self.project / "cluster.toml").write_text(_CONFIG)
-        self.cluster = Cluster(
+        self.cluster = LaunchedCluster(
             *("--config", "cluster.toml", *self.site.key_option),
             cwd=self.project,
             env=self.variables,

@@ -8,7 +8,7 @@ from collections import Counter
 from contextlib import contextmanager
 
 from balancer.net.keys.curve import new_secret
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.machines.key_files import write_keys
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -90,7 +90,7 @@ class Site:
         config.write_text("\n".join([*lines, f"endpoints = {endpoints}"]))
         bind = bind or f"tcp://{host.address}:5555"
         arguments = "--config", str(config), *self.key_option, *options
-        cluster = Cluster(*arguments, bind=bind, prefix=host.prefix)
+        cluster = LaunchedCluster(*arguments, bind=bind, prefix=host.prefix)
         return self.start_cluster(cluster, len(workers))
 
     def start_cluster(self, cluster, workers):

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from balancer.net.listener import listen_tcp
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.machines.source_ports import PORT, few_source_ports, wait_for_tries
 
 
@@ -13,7 +13,7 @@ from tests.support.machines.source_ports import PORT, few_source_ports, wait_for
 def test_the_port_of_an_endpoint_stays_free(host, tmp_path):
     config = tmp_path / "cluster.toml"
     config.write_text(f'[[pool]]\nname = "late"\nendpoints = ["tcp://{host}:{PORT}"]\n')
-    cluster = Cluster("--config", str(config), bind=f"ipc://{tmp_path}/front")
+    cluster = LaunchedCluster("--config", str(config), bind=f"ipc://{tmp_path}/front")
     with few_source_ports(), ExitStack() as stack:
         cluster.start()
         stack.callback(cluster.close)

@@ -10,7 +10,7 @@ import zmq
 from tests.faults.interop.jobs import result_of
 from tests.faults.interop.peers import Peer
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.fakes.old_workers import LONG_JOB_S
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S
@@ -52,7 +52,7 @@ def requests(count):
 def as_client(command, count, directory, tally):
     """Send the requests through the library to workers that the launcher starts."""
     kill_file = directory / "kill"
-    cluster = Cluster("tests.faults.interop.jobs:handle", "--workers", "3", *OPTIONS)
+    cluster = LaunchedCluster("tests.faults.interop.jobs:handle", "--workers", "3", *OPTIONS)
     with Peer(command, "client", cluster.address) as client, cluster:
         tally.library = client.library
         for request in requests(count):
@@ -71,7 +71,7 @@ def as_worker(command, count, directory, tally):
     with (
         Peer(command, "worker", addresses[0]) as first,
         Peer(command, "worker", addresses[1]) as second,
-        Cluster("--config", str(config), *OPTIONS) as cluster,
+        LaunchedCluster("--config", str(config), *OPTIONS) as cluster,
         plain_client(cluster.address) as client,
     ):
         tally.library = first.library

@@ -22,7 +22,15 @@ from tests.faults.simulation.worlds.lanes import play_lanes
 from tests.faults.simulation.worlds.ranges import play_ranges
 
 _CORE = Path(__file__).resolve().parents[3] / "balancer" / "core"
-_SHARED = {"events.py", "default_limits.py", "pool_settings.py", "fast_dataclass.py"}
+_SHARED = {
+    "vocabulary.py",
+    "events.py",
+    "timer_events.py",
+    "actions.py",
+    "default_limits.py",
+    "pool_settings.py",
+    "fast_dataclass.py",
+}
 """The simulation and the core must use the same classes of these files, so they are not copied."""
 _ROUNDS_MAX = 100_000
 """A loop of the core needs a round for each request or timer at most."""

@@ -14,6 +14,12 @@ LANES: dict[str, Slips] = {
         "lanes: a reply puts a closing process back into rotation": (" or self.is_closing", ""),
     },
     "pools/pool.py": {
+        "lanes: one late lane has its process replaced": (
+            "self.load == self.lanes.limit or",
+            "self.load > 0 or",
+        ),
+    },
+    "pools/all_pools.py": {
         "lanes: two lanes get the same number": ("len(lanes.running) + 1)", "1)"),
         "lanes: a process stays out of rotation after its stuck thread ends": (
             "                lanes.is_stuck &= lanes.kept is not None\n",
@@ -26,10 +32,6 @@ LANES: dict[str, Slips] = {
         "lanes: a full process is idle after a pause": (
             "elif state is State.IDLE and worker.lanes is not None:",
             "elif False:",
-        ),
-        "lanes: one late lane has its process replaced": (
-            "self.load == self.lanes.limit or",
-            "self.load > 0 or",
         ),
     },
     "pools/policies.py": {

@@ -103,7 +103,7 @@ OVERTIME: dict[str, Slips] = {
             "",
         ),
     },
-    "pools/pool.py": {
+    "pools/all_pools.py": {
         "replaced workers that still finish an attempt are not counted": (
             "one.pool is pool and one.is_replaced]",
             "one.pool is pool and False]",

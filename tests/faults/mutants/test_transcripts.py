@@ -27,7 +27,7 @@ def test_a_transcript_differs(mutant, monkeypatch):
 @pytest.mark.parametrize(
     ("file", "old", "new"),
     [
-        ("pools/pool.py", "            lane.is_streaming = False\n", ""),
+        ("pools/all_pools.py", "            lane.is_streaming = False\n", ""),
         ("scheduling/own_process.py", "len(worker.at_work()) > _count_late(worker)", "worker.load"),
     ],
 )

@@ -19,7 +19,7 @@ from balancer.client import Client
 from balancer.control.runtime_directory import path_of
 from balancer.wire.reply import Reply
 from tests.faults.scaling.cycle_jobs import DIRECTORY_VARIABLE, LEDGER, SPRUNG
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import (
     children_of,
     held,
@@ -74,7 +74,9 @@ class Report:
 class Cycles:
     """The steps of which the cycles are made, and the record of what was sent and killed."""
 
-    def __init__(self, cluster: Cluster, client: Client, directory: Path, seed: int) -> None:
+    def __init__(
+        self, cluster: LaunchedCluster, client: Client, directory: Path, seed: int
+    ) -> None:
         self.dice = random.Random(seed)
         self.sent: list[Sent] = []
         self.killed: set[str] = set()
@@ -198,7 +200,7 @@ def run(directory: Path, count: int, seed: int) -> Report:
         "2m",
         *options,
     ]
-    cluster = Cluster(*arguments, env={DIRECTORY_VARIABLE: str(directory)})
+    cluster = LaunchedCluster(*arguments, env={DIRECTORY_VARIABLE: str(directory)})
     with cluster, Client(cluster.address) as client:
         cycles = Cycles(cluster, client, directory, seed)
         warm_up = count // 2
@@ -236,7 +238,7 @@ class Holdings:
     resident_bytes: dict[str, int]
 
     @staticmethod
-    def of(cluster: Cluster) -> "Holdings":
+    def of(cluster: LaunchedCluster) -> "Holdings":
         launcher = cluster.launcher.pid
         (balancer,) = children_of(launcher, "balancer.server")
         (template,) = templates_of(launcher)
@@ -259,7 +261,9 @@ class Holdings:
                 yield f"the {name} has {count} descriptors, and had {earlier.descriptors[name]}"
 
 
-def _check_holdings(cluster: Cluster, new: Holdings, warm: Holdings, report: Report) -> None:
+def _check_holdings(
+    cluster: LaunchedCluster, new: Holdings, warm: Holdings, report: Report
+) -> None:
     last = sample_until(lambda: Holdings.of(cluster), lambda now: not any(now.beyond(new)))
     report.problems += last.beyond(new)
     for name in last.descriptors:

@@ -14,7 +14,7 @@ from typing import Any
 
 from balancer.client import Client
 from balancer.control.queries import ask
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.load import Load
 from tests.support.waiting import PATIENCE_S
 
@@ -27,7 +27,9 @@ def serving_pids(status: dict[str, Any]) -> set[int]:
     return {one["pid"] for one in status["workers"] if one["state"] in ("idle", "busy")}
 
 
-def watch(cluster: Cluster, phase: str, is_over: Callable[[set[int]], bool]) -> dict[str, Any]:
+def watch(
+    cluster: LaunchedCluster, phase: str, is_over: Callable[[set[int]], bool]
+) -> dict[str, Any]:
     """Ask for the status until ``is_over`` accepts the pids of the serving workers. Print the
     phase's times, and return the last status."""
     began_at = asked_at = time.monotonic()
@@ -47,7 +49,7 @@ def watch(cluster: Cluster, phase: str, is_over: Callable[[set[int]], bool]) -> 
     raise SystemExit(f"{phase}: not over after {PHASE_S_MAX} s\n{cluster.log()[-5000:]}")
 
 
-def play(cluster: Cluster, workers: int, callers: int) -> list[str]:
+def play(cluster: LaunchedCluster, workers: int, callers: int) -> list[str]:
     """Play the phases, and return the problems."""
 
     def wait_for_new_workers(phase: str, old: set[int]) -> dict[str, Any]:
@@ -84,7 +86,7 @@ def main() -> int:
     parser.add_argument("--no-preload", action="store_true")
     options = parser.parse_args()
     arguments = ["tests.faults.scaling.many_workers_jobs:echo", "-w", str(options.workers)]
-    with Cluster(*arguments, *([] if options.no_preload else ["--preload"])) as cluster:
+    with LaunchedCluster(*arguments, *([] if options.no_preload else ["--preload"])) as cluster:
         problems = play(cluster, options.workers, options.callers)
         print(*([cluster.log(), *problems] if problems else ["no problem"]), sep="\n")
     return 1 if problems else 0

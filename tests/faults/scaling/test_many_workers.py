@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from balancer.control.queries import ask
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.exhaustive
@@ -21,7 +21,7 @@ def scale(cluster, workers):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 def test_more_workers_are_forked_than_the_templates_socket_holds_messages():
-    with Cluster(HANDLER, "-w", "1", "--preload", "--no-restart") as cluster:
+    with LaunchedCluster(HANDLER, "-w", "1", "--preload", "--no-restart") as cluster:
         template = cluster.look()["templates"][0]["pid"]
         os.kill(template, signal.SIGSTOP)
         scale(cluster, 200)
@@ -32,7 +32,7 @@ def test_more_workers_are_forked_than_the_templates_socket_holds_messages():
 
 @pytest.mark.short_limit  # the workers would all start during a pause of the test
 def test_commands_are_answered_while_workers_wait_for_their_start():
-    with Cluster(HANDLER, "-w", "1", "--no-restart") as cluster:
+    with LaunchedCluster(HANDLER, "-w", "1", "--no-restart") as cluster:
         scale(cluster, 200)
         assert None in [worker["pid"] for worker in cluster.look()["workers"]]
         scale(cluster, 40)

@@ -7,21 +7,10 @@ that no planted bug of ``tests/faults/mutants`` repeats.
 from collections.abc import Callable
 from dataclasses import replace
 
+from balancer.core.actions import Action, Answer, AttemptFailed, Forward, ForwardBatch, Refuse
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
-    Action,
-    Answer,
-    AttemptFailed,
-    BatchReplied,
-    Event,
-    Forward,
-    ForwardBatch,
-    Outcome,
-    Refuse,
-    ReplyArrived,
-    WorkerLost,
-    WorkerReady,
-)
+from balancer.core.events import BatchReplied, Event, ReplyArrived, WorkerLost, WorkerReady
+from balancer.core.vocabulary import Outcome
 
 
 def deaf_to(*events: type[Event]) -> type[Dispatcher]:

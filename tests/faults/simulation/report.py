@@ -6,6 +6,7 @@ from dataclasses import fields
 from balancer.core import events as ev
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import Event
+from balancer.core.vocabulary import Batching, WorkerId
 from tests.faults.simulation.shrinking import RUNS_MAX, Cost, Shrinker
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.tape import Recording, Tape, to_text
@@ -88,7 +89,7 @@ def _say_event(event: Event | None) -> str:
         case ev.WorkerReady(worker) if event.lanes > 1:
             return f"WorkerReady {_name(worker)} ({event.lanes} lanes)"
         case ev.WorkerReady(worker, batching):
-            knows = "" if batching is ev.Batching.NONE else f" ({batching} of a batch)"
+            knows = "" if batching is Batching.NONE else f" ({batching} of a batch)"
             return f"WorkerReady {_name(worker)}{knows}"
         case ev.WorkerLost(worker, cause, undelivered):
             return f"WorkerLost {_name(worker)} ({cause}{', undelivered' * undelivered})"
@@ -96,5 +97,5 @@ def _say_event(event: Event | None) -> str:
             return str(event)
 
 
-def _name(worker: ev.WorkerId) -> str:
+def _name(worker: WorkerId) -> str:
     return f"{worker.slot}#{worker.incarnation}" + (f".{worker.lane}" if worker.lane else "")

@@ -4,8 +4,9 @@ from collections.abc import Callable
 
 import pytest
 
+from balancer.core.actions import Forget, Kill
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Forget, Kill, RequestCancelled
+from balancer.core.events import RequestCancelled
 from tests.faults.simulation.broken_cores import deaf_to, without
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.worlds.cancelling import play_cancelling

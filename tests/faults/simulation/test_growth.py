@@ -10,14 +10,16 @@ from itertools import count
 import pytest
 
 from balancer.core import events as ev
+from balancer.core.actions import Answer, Forward, Refuse
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
+from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from tests.faults.mutants.planting import planted
 from tests.faults.mutants.table import Mutant
 from tests.faults.simulation.worlds.worlds import play
 
-ANSWER = ev.WorkerReply(ev.Outcome.ANSWER, 200, b"\x01")
-NONE = ev.WorkerReply(ev.Outcome.NOTHING)
+ANSWER = WorkerReply(Outcome.ANSWER, 200, b"\x01")
+NONE = WorkerReply(Outcome.NOTHING)
 
 
 class Core:
@@ -36,7 +38,7 @@ class Core:
             self.step(ev.WorkerReady(worker, lanes=lanes))
 
     def generation(self, number):
-        return [ev.WorkerId(slot, number) for slot in self.slots]
+        return [WorkerId(slot, number) for slot in self.slots]
 
     def step(self, event):
         self.now += 1e-6
@@ -48,10 +50,10 @@ class Core:
 
     def _note(self, actions):
         for action in actions:
-            if isinstance(action, ev.Forward):
+            if isinstance(action, Forward):
                 self.busy[action.worker] = True
-            self.answered += isinstance(action, ev.Answer)
-            self.refused += isinstance(action, ev.Refuse)
+            self.answered += isinstance(action, Answer)
+            self.refused += isinstance(action, Refuse)
 
     def send(self, requests, *, have_keys=False, **wishes):
         for _ in range(requests):
@@ -206,7 +208,7 @@ def test_a_long_queue_adds_little(scene):
 @pytest.mark.parametrize(
     ("file", "old", "new"),
     [
-        ("pools/pool.py", "pool.serving <= self.avoided_max", "pool.serving <= 0"),
+        ("pools/all_pools.py", "pool.serving <= self.avoided_max", "pool.serving <= 0"),
         ("scheduling/scheduler.py", "if self._has_keys else ()", "if False else ()"),
     ],
 )

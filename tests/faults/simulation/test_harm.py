@@ -120,7 +120,7 @@ HARMFUL_LIMITS = {
     ): item_harm.healthy_items_lost_or_repeated,
     Mutant(
         "items do not wait for a worker that hangs",
-        "pools/pool.py",
+        "pools/all_pools.py",
         "return worker.can_be_killed",
         "return False",
     ): item_harm.items_harmed_by_bad_ones,

@@ -15,7 +15,7 @@ WRONG_RULES = [
     Mutant("a block costs time", CLOCK, " or is_neighbours", ""),
     Mutant(
         "loading costs time",
-        "pools/pool.py",
+        "pools/all_pools.py",
         "self.loading.get(worker.slot, worker.is_ours)",
         "False",
     ),

@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
+from balancer.core.actions import Answer, Refuse
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Answer, Refuse
 from tests.faults.simulation import simulator
 from tests.faults.simulation.tape import Tape
 from tests.faults.simulation.worlds import worlds

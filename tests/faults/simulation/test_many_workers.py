@@ -4,18 +4,12 @@ from collections import Counter
 from dataclasses import replace
 from random import Random
 
+from balancer.core.actions import Answer, AttemptFailed, Forward, Refuse
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
-    Answer,
-    AttemptFailed,
-    AttemptFailure,
-    Batching,
-    Forward,
-    Refuse,
-    ReplyArrived,
-)
+from balancer.core.events import ReplyArrived
 from balancer.core.pool_settings import Policy, PoolSettings
+from balancer.core.vocabulary import AttemptFailure, Batching
 from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.simulator import Simulation
 from tests.faults.simulation.tape import Tape

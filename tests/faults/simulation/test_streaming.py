@@ -5,16 +5,10 @@ from typing import Any
 
 import pytest
 
+from balancer.core.actions import Action, CloseStream, Continue
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
-    Action,
-    ChunkArrived,
-    CloseStream,
-    Continue,
-    Event,
-    ReplyArrived,
-    StreamIdle,
-)
+from balancer.core.events import ChunkArrived, Event, ReplyArrived
+from balancer.core.timer_events import StreamIdle
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.worlds.streaming import play_streaming
 

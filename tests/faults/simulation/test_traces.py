@@ -4,8 +4,9 @@ from collections import Counter, defaultdict
 
 import pytest
 
+from balancer.core.actions import Answer, Forget, Forward, ForwardBatch, Hedge, Refuse
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Answer, Forget, Forward, ForwardBatch, Hedge, Refuse, WorkerLost
+from balancer.core.events import WorkerLost
 from balancer.server.reports.monitoring import Monitoring
 from tests.faults.simulation.worlds.streaming import play_streaming
 from tests.faults.simulation.worlds.worlds import play

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.http import Answer
 from tests.support.load import Load, http_sender
 from tests.support.processes import PROJECT
@@ -55,7 +55,7 @@ def run(app: str, seconds: float, clients: int, checkout: Path, options: Sequenc
     return Report(endings, len(lost_pids), warnings)
 
 
-def _load(cluster: Cluster, port: int, seconds: float, clients: int) -> Counter[str]:
+def _load(cluster: LaunchedCluster, port: int, seconds: float, clients: int) -> Counter[str]:
     def send(number: int) -> Answer:
         answer = post(PATHS[number % len(PATHS)], {"number": number})
         if answer.status == 200 and answer.json != 3 * number:
@@ -70,7 +70,7 @@ def _load(cluster: Cluster, port: int, seconds: float, clients: int) -> Counter[
     return load.endings
 
 
-def _pids_in_service(cluster: Cluster) -> set[int]:
+def _pids_in_service(cluster: LaunchedCluster) -> set[int]:
     return {one["pid"] for one in cluster.look()["workers"] if one["state"] in ("idle", "busy")}
 
 

@@ -3,7 +3,7 @@
 import re
 from contextlib import contextmanager
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
@@ -34,7 +34,9 @@ class Notes:
 @contextmanager
 def without_workers(notes, *arguments):
     """Yield a cluster whose first worker has stopped, so that the notes are of one worker."""
-    with Cluster(*LONG_TIMEOUTS, *RANGE, *arguments, env={"NOTES": str(notes.folder)}) as cluster:
+    with LaunchedCluster(
+        *LONG_TIMEOUTS, *RANGE, *arguments, env={"NOTES": str(notes.folder)}
+    ) as cluster:
         try:
             pid = re.search(r"pid (\d+)", cluster.wait_for_log("ready after"))[1]
             wait_for_end(int(pid))

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.support.clients import Record, plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.manual.pages import page
 from tests.support.processes import is_alive
 from tests.support.waiting import Gate, wait_until
@@ -50,7 +50,7 @@ def play(experiment: Experiment, folder: Path):
     record, gate = Record(folder / "runs"), Gate(folder / "gate")
     options = ["-w", str(experiment.workers), experiment.restart, experiment.transport]
     with (
-        Cluster("tests.support.handlers.jobs:work", *options, *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster("tests.support.handlers.jobs:work", *options, *LONG_TIMEOUTS) as cluster,
         plain_client(cluster.address) as client,
     ):
         cluster.wait_for_workers(experiment.workers)

@@ -4,7 +4,7 @@ from contextlib import contextmanager
 from types import SimpleNamespace
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.waiting import PATIENCE_S, wait_until
 
 JOBS = "tests.support.containment.jobs"
@@ -14,7 +14,7 @@ LIMIT = ("--memory-limit", "100MiB")
 @contextmanager
 def local(handler, *options, **keywords):
     with (
-        Cluster(handler, "-w", "1", *LONG_TIMEOUTS, *options, **keywords) as cluster,
+        LaunchedCluster(handler, "-w", "1", *LONG_TIMEOUTS, *options, **keywords) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         yield SimpleNamespace(client=client, cluster=cluster, log=cluster.log)

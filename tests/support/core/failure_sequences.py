@@ -5,19 +5,10 @@ from dataclasses import dataclass, field
 from itertools import product
 from typing import NamedTuple
 
-from balancer.core.events import (
-    Event,
-    Forward,
-    Kill,
-    Outcome,
-    Refuse,
-    ReplyArrived,
-    SlotRemoved,
-    WorkerId,
-    WorkerLost,
-    WorkerReply,
-)
+from balancer.core.actions import Forward, Kill, Refuse
+from balancer.core.events import Event, ReplyArrived, SlotRemoved, WorkerLost
 from balancer.core.pool_settings import PoolSettings
+from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from tests.support.core.story import START, Story, comes_up, empty, nothing, request
 
 BEHAVIOURS = {

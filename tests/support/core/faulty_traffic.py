@@ -9,15 +9,26 @@ from heapq import heappop, heappush
 from itertools import count
 
 from balancer.core import events as ev
+from balancer.core.actions import (
+    Action,
+    Answer,
+    Cancel,
+    Forward,
+    Kill,
+    Refuse,
+    Replace,
+    WorkerFailing,
+)
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
+from balancer.core.vocabulary import STATUS, Outcome, WorkerId, WorkerReply
 from tests.support.core.story import POOL, START, request
 
 BLOCK_NOTICED_S = 2.0
-_ANSWER = ev.WorkerReply(ev.Outcome.ANSWER, 200, b"\x01")
+_ANSWER = WorkerReply(Outcome.ANSWER, 200, b"\x01")
 _DECLINING = "declining"
-_EMPTY = ev.WorkerReply(ev.Outcome.EMPTY)
-_CANCELLED = ev.WorkerReply(ev.Outcome.EXPIRED)
+_EMPTY = WorkerReply(Outcome.EMPTY)
+_CANCELLED = WorkerReply(Outcome.EXPIRED)
 
 
 class Kind(StrEnum):
@@ -72,10 +83,10 @@ class Setup:
 
 @dataclass(eq=False)
 class Process:
-    runs: dict[ev.WorkerId, ev.Forward] = field(default_factory=dict)
+    runs: dict[WorkerId, Forward] = field(default_factory=dict)
     is_blocked: bool = False
     has_leaked: bool = False
-    computing: list[ev.Forward] = field(default_factory=list)
+    computing: list[Forward] = field(default_factory=list)
     """The calls of the kind COMPUTE. The first blocks the loop, and the others wait for it."""
 
 
@@ -95,7 +106,7 @@ class FaultyTraffic:
             hang_kill_after_s=setup.try_timeout_s / 5,
         )
         self._core = core(limits, [_DECLINING, POOL] if setup.declining else [POOL])
-        self._processes: dict[ev.WorkerId, Process] = {}
+        self._processes: dict[WorkerId, Process] = {}
         self._due: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
         self._now = 0.0
@@ -104,14 +115,14 @@ class FaultyTraffic:
         for slot, pool in pools.items():
             self.starts[slot] = 1
             self._tell(ev.SlotAdded(slot, pool))
-            self._come_up(ev.WorkerId(slot, 1))
+            self._come_up(WorkerId(slot, 1))
         for number, call in enumerate(self.calls):
             wishes = {"timeout_s": call.timeout_s, "once": call.once, "is_item": call.is_item}
             sender = b"map" if call.is_item else b"%d" % number
             arrival = request(number, call.client, sender=sender, **wishes)
             self._after(call.sent_at, self._tell, arrival)
         for at, slot in setup.kills:
-            self._after(at, lambda slot: self._crash(ev.WorkerId(slot, self.starts[slot])), slot)
+            self._after(at, lambda slot: self._crash(WorkerId(slot, self.starts[slot])), slot)
         while self._due or self._core.open_requests:
             self._step()
 
@@ -131,37 +142,37 @@ class FaultyTraffic:
     def _tell(self, event: ev.Event) -> None:
         self._perform(self._core.step(event, START + self._now))
 
-    def _perform(self, actions: list[ev.Action]) -> None:
+    def _perform(self, actions: list[Action]) -> None:
         for action in actions:
             match action:
-                case ev.Forward():
+                case Forward():
                     self._begin(action)
-                case ev.Answer(number) | ev.Refuse(number):
-                    is_answer = isinstance(action, ev.Answer)
-                    self.calls[number].status = 200 if is_answer else ev.STATUS[action.reason]
+                case Answer(number) | Refuse(number):
+                    is_answer = isinstance(action, Answer)
+                    self.calls[number].status = 200 if is_answer else STATUS[action.reason]
                     self.calls[number].ended_at = self._now
-                case ev.Cancel(lane) if not self._setup.has_threads:
+                case Cancel(lane) if not self._setup.has_threads:
                     run = self._processes[lane._replace(lane=0)].runs.get(lane)
                     if run is not None:
                         self._after(0.001, self._reply, run, _CANCELLED)
-                case ev.Kill(worker):
+                case Kill(worker):
                     del self._processes[worker]
                     self._start_successor(worker)
-                case ev.Replace(worker) | ev.WorkerFailing(worker):
+                case Replace(worker) | WorkerFailing(worker):
                     self._start_successor(worker)
 
-    def _start_successor(self, worker: ev.WorkerId) -> None:
+    def _start_successor(self, worker: WorkerId) -> None:
         if self.starts[worker.slot] == worker.incarnation:
             self.starts[worker.slot] += 1
-            successor = ev.WorkerId(worker.slot, worker.incarnation + 1)
+            successor = WorkerId(worker.slot, worker.incarnation + 1)
             self._after(self._setup.start_s, self._come_up, successor)
 
-    def _come_up(self, worker: ev.WorkerId) -> None:
+    def _come_up(self, worker: WorkerId) -> None:
         self._processes[worker] = Process()
         self._tell(ev.WorkerConnected(worker, beside_older=True))
         self._tell(ev.WorkerReady(worker, lanes=self._setup.lanes))
 
-    def _begin(self, run: ev.Forward) -> None:
+    def _begin(self, run: Forward) -> None:
         call, process = self.calls[run.request], self._processes[run.worker._replace(lane=0)]
         process.runs[run.worker] = run
         if run.worker.slot.startswith("d"):
@@ -200,22 +211,22 @@ class FaultyTraffic:
             self._after(BLOCK_NOTICED_S, self._tell, blocked)
         self._after(takes_s, finish)
 
-    def _crash(self, worker: ev.WorkerId) -> None:
+    def _crash(self, worker: WorkerId) -> None:
         del self._processes[worker]
         self._start_successor(worker)
         self._tell(ev.WorkerLost(worker))
 
-    def _process_that_runs(self, run: ev.Forward) -> Process | None:
+    def _process_that_runs(self, run: Forward) -> Process | None:
         process = self._processes.get(run.worker._replace(lane=0))
         is_running = process is not None and process.runs.get(run.worker) is run
         return process if is_running and not process.is_blocked else None
 
-    def _reply(self, run: ev.Forward, reply: ev.WorkerReply) -> None:
+    def _reply(self, run: Forward, reply: WorkerReply) -> None:
         if (process := self._process_that_runs(run)) is not None:
             del process.runs[run.worker]
             self._tell(ev.ReplyArrived(run.worker, reply))
 
-    def _do_harm(self, run: ev.Forward, kind: Kind) -> None:
+    def _do_harm(self, run: Forward, kind: Kind) -> None:
         worker, process = run.worker._replace(lane=0), self._process_that_runs(run)
         if process is None:
             return

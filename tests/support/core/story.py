@@ -3,49 +3,53 @@
 from collections.abc import Mapping
 from typing import Any
 
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
-    STATUS,
+from balancer.core.actions import (
     Action,
     Answer,
     AskIdle,
     AttemptFailed,
-    Batching,
-    BatchReplied,
     Cancel,
-    ClientGone,
-    ClientId,
     CloseStream,
     Continue,
     Ejected,
-    Event,
-    FailedAttempt,
     Forget,
     Forward,
     ForwardBatch,
     Hedge,
     Kill,
-    Outcome,
     Readmitted,
     Refuse,
     Released,
     Replace,
-    ReplyArrived,
     ReplyDropped,
-    RequestArrived,
-    RequestId,
-    SlotAdded,
     StartWorker,
     StopWorker,
-    WorkerConnected,
     WorkerFailing,
-    WorkerId,
+)
+from balancer.core.default_limits import Limits
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.events import (
+    BatchReplied,
+    ClientGone,
+    Event,
+    ReplyArrived,
+    RequestArrived,
+    SlotAdded,
+    WorkerConnected,
     WorkerLost,
     WorkerReady,
-    WorkerReply,
 )
 from balancer.core.pool_settings import NO_SETTINGS, PoolSettings
+from balancer.core.vocabulary import (
+    STATUS,
+    Batching,
+    ClientId,
+    FailedAttempt,
+    Outcome,
+    RequestId,
+    WorkerId,
+    WorkerReply,
+)
 
 START = 1000.0
 POOL = "echo"

@@ -8,9 +8,20 @@ from itertools import count
 from random import Random
 
 from balancer.core import events as ev
+from balancer.core.actions import (
+    Action,
+    Answer,
+    AskIdle,
+    Forward,
+    Refuse,
+    StartWorker,
+    StopWorker,
+    WorkerFailing,
+)
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
+from balancer.core.vocabulary import STATUS, Reason, WorkerId
 from tests.support.core.story import POOL, START, answer, comes_up, connects, ready, request
 
 
@@ -26,7 +37,7 @@ class Job:
     wishes: dict = field(default_factory=dict)
     status: int = 0
     ended_at: float = 0.0
-    refusal: ev.Refuse | None = None
+    refusal: Refuse | None = None
 
 
 def arrivals(dice: Random, per_s: float, begin: float, end: float) -> Iterator[float]:
@@ -46,7 +57,7 @@ class Traffic:
         self,
         workers: int,
         jobs: Iterable[Job],
-        fails: Callable[[ev.WorkerId, float], bool] = lambda worker, now: False,
+        fails: Callable[[WorkerId, float], bool] = lambda worker, now: False,
         *,
         policy: Policy = Policy.RECENT,
         warm_up_s: float = 0.0,
@@ -56,14 +67,14 @@ class Traffic:
         **limits,
     ) -> None:
         self.jobs = sorted(jobs, key=lambda job: job.sent_at)
-        self.failing: list[ev.WorkerId] = []
+        self.failing: list[WorkerId] = []
         """The workers that were reported as failing, and replaced."""
         self.longest_queue = self.upsets = 0
         """An upset is a time without an idle worker in which a deadline was missed."""
         self._is_upset = False
         self._fails = fails
         self._warm_up_s = warm_up_s
-        self._warm: set[ev.WorkerId] = set()
+        self._warm: set[WorkerId] = set()
         self._start_s = start_s
         self.starts: Counter[str] = Counter()
         """For each slot, how many workers were started after the load began."""
@@ -98,33 +109,33 @@ class Traffic:
         self._is_upset &= self._core.has_no_idle_worker
         self.longest_queue = max(self.longest_queue, len(self._core.queue))
 
-    def _perform(self, action: ev.Action, now: float) -> None:
+    def _perform(self, action: Action, now: float) -> None:
         match action:
-            case ev.Forward(worker, number):
+            case Forward(worker, number):
                 job, name = self.jobs[number], f"{worker.slot}#{worker.incarnation}"
                 is_error = job.is_bad or self._fails(worker, now)
                 takes_s = job.fails_after_s if is_error else job.takes_s
                 takes_s += 0.0 if worker in self._warm else self._warm_up_s
                 self._warm.add(worker)
                 self._at(now + takes_s, answer(name, 500 if is_error else 200))
-            case ev.Answer(number, _, reply):
+            case Answer(number, _, reply):
                 self.jobs[number].status, self.jobs[number].ended_at = reply.status, now
-            case ev.Refuse(number, reason):
+            case Refuse(number, reason):
                 job = self.jobs[number]
-                job.status, job.ended_at, job.refusal = ev.STATUS[reason], now, action
-                if reason is ev.Reason.DEADLINE and not self._is_upset:
+                job.status, job.ended_at, job.refusal = STATUS[reason], now, action
+                if reason is Reason.DEADLINE and not self._is_upset:
                     self._is_upset, self.upsets = True, self.upsets + 1
-            case ev.WorkerFailing(worker, is_repeat=False):
+            case WorkerFailing(worker, is_repeat=False):
                 self.failing.append(worker)
                 successor = self._next_worker(worker.slot)
                 self._at(now + 10, connects(successor, beside_older=True))
                 self._at(now + 10, ready(successor))
-            case ev.StartWorker(slot):
+            case StartWorker(slot):
                 for event in comes_up(self._next_worker(slot)):
                     self._at(now + self._start_s, event)
-            case ev.AskIdle(worker):
+            case AskIdle(worker):
                 self._at(now, ev.IdleAnswered(worker))
-            case ev.StopWorker(worker):
+            case StopWorker(worker):
                 self._at(now + self._start_s, ev.SlotSpare(worker.slot, POOL))
 
     def _next_worker(self, slot: str) -> str:

@@ -14,7 +14,8 @@ from typing import Any
 
 import zmq
 
-from balancer.core.events import FailedAttempt, Outcome, Reason, Refuse, RequestId, WorkerReply
+from balancer.core.actions import Refuse
+from balancer.core.vocabulary import FailedAttempt, Outcome, Reason, RequestId, WorkerReply
 from balancer.wire import client_request, encoding, reply_encoding, worker_messages
 from balancer.wire.encoding import decode_map
 from tests.support.ports import free_port

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from balancer import Client
 from balancer.net.keys.curve import new_secret
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.cluster_logs import shown_file
 from tests.support.machines.key_files import write_keys
 from tests.support.processes import PROJECT
@@ -73,7 +73,7 @@ def cluster_for(folder, address, *options, secrets=(SECRET,)):
     endpoints = address if isinstance(address, list) else [address]
     config.write_text(f'[[pool]]\nname = "remote"\nprobe = true\nendpoints = {endpoints}\n')
     options += ("--key", write_keys(key, *secrets)) if secrets else ()
-    cluster = Cluster("--config", str(config), *options, bind=f"ipc://{folder}/s")
+    cluster = LaunchedCluster("--config", str(config), *options, bind=f"ipc://{folder}/s")
     cluster.key = key
     cluster.start()
     try:

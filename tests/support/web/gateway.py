@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.waiting import wait_until
@@ -21,7 +21,7 @@ SMALL_BUFFER_BYTES = 128 * 1024
 class Gateway(HttpClient):
     """The HTTP side of a running cluster."""
 
-    def __init__(self, cluster: Cluster, port: int) -> None:
+    def __init__(self, cluster: LaunchedCluster, port: int) -> None:
         super().__init__(port)
         self.cluster = cluster
 
@@ -49,7 +49,7 @@ class Gateway(HttpClient):
         return wait_until(lambda: self.cluster.look()["totals"], what="the balancer's figures")
 
 
-def pid_of(cluster: Cluster, module: str) -> int:
+def pid_of(cluster: LaunchedCluster, module: str) -> int:
     """The child of the launcher that runs this module, or 0."""
     import psutil  # only here, so that a file with a test of HTTP can be imported without it
 
@@ -65,7 +65,7 @@ def gateway(*arguments: str, workers: int = 2, **options: Any) -> Iterator[Gatew
     """Start a cluster that listens for HTTP, and wait until all its workers are ready. In the end,
     the gateway must not have printed anything, such as a traceback."""
     port = free_port()
-    with Cluster(*arguments, "--http", f"127.0.0.1:{port}", **options) as cluster:
+    with LaunchedCluster(*arguments, "--http", f"127.0.0.1:{port}", **options) as cluster:
         cluster.wait_for_workers(workers)
         cluster.wait_for_log(f"on http://127.0.0.1:{port}/")
         yield Gateway(cluster, port)

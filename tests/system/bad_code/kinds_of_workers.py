@@ -11,7 +11,7 @@ import sys
 from importlib import import_module
 
 from balancer import Client, Executor
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.machines.dask_cluster import dask_cluster
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.processes import PROJECT
@@ -56,7 +56,7 @@ def results_in(kind, module, folder, count=1):
 
 def _in_cluster(count, *arguments, **options):
     with (
-        Cluster(*arguments, "-w1", *LONG_TIMEOUTS, **options) as cluster,
+        LaunchedCluster(*arguments, "-w1", *LONG_TIMEOUTS, **options) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         return [client.call(0, once=True) for _ in range(count)]

@@ -6,7 +6,7 @@ import sys
 from contextlib import closing
 
 from balancer import Client, Executor
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.cluster_logs import log_file, shown_file
 from tests.support.containment.clusters import next_worker
 from tests.support.machines.key_files import write_keys
@@ -45,7 +45,7 @@ class ClusterSite:
 
     def _start_cluster(self, *arguments):
         place = {"cwd": self._current, "env": {"PWD": str(self._current)}}
-        self.cluster = Cluster(*TIMES, *arguments, bind=f"ipc://{self.folder}/s", **place)
+        self.cluster = LaunchedCluster(*TIMES, *arguments, bind=f"ipc://{self.folder}/s", **place)
         self._stack.enter_context(self.cluster)
 
     def link_release(self, name, code=RELEASE):

@@ -8,7 +8,7 @@ from resource import RLIMIT_RSS
 
 import pytest
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.containment import refuse_limits
 from tests.support.containment.clusters import JOBS, LIMIT, local, next_worker, submit, worker_of
 from tests.support.containment.jobs import PROGRAMS
@@ -83,7 +83,7 @@ def test_the_next_cluster_of_that_name_clears_up_after_a_killed_launcher(folder)
         site.cluster.launcher.wait()
         call.cancel()
     assert any(map(is_alive, programs(folder)))
-    successor = Cluster(f"{JOBS}:Jobs", "-w", "1")
+    successor = LaunchedCluster(f"{JOBS}:Jobs", "-w", "1")
     successor.name = site.cluster.name
     with successor:
         assert not running_programs(folder)
@@ -148,7 +148,7 @@ def test_an_application_unwinds_and_loses_its_temp_dir(tmp_path, app):
     address = f"127.0.0.1:{free_port()}"
     get = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
     options = "--app", APPS[app], "-w", "1", "--http", address, "--deadline", "2s"
-    with Cluster(*options) as cluster:
+    with LaunchedCluster(*options) as cluster:
         cluster.wait_for_workers(1)
         assert get(f"http://{address}/?{tmp_path}", timeout=PATIENCE_S).read() == b"ok"
         wait_until(lambda: not temp_dirs(tmp_path)[0].exists())

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.stream import stream
 from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
@@ -44,7 +44,7 @@ def test_workers_are_recycled_after_max_requests_and_no_request_is_disturbed(tmp
     def served():
         return [int(n) for n in re.findall(r"replaced .* served (\d+) requests", cluster.log())]
 
-    with Cluster(JOBS, "-w", "2", "--max-requests", "10") as cluster:
+    with LaunchedCluster(JOBS, "-w", "2", "--max-requests", "10") as cluster:
         cluster.wait_for_workers(2)
         with stream(cluster.address, tmp_path / "runs") as requests:
             wait_until(lambda: len(served()) >= 4, what="four replaced")
@@ -59,7 +59,7 @@ def test_a_replaced_worker_finishes_what_it_holds(tmp_path):
     (tmp_path / "picky.py").write_text(PICKY)
     arguments = ["picky:Picky", "-w", "1", "--max-requests", "1", "--stop-grace", "10ms"]
     arguments += ["--try-timeout", "200s", "--deadline", "300s"]
-    with Cluster(*arguments, cwd=tmp_path) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*arguments, cwd=tmp_path) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(1)
         for name in ("wait", "hold"):
             (tmp_path / name).touch()
@@ -80,7 +80,7 @@ def test_a_replaced_worker_finishes_what_it_holds(tmp_path):
 def test_a_request_that_takes_long_does_not_keep_others_from_being_replaced(tmp_path):
     times = ("--try-timeout", "500ms", "--hang-kill-after", "200ms", "--overtime")
     with (
-        Cluster(JOBS, "-w", "2", "--max-requests", "5", *times) as cluster,
+        LaunchedCluster(JOBS, "-w", "2", "--max-requests", "5", *times) as cluster,
         asker(cluster.address) as ask,
     ):
         cluster.wait_for_workers(2)
@@ -95,7 +95,7 @@ def test_a_request_that_takes_long_does_not_keep_others_from_being_replaced(tmp_
 def test_a_worker_that_has_grown_too_large_is_replaced(tmp_path):
     (tmp_path / "leak.py").write_text(LEAK)
     arguments = ["leak:grow", "-w", "1", "--max-rss", "100MiB"]
-    with Cluster(*arguments, cwd=tmp_path) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*arguments, cwd=tmp_path) as cluster, asker(cluster.address) as client:
         small = {client.ask(1_000_000).body for _ in range(5)}
         large = client.ask(110_000_000).body
         line = cluster.wait_for_log("MiB of memory are above max_rss (100.0 MiB)")
@@ -107,7 +107,7 @@ def test_a_worker_that_has_grown_too_large_is_replaced(tmp_path):
 def test_a_worker_due_for_recycling_serves_on_while_its_replacement_cannot_start(tmp_path):
     (tmp_path / "picky.py").write_text(PICKY)
     arguments = ["picky:Picky", "-w", "1", "--max-requests", "1"]
-    with Cluster(*arguments, cwd=tmp_path) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*arguments, cwd=tmp_path) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(1)
         (tmp_path / "broken").touch()
         old = client.ask(1).body

@@ -7,7 +7,7 @@ import pytest
 import balancer
 from balancer import Client, HandlerError
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.machines.remote_worker import Worker, linked
 from tests.support.waiting import PATIENCE_S, Gate, wait_until
 
@@ -21,7 +21,7 @@ LARGE = bytes(500_000)
 @contextlib.contextmanager
 def pool_of_one(handler, *options):
     with (
-        Cluster(f"{JOBS}:{handler}", "-w", "1", *LONG_TIMEOUTS, *options) as cluster,
+        LaunchedCluster(f"{JOBS}:{handler}", "-w", "1", *LONG_TIMEOUTS, *options) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as cluster.client,
     ):
         yield cluster

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 from balancer import Client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.containment import jobs
 from tests.support.containment.clusters import JOBS, worker_of
 from tests.support.machines.dask_cluster import dask_cluster
@@ -35,7 +35,7 @@ def test_a_local_run_is_killed_after_a_call_an_item_and_a_stream(tmp_path, optio
     for folder in folders:
         folder.mkdir()
     with (
-        Cluster(HANDLER, "-w", "4", *LIMITS, *options) as cluster,
+        LaunchedCluster(HANDLER, "-w", "4", *LIMITS, *options) as cluster,
         Client(cluster.address) as client,
     ):
         assert client.call(str(call), route="hang_at_first") == "done"
@@ -68,7 +68,7 @@ def test_a_run_on_dask_is_killed_before_the_limit_of_its_supervisor(tmp_path):
     options = "-w", "2", *LIMITS, "--hang-kill-after", "600s"
     with (
         dask_cluster(tmp_path) as dask,
-        Cluster("jobs:Jobs", *options, "--on", dask.on, cwd=project) as cluster,
+        LaunchedCluster("jobs:Jobs", *options, "--on", dask.on, cwd=project) as cluster,
         Client(cluster.address) as client,
     ):
         cluster.wait_for_workers(2)

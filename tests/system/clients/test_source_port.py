@@ -11,7 +11,7 @@ from balancer.client import AsyncClient, Client
 from balancer.net.keys.curve import new_secret
 from balancer.net.listener import listen_tcp
 from balancer.net.source_port import with_source
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.fakes.fake_balancer import balancing
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.source_ports import (
@@ -58,7 +58,7 @@ def test_a_cluster_starts_there_and_answers_the_call(kind, host, tmp_path):
         call = client.submit(1)
         wait_for_tries()
         set_source_ports(PORT, PORT + 1000)
-        with Cluster("tests.support.handlers.keyed_jobs:work", *options, bind=address):
+        with LaunchedCluster("tests.support.handlers.keyed_jobs:work", *options, bind=address):
             assert call.result(PATIENCE_S) == 1
 
 

@@ -4,7 +4,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.waiting import PATIENCE_S, wait_until
 
 HANDLER = "tests.system.concurrency.lane_jobs:Jobs"
@@ -46,7 +46,7 @@ class Calls:
 @contextmanager
 def lane_cluster(folder, *arguments, workers=2, lanes=8):
     sizes = "-w", str(workers), "--concurrency", str(lanes)
-    with Cluster(HANDLER, *sizes, *LONG_TIMEOUTS, *arguments) as cluster:
+    with LaunchedCluster(HANDLER, *sizes, *LONG_TIMEOUTS, *arguments) as cluster:
         cluster.wait_for_workers(workers)
         with Client(cluster.address) as client:
             yield cluster, Calls(client, folder)

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_address
 from tests.system.concurrency.lane_cluster import Calls
@@ -18,7 +18,10 @@ def served(folder, app, *arguments, workers=2):
     port = int(free_address().rpartition(":")[2])
     options = "--app", f"tests.system.concurrency.lane_apps:{app}", "--http", f"127.0.0.1:{port}"
     sizes = "-w", str(workers), "--concurrency", "16"
-    with ThreadPoolExecutor(16) as threads, Cluster(*options, *sizes, *arguments) as cluster:
+    with (
+        ThreadPoolExecutor(16) as threads,
+        LaunchedCluster(*options, *sizes, *arguments) as cluster,
+    ):
         cluster.wait_for_workers(workers)
         http = HttpClient(port)
 

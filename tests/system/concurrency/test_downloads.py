@@ -10,7 +10,7 @@ from http.client import HTTPConnection, IncompleteRead
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.http import HttpClient
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, wait_for_links
@@ -57,7 +57,9 @@ class Site:
 def served(folder, app, *options):
     with ExitStack() as stack:
         site = Site(folder, stack)
-        with Cluster("--app", f"{APPS}:{app}", "-w", "1", *site.options, *LANES, *options) as one:
+        with LaunchedCluster(
+            "--app", f"{APPS}:{app}", "-w", "1", *site.options, *LANES, *options
+        ) as one:
             one.wait_for_workers(1)
             yield one, site
 
@@ -140,7 +142,9 @@ def test_a_worker_with_a_key_finishes_its_download_before_it_is_replaced(tmp_pat
         config = tmp_path / "cluster.toml"
         config.write_text(f'app = "{APPS}:wsgi"\n[[pool]]\nendpoints = ["{worker.address}"]\n')
         options = "--config", str(config), "--key", write_keys(tmp_path / "cluster.key", SECRET)
-        with Cluster(*options, *site.options, *LIMITS, bind=f"ipc://{tmp_path}/s") as cluster:
+        with LaunchedCluster(
+            *options, *site.options, *LIMITS, bind=f"ipc://{tmp_path}/s"
+        ) as cluster:
             wait_for_links(cluster, 1)
             download, *others = map(site.open, ["/download", "/endless", "/stalled"])
             site.get("/replace")

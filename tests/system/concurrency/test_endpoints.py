@@ -11,7 +11,7 @@ import zmq
 from balancer import Client
 from balancer.net.keys.curve import new_secret, protect_client
 from balancer.wire.lane_messages import CANCEL_LATE, PULSE
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, wait_for_links
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -33,7 +33,7 @@ def linked(folder, secrets, *options):
         if secrets:
             options += ("--key", write_keys(folder / "cluster.key", *secrets))
         options += ("--config", str(config), "--revive-grace", "30s")
-        with Cluster(*options, bind=f"ipc://{folder}/s") as cluster:
+        with LaunchedCluster(*options, bind=f"ipc://{folder}/s") as cluster:
             wait_for_links(cluster, 1)
             with Client(cluster.address, timeout=PATIENCE_S) as client:
                 yield worker, cluster, Calls(client, folder)

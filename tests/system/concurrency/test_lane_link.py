@@ -6,7 +6,7 @@ import msgpack
 import zmq
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
@@ -37,7 +37,7 @@ def linked(folder):
         socket.bind(f"ipc://{folder}/w")
         config = folder / "cluster.toml"
         config.write_text(f'[[pool]]\nname = "hand"\nendpoints = ["ipc://{folder}/w"]\n')
-        with closing(Cluster("--config", str(config), *LONG_TIMEOUTS)) as cluster:
+        with closing(LaunchedCluster("--config", str(config), *LONG_TIMEOUTS)) as cluster:
             cluster.start()  # it is ready only after the ping
             worker = WorkerByHand(socket)
             assert worker.receive() == (0, {"op": "ping"})

@@ -9,7 +9,7 @@ import pytest
 import balancer
 from balancer.errors import Unavailable
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.steps import full_status, worker_pids
 from tests.support.load import Load
 from tests.support.machines.dask_cluster import dask_cluster
@@ -33,7 +33,7 @@ def answers(client, numbers):
 
 @pytest.mark.parametrize("options", [(), ("--preload",), ("--req-rep-only",)], ids=str)
 def test_each_worker_takes_so_many_requests_and_so_does_its_replacement(gate, options):
-    cluster = Cluster(WAIT, "-w", "2", *EIGHT, *LONG_TIMEOUTS, *options)
+    cluster = LaunchedCluster(WAIT, "-w", "2", *EIGHT, *LONG_TIMEOUTS, *options)
     with cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
         numbers = hold(cluster, client, gate, 16)
@@ -53,7 +53,7 @@ def test_workers_on_dask_take_several_requests(tmp_path, gate):
     shutil.copy(option_jobs.__file__, project)
     with dask_cluster(tmp_path) as dask:
         options = ("--on", dask.on, "-w", "1", *EIGHT, *LONG_TIMEOUTS)
-        cluster = Cluster("option_jobs:wait", *options, cwd=project)
+        cluster = LaunchedCluster("option_jobs:wait", *options, cwd=project)
         with cluster, asker(cluster.address) as client:
             cluster.wait_for_workers(1)
             numbers = hold(cluster, client, gate, 8)
@@ -78,7 +78,7 @@ def test_a_cluster_without_processes_accepts_the_option():
 
 @pytest.mark.parametrize("options", [(), ("--preload",)], ids=str)
 def test_a_handler_with_batch_ends_the_start_in_one_line(options):
-    cluster = Cluster(f"{JOBS}:Batched", "-w", "2", *EIGHT, *options)
+    cluster = LaunchedCluster(f"{JOBS}:Batched", "-w", "2", *EIGHT, *options)
     cluster.start()
     try:
         assert cluster.launcher.wait(PATIENCE_S) == 2
@@ -103,7 +103,7 @@ def test_a_reload_changes_it_while_the_old_process_finishes_its_requests(tmp_pat
         file.write_text(f"[[pool]]\n{pool}\n")
 
     configure(WAIT, 4)
-    cluster = Cluster("--config", str(file), *LONG_TIMEOUTS)
+    cluster = LaunchedCluster("--config", str(file), *LONG_TIMEOUTS)
     with cluster, asker(cluster.address) as client:
         old = worker_pids(cluster)["a-1"]
         numbers = hold(cluster, client, gate, 4)
@@ -125,7 +125,7 @@ def test_a_reload_changes_it_while_the_old_process_finishes_its_requests(tmp_pat
 
 
 def test_a_drained_worker_finishes_all_its_requests(gate):
-    cluster = Cluster(WAIT, "-w", "2", *EIGHT, *LONG_TIMEOUTS)
+    cluster = LaunchedCluster(WAIT, "-w", "2", *EIGHT, *LONG_TIMEOUTS)
     with cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
         pids = worker_pids(cluster)
@@ -139,7 +139,7 @@ def test_a_drained_worker_finishes_all_its_requests(gate):
 
 
 def test_a_stop_answers_all_requests(gate):
-    cluster = Cluster(WAIT, "-w", "1", *EIGHT, *LONG_TIMEOUTS)
+    cluster = LaunchedCluster(WAIT, "-w", "1", *EIGHT, *LONG_TIMEOUTS)
     with cluster, asker(cluster.address) as client:
         numbers = hold(cluster, client, gate, 8)
         cluster.launcher.send_signal(signal.SIGTERM)
@@ -150,7 +150,7 @@ def test_a_stop_answers_all_requests(gate):
 
 
 def test_recycling_loses_no_request():
-    cluster = Cluster(WAIT, "-w", "1", *EIGHT, "--max-requests", "50", *LONG_TIMEOUTS)
+    cluster = LaunchedCluster(WAIT, "-w", "1", *EIGHT, "--max-requests", "50", *LONG_TIMEOUTS)
     with cluster, balancer.Client(cluster.address, timeout=PATIENCE_S) as client:
         with Load(lambda _: client.send({"sleep_s": 0.02}, once=True), at_once=8) as load:
             wait_until(lambda: cluster.look()["restarts"].get("recycled", 0) >= 3)
@@ -159,7 +159,7 @@ def test_recycling_loses_no_request():
 
 
 def test_a_worker_that_asks_for_its_replacement_finishes_its_other_requests(gate):
-    cluster = Cluster(WAIT, "-w", "1", *EIGHT, *LONG_TIMEOUTS, "--stop-grace", "0.5s")
+    cluster = LaunchedCluster(WAIT, "-w", "1", *EIGHT, *LONG_TIMEOUTS, "--stop-grace", "0.5s")
     with cluster, asker(cluster.address) as client:
         slow = client.send({"until": gate.path, "sleep_s": 2})
         numbers = [slow, client.send({"until": gate.path})]
@@ -173,7 +173,7 @@ def test_a_worker_that_asks_for_its_replacement_finishes_its_other_requests(gate
 
 def test_a_spoilt_worker_is_replaced(tmp_path):
     environment = {"SPOILT_FOLDER": str(tmp_path)}
-    cluster = Cluster(WAIT, "-w", "2", *EIGHT, *LONG_TIMEOUTS, env=environment)
+    cluster = LaunchedCluster(WAIT, "-w", "2", *EIGHT, *LONG_TIMEOUTS, env=environment)
     with cluster, balancer.Client(cluster.address, timeout=PATIENCE_S) as client:
         cluster.wait_for_workers(2)
         spoilt = worker_pids(cluster)["wait-1"]
@@ -185,7 +185,7 @@ def test_a_spoilt_worker_is_replaced(tmp_path):
 
 
 def test_only_more_requests_than_all_lanes_can_answer_are_an_overload():
-    cluster = Cluster(WAIT, "-w", "1", *EIGHT)
+    cluster = LaunchedCluster(WAIT, "-w", "1", *EIGHT)
     with cluster, balancer.Client(cluster.address) as client:
 
         def send(_):
@@ -204,7 +204,7 @@ def test_only_more_requests_than_all_lanes_can_answer_are_an_overload():
 
 @pytest.mark.parametrize("order", [("restart",), ("drain", "ticks-1")], ids=str)
 def test_an_endless_stream_keeps_an_old_process_only_for_one_deadline(order):
-    cluster = Cluster(f"{JOBS}:ticks", "-w", "1", *EIGHT, "--deadline", "3s")
+    cluster = LaunchedCluster(f"{JOBS}:ticks", "-w", "1", *EIGHT, "--deadline", "3s")
     with cluster, balancer.Client(cluster.address, timeout=PATIENCE_S) as client:
         chunks = client.stream("for ever", try_timeout=PATIENCE_S / 2)
         old = next(chunks)

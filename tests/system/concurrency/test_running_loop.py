@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S
 
@@ -90,7 +90,7 @@ def test_the_error_names_the_loop_and_the_fix(arguments):
 )
 def test_a_worker_without_the_conflict_is_checked_started_and_reloaded(project, arguments):
     assert command_here("check", *arguments).returncode == 0
-    cluster = Cluster(*arguments, "-w", "1", *LONG_TIMEOUTS, cwd=project)
+    cluster = LaunchedCluster(*arguments, "-w", "1", *LONG_TIMEOUTS, cwd=project)
     with cluster, asker(cluster.address) as client:
         cluster.launcher.send_signal(signal.SIGHUP)
         cluster.wait_for_log("reloaded:")

@@ -6,7 +6,7 @@ import pytest
 
 import balancer
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK
 from tests.support.waiting import NEVER_S, PATIENCE_S, Gate, wait_until
 from tests.system.concurrency.option_steps import EIGHT, JOBS, WAIT, command, hold
@@ -16,7 +16,7 @@ SHORT_TRY = (*LONG_TIMEOUTS, "--try-timeout", "3s", "--hang-kill-after", "0.5s")
 
 def test_a_process_is_shown_once_and_its_death_is_logged_briefly(tmp_path):
     gate = Gate(tmp_path / "gate")
-    cluster = Cluster(WAIT, "-w", "1", "--concurrency", "64", *LONG_TIMEOUTS)
+    cluster = LaunchedCluster(WAIT, "-w", "1", "--concurrency", "64", *LONG_TIMEOUTS)
     with cluster, asker(cluster.address) as client:
         numbers = hold(cluster, client, gate, 12)
         (row,) = [line for line in command(cluster, "status").splitlines() if "wait-1" in line]
@@ -40,7 +40,9 @@ def test_a_process_is_shown_once_and_its_death_is_logged_briefly(tmp_path):
 
 @pytest.mark.parametrize("concurrency", [1, 2])
 def test_the_log_names_the_option_when_streams_hold_all_workers(concurrency):
-    cluster = Cluster(f"{JOBS}:ticks", "-w", "1", "--concurrency", str(concurrency), *LONG_TIMEOUTS)
+    cluster = LaunchedCluster(
+        f"{JOBS}:ticks", "-w", "1", "--concurrency", str(concurrency), *LONG_TIMEOUTS
+    )
     with cluster, balancer.Client(cluster.address, timeout=PATIENCE_S) as client:
         streams = [client.stream("for ever") for _ in range(concurrency)]
         pids = [next(stream) for stream in streams]
@@ -53,7 +55,7 @@ def test_the_log_names_the_option_when_streams_hold_all_workers(concurrency):
 
 @pytest.mark.short_limit
 def test_a_task_that_hangs_is_cancelled_and_its_process_stays():
-    cluster = Cluster(WAIT, "-w", "1", *EIGHT, *SHORT_TRY)
+    cluster = LaunchedCluster(WAIT, "-w", "1", *EIGHT, *SHORT_TRY)
     with cluster, asker(cluster.address) as client:
         pid = client.ask({}).body
         client.send({"sleep_s": NEVER_S}, once=True)
@@ -65,7 +67,7 @@ def test_a_task_that_hangs_is_cancelled_and_its_process_stays():
 @pytest.mark.short_limit
 def test_a_thread_that_hangs_has_its_process_replaced(tmp_path):
     gate = Gate(tmp_path / "gate")
-    cluster = Cluster(WORK, "-w", "1", *EIGHT, *SHORT_TRY)
+    cluster = LaunchedCluster(WORK, "-w", "1", *EIGHT, *SHORT_TRY)
     with cluster, asker(cluster.address) as client:
         long_ms = int(NEVER_S * 1000)
         neighbour = client.send({"until": gate.path}, try_timeout_ms=long_ms)
@@ -79,7 +81,7 @@ def test_a_thread_that_hangs_has_its_process_replaced(tmp_path):
 
 @pytest.mark.real_limits
 def test_a_blocked_loop_is_named_until_its_process_is_killed():
-    cluster = Cluster(WAIT, "-w", "1", *EIGHT, *SHORT_TRY)
+    cluster = LaunchedCluster(WAIT, "-w", "1", *EIGHT, *SHORT_TRY)
     with cluster, asker(cluster.address) as client:
         client.send({"block": True})
         cluster.wait_for_log("the event loop of wait-1 has been blocked by request")

@@ -11,7 +11,7 @@ import pytest
 import zmq
 
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.load import Load, plain_sender
 from tests.support.ports import free_address
 from tests.support.waiting import wait_until
@@ -43,7 +43,7 @@ def pool(handler="sums:double", workers=1, name="sum"):
 class Configured:
     """A cluster and the file that it is configured by."""
 
-    def __init__(self, cluster: Cluster, file: Path) -> None:
+    def __init__(self, cluster: LaunchedCluster, file: Path) -> None:
         self.cluster = cluster
         self._file = file
 
@@ -91,7 +91,7 @@ def configured_in(directory: Path, workers: int = 1) -> Iterator[Configured]:
     (directory / "broken.py").write_text("1 / 0")
     file = directory / "cluster.toml"
     file.write_text(pool(workers=workers))
-    with Cluster("--config", str(file), cwd=directory) as cluster:
+    with LaunchedCluster("--config", str(file), cwd=directory) as cluster:
         cluster.wait_for_workers(workers)
         yield Configured(cluster, file)
 

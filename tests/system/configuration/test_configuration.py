@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import LaunchedCluster, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S
 
@@ -127,7 +127,7 @@ def test_a_folder_called_balancer_does_not_stop_the_cluster(here: Path) -> None:
         "import workers\n\ndef handle(request):\n    return workers.current().attempt\n"
     )
     with (
-        Cluster("mine:handle", "-w", "1", cwd=here) as cluster,
+        LaunchedCluster("mine:handle", "-w", "1", cwd=here) as cluster,
         plain_client(cluster.address) as client,
     ):
         assert client.ask("which?")["body"] == 1
@@ -135,7 +135,7 @@ def test_a_folder_called_balancer_does_not_stop_the_cluster(here: Path) -> None:
 
 def test_a_cluster_on_a_path_answers_there_and_leaves_nothing(here: Path) -> None:
     address = f"ipc://{here}/socket"
-    with Cluster("jobs:handle", "-w", "1", cwd=here, bind=address) as cluster:
+    with LaunchedCluster("jobs:handle", "-w", "1", cwd=here, bind=address) as cluster:
         assert (here / "socket").stat().st_mode & 0o077 == 0
         with plain_client(cluster.address) as client:
             assert client.ask(1)["body"] == ["handled", 1]

@@ -8,7 +8,7 @@ import pytest
 
 from balancer.core.default_limits import Limits
 from tests.support.clients import asker, plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import NEVER_MS, WORK, wait_for_queue, wait_until_all
 from tests.support.fakes.zmtp_dealer import GREETING, READY
 from tests.support.waiting import NEVER_S, PATIENCE_S
@@ -22,13 +22,13 @@ UNLIMITED = {"timeout_ms": NEVER_MS, "try_timeout_ms": NEVER_MS}
 @pytest.fixture(scope="module")
 def small():
     limits = ("--client-limit", "3", "--queue-limit", "4", "--queue-limit-bytes", "2000")
-    with Cluster(*ONE_WORKER, *limits, "--max-body", "1000") as cluster:
+    with LaunchedCluster(*ONE_WORKER, *limits, "--max-body", "1000") as cluster:
         yield cluster
 
 
 @pytest.fixture(scope="module")
 def short():
-    with Cluster(*ONE_WORKER, "--try-timeout", "200ms", "--deadline", "300ms") as cluster:
+    with LaunchedCluster(*ONE_WORKER, "--try-timeout", "200ms", "--deadline", "300ms") as cluster:
         yield cluster
 
 
@@ -61,7 +61,7 @@ def test_clients_leave_descriptors_for_workers_that_come_back():
     """Of 256 clients have half, however many come: with more none would be left for a new link."""
     limited = ("sh", "-c", 'ulimit -n 256; exec "$@"', "sh")
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(*ONE_WORKER, prefix=limited))
+        cluster = stack.enter_context(LaunchedCluster(*ONE_WORKER, prefix=limited))
         client = stack.enter_context(asker(cluster.address))
         assert client.ask({}).status == 200
         host, _, port = cluster.address.removeprefix("tcp://").rpartition(":")
@@ -121,7 +121,7 @@ def test_a_request_above_max_body_gets_a_413(small, clients):
 
 def test_a_tiny_max_body_leaves_room_for_handshakes_and_headers():
     with (
-        Cluster("workers.demo:echo", "-w", "1", "--max-body", "16") as cluster,
+        LaunchedCluster("workers.demo:echo", "-w", "1", "--max-body", "16") as cluster,
         plain_client(cluster.address) as client,
     ):
         assert client.ask("hello")["body"] == "hello"
@@ -160,14 +160,14 @@ def test_a_client_may_ask_for_less_time(small, clients, gate):
 
 def test_deadline_max_caps_the_timeout_that_a_client_asks_for(gate):
     times = ("--try-timeout", "100ms", "--deadline", "200ms", "--deadline-max", "400ms")
-    with Cluster(*ONE_WORKER, *times) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*ONE_WORKER, *times) as cluster, asker(cluster.address) as client:
         assert_refused_after(client, 0.4, 504, "deadline", {"until": gate.path}, **UNLIMITED)
         gate.open()
 
 
 def test_a_request_that_waits_beyond_queue_timeout_gets_a_503(gate):
     with (
-        Cluster(*ONE_WORKER, "--queue-timeout", "200ms") as cluster,
+        LaunchedCluster(*ONE_WORKER, "--queue-timeout", "200ms") as cluster,
         asker(cluster.address) as client,
     ):
         first = hold(cluster, client, gate)
@@ -182,7 +182,10 @@ def test_a_request_that_waits_beyond_queue_timeout_gets_a_503(gate):
 
 def test_with_on_empty_next_pool_only_one_worker_of_a_pool_is_asked():
     options = ("-w", "2", "--on-empty", "next_pool")
-    with Cluster("workers.demo:server1", *options) as cluster, asker(cluster.address) as client:
+    with (
+        LaunchedCluster("workers.demo:server1", *options) as cluster,
+        asker(cluster.address) as client,
+    ):
         cluster.wait_for_workers(2)
         refused = client.ask("nonsense")
     assert (refused.reason, len(refused.tried)) == ("exhausted", 1)
@@ -190,7 +193,7 @@ def test_with_on_empty_next_pool_only_one_worker_of_a_pool_is_asked():
 
 def test_with_one_strike_a_request_that_kills_a_worker_is_poisoned():
     with (
-        Cluster("workers.demo:crash", "-w", "1", "--strikes", "1") as cluster,
+        LaunchedCluster("workers.demo:crash", "-w", "1", "--strikes", "1") as cluster,
         asker(cluster.address) as client,
     ):
         refused = client.ask("SIGKILL")

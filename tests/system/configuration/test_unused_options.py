@@ -8,7 +8,7 @@ import pytest
 
 import balancer
 from balancer.text.advice import NO_EFFECT
-from tests.support.cluster import Cluster, command_here, run_cluster_command
+from tests.support.cluster import LaunchedCluster, command_here, run_cluster_command
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -22,7 +22,7 @@ def test_the_start_the_check_and_a_reload_warn_and_the_advice_helps(tmp_path):
     warning = f"'strict_recycling' {NO_EFFECT} without a limit: set max_requests"
     checked = command_here("check", "--config", str(file))
     assert (checked.returncode, checked.stderr.count(warning)) == (0, 1)
-    with Cluster("--config", str(file)) as cluster:
+    with LaunchedCluster("--config", str(file)) as cluster:
         cluster.wait_for_log(warning)
         assert command_here("reload", "--name", cluster.name).returncode == 0
         file.write_text(f"strict_recycling = true\nmax_requests = 9\n{POOL}")
@@ -36,7 +36,7 @@ def test_a_reload_says_that_it_has_not_read_another_file(tmp_path):
     own.write_text(POOL)
     other.write_text(POOL)
     link.symlink_to(own)
-    with Cluster("--config", str(own)) as cluster:
+    with LaunchedCluster("--config", str(own)) as cluster:
         same = command_here("reload", "--name", cluster.name, "--config", str(link))
         assert (same.returncode, same.stderr) == (0, "")
         done = command_here("reload", "--name", cluster.name, "--config", str(other))

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.ports import free_port
 from tests.support.waiting import wait_until
 from tests.system.deployment.proxy_recipes import HOST, PAGE, PROXIES, VISITOR, proxy, replaced
@@ -47,7 +47,7 @@ def shop(name, folder, interface="wsgi", prefix="", options=OPTIONS):
         options = replaced(options, "--root-path /", f"--root-path {prefix}")
     address = f"127.0.0.1:{free_port()}"
     with (
-        Cluster(*options.split(), "--http", address, *LONG_TIMEOUTS, cwd=folder) as cluster,
+        LaunchedCluster(*options.split(), "--http", address, *LONG_TIMEOUTS, cwd=folder) as cluster,
         proxy(name, folder, address, prefix) as site,
     ):
         yield cluster, site

@@ -9,7 +9,7 @@ import balancer
 from balancer.control.runtime_directory import NameTaken, RuntimeDirectory, control_path, path_of
 from balancer.process.descriptor_limit import DESCRIPTORS_MAX
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.steps import WORK
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
@@ -20,7 +20,7 @@ ECHO = ("workers.demo:echo", "-w", "1")
 
 
 def test_commands_find_a_cluster_with_its_own_runtime_dir(folder):
-    with Cluster(*ECHO, "--runtime-dir", f"{folder}/new") as cluster:
+    with LaunchedCluster(*ECHO, "--runtime-dir", f"{folder}/new") as cluster:
         assert cluster.worker("echo-1")["endpoint"].startswith(f"ipc://{folder}/new/")
         assert control_path(cluster.name).resolve().is_relative_to(folder)
         for other in (None, folder):
@@ -40,7 +40,7 @@ def test_a_cluster_of_a_program_takes_a_runtime_dir(folder):
 
 def test_the_probe_fails_without_a_worker_and_during_the_stop(gate):
     with (
-        Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
         plain_client(cluster.address) as client,
     ):
 
@@ -66,7 +66,7 @@ def with_web_servers():
     page, gateway = free_port(), free_port()
     web = ("--dashboard", f"127.0.0.1:{page}", "--http", f"127.0.0.1:{gateway}")
     low = ("sh", "-c", 'ulimit -Sn 64 && exec "$@"', "sh")
-    with Cluster(*ECHO, *web, "--allowed-hosts", "a.example", prefix=low) as cluster:
+    with LaunchedCluster(*ECHO, *web, "--allowed-hosts", "a.example", prefix=low) as cluster:
         yield cluster, page, gateway
 
 
@@ -89,5 +89,5 @@ def test_both_web_servers_take_their_address_and_the_allowed_hosts(with_web_serv
 
 
 def test_a_low_hard_limit_is_named_with_its_fix():
-    with Cluster(*ECHO, prefix=("sh", "-c", 'ulimit -n 70 && exec "$@"', "sh")) as cluster:
+    with LaunchedCluster(*ECHO, prefix=("sh", "-c", 'ulimit -n 70 && exec "$@"', "sh")) as cluster:
         assert "LimitNOFILE" in cluster.wait_for_log("the hard limit is 70")

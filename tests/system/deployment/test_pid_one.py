@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -42,18 +42,18 @@ pytestmark = pytest.mark.skipif(not may_unshare(), reason="unshare is not permit
 
 
 @pytest.fixture(scope="module")
-def container(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def container(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LaunchedCluster]:
     """The last test stops it."""
     directory = tmp_path_factory.mktemp("container")
     (directory / "jobs.py").write_text(HANDLER)
     arguments = ("jobs:leave_an_orphan", "-w", "1")
-    with Cluster(*arguments, cwd=directory, prefix=UNSHARE) as cluster:
+    with LaunchedCluster(*arguments, cwd=directory, prefix=UNSHARE) as cluster:
         yield cluster
         if cluster.launcher.poll() is None:
             os.kill(pid_one(cluster), signal.SIGTERM)  # unshare itself does not pass it on
 
 
-def pid_one(container: Cluster) -> int:
+def pid_one(container: LaunchedCluster) -> int:
     """The launcher as it is called outside of the container: the only child of unshare."""
     (pid,) = children_of(container.launcher.pid)
     return pid
@@ -67,7 +67,7 @@ def zombies_of(pid: int) -> set[int]:
     return {child for child in children_of(pid) if not is_alive(child)}
 
 
-def test_a_launcher_with_pid_1_answers_and_reports_that_pid(container: Cluster) -> None:
+def test_a_launcher_with_pid_1_answers_and_reports_that_pid(container: LaunchedCluster) -> None:
     with plain_client(container.address) as client:
         assert client.ask(0)["status"] == 200
     assert container.look()["cluster"]["launcher_pid"] == 1
@@ -86,7 +86,7 @@ def test_orphans_of_a_handler_do_not_stay_as_zombies(container, gate):
         assert client.ask(0)["status"] == 200
 
 
-def test_a_worker_that_dies_is_reaped_and_replaced(container: Cluster) -> None:
+def test_a_worker_that_dies_is_reaped_and_replaced(container: LaunchedCluster) -> None:
     launcher = pid_one(container)
     # The orphans of the test before look like workers, too, as long as they last.
     wait_until(lambda: len(children_of(launcher)) == 2, what="only our own children")
@@ -103,7 +103,7 @@ def command_of(pid: int) -> str:
     return Path(f"/proc/{pid}/cmdline").read_text()
 
 
-def test_sigterm_to_pid_1_stops_the_cluster_cleanly(container: Cluster) -> None:
+def test_sigterm_to_pid_1_stops_the_cluster_cleanly(container: LaunchedCluster) -> None:
     tree = process_tree(container.launcher.pid)
     os.kill(pid_one(container), signal.SIGTERM)
     assert container.launcher.wait(PATIENCE_S) == 0

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import PATIENCE_S
 from tests.system.deployment import refuse_high_signals
@@ -40,7 +40,7 @@ def test_a_restart_and_a_stop_let_each_worker_end_in_order(tmp_path):
     (tmp_path / "jobs.py").write_text(JOBS)
     where = {"cwd": tmp_path, "env": {"PYTHONPATH": python_path(PROJECT)}, "prefix": LIKE_QEMU}
     with (
-        Cluster("jobs:pid", "-w", "1", *LONG_TIMEOUTS, **where) as cluster,
+        LaunchedCluster("jobs:pid", "-w", "1", *LONG_TIMEOUTS, **where) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         old = client.call(0)

@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, wait_for_queue
 from tests.support.ports import free_port
 from tests.support.processes import is_alive, process_tree
@@ -37,7 +37,7 @@ def terminate(pids):
 @pytest.mark.parametrize("launcher_is", ["first", "last"])
 def test_sigterm_to_all_processes_still_answers_every_accepted_request(launcher_is, record, gate):
     options = ("-w", "1", "--dashboard", f"127.0.0.1:{free_port()}", *LONG_TIMEOUTS)
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_log("dashboard ")
         launcher = cluster.launcher.pid
         others = process_tree(launcher) - {launcher}
@@ -56,7 +56,7 @@ def test_sigterm_to_all_processes_still_answers_every_accepted_request(launcher_
 def test_a_worker_that_is_still_starting_serves_what_waits(tmp_path, record, gate):
     (tmp_path / "slow_start.py").write_text(SLOW_START)
     with (
-        Cluster("slow_start:Model", "-w", "2", *LONG_TIMEOUTS, cwd=tmp_path) as cluster,
+        LaunchedCluster("slow_start:Model", "-w", "2", *LONG_TIMEOUTS, cwd=tmp_path) as cluster,
         asker(cluster.address) as client,
     ):
         wait_until((tmp_path / "began").exists)

@@ -9,7 +9,7 @@ import pytest
 
 from balancer import Client
 from balancer.net.keys.key_file import create_key_file
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.cluster_logs import log_file
 from tests.support.clusters.systemd_units import settings_of, unit_in
 from tests.support.ports import free_address
@@ -80,7 +80,7 @@ def test_the_service_of_a_worker_finishes_its_request_at_a_stop(tmp_path):
     with (
         log_file(log) as file,
         running(command, cwd=unit["WorkingDirectory"], env=bare, stderr=file) as service,
-        Cluster(*options, cwd=tmp_path) as cluster,
+        LaunchedCluster(*options, cwd=tmp_path) as cluster,
         Client(cluster.address, key=key, timeout=NEVER_S) as client,
     ):
         cluster.wait_for_workers(1)

@@ -10,7 +10,7 @@ import pytest
 
 from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.machines.network import Network, why_unavailable
 from tests.support.processes import process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -35,7 +35,9 @@ def cluster_on(host, folder, endpoints, *options):
     create_key_file(folder / "key")
     prefix = [*host.prefix, *own_resolver(folder)]
     bind = f"ipc://{folder}/s"
-    return Cluster("--config", "cluster.toml", *options, cwd=folder, prefix=prefix, bind=bind)
+    return LaunchedCluster(
+        "--config", "cluster.toml", *options, cwd=folder, prefix=prefix, bind=bind
+    )
 
 
 def test_a_pool_follows_its_name_and_outlasts_a_failed_look_up(host, tmp_path):

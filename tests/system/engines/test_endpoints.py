@@ -9,7 +9,7 @@ import pytest
 
 from balancer.control.queries import ask
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import wait_until
@@ -30,7 +30,7 @@ def addresses():
 @pytest.fixture
 def cluster(tmp_path):
     (tmp_path / "cluster.toml").write_text(EMPTY_POOL)
-    with Cluster("--config", "cluster.toml", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
+    with LaunchedCluster("--config", "cluster.toml", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
         yield cluster
 
 

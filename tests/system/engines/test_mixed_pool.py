@@ -12,7 +12,7 @@ import pytest
 
 from balancer import Client
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET
 from tests.support.ports import free_address, free_port, two_free_ports
@@ -63,7 +63,7 @@ def ports(folder):
 
 def start(folder, text, *options):
     (folder / "cluster.toml").write_text(text)
-    return Cluster("--config", "cluster.toml", *LONG_TIMEOUTS, *options, cwd=folder)
+    return LaunchedCluster("--config", "cluster.toml", *LONG_TIMEOUTS, *options, cwd=folder)
 
 
 def busy(cluster):
@@ -165,7 +165,7 @@ def test_an_upload_that_waits_when_the_first_endpoint_joins_stays_on_its_machine
     with (
         running(command, cwd=folder),
         ThreadPoolExecutor() as threads,
-        Cluster(*options, cwd=folder) as cluster,
+        LaunchedCluster(*options, cwd=folder) as cluster,
     ):
         threads.submit(fetch, f"http://{http}/hold")
         cluster.wait_for_holder()

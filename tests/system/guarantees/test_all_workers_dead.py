@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, balancer_pid, wait_until_all, worker_pids
 from tests.support.waiting import NEVER_S, wait_until
 
@@ -19,7 +19,10 @@ def kill_all(cluster):
 
 
 def test_requests_wait_for_workers_that_come_back(record, gate):
-    with Cluster(WORK, "-w", "2", *LONG_TIMEOUTS) as cluster, asker(cluster.address) as client:
+    with (
+        LaunchedCluster(WORK, "-w", "2", *LONG_TIMEOUTS) as cluster,
+        asker(cluster.address) as client,
+    ):
         numbers = [client.send({"until": gate.path, "record": record.path}) for _ in range(6)]
         record.wait_for_runs(2)
         kill_all(cluster)
@@ -32,7 +35,7 @@ def test_requests_wait_for_workers_that_come_back(record, gate):
 
 def test_without_restarts_each_balancer_says_that_there_are_no_workers_and_does_not_wait():
     options = ("-w", "2", "--no-restart", *LONG_TIMEOUTS, "--revive-grace", f"{NEVER_S}s")
-    with Cluster(WORK, *options) as cluster:
+    with LaunchedCluster(WORK, *options) as cluster:
 
         def assert_refused():
             with asker(cluster.address) as client:

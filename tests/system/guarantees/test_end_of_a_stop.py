@@ -13,7 +13,7 @@ from balancer.client.connection.addresses import Target
 from balancer.client.connection.asyncio_connection import LoopConnection
 from balancer.web.gateway.connection_pool import GatewayRequest
 from tests.support.clients import Record, plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.proxy import Proxy
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until_async
 
@@ -41,7 +41,7 @@ class LossyProxy(Proxy):
 
 @contextmanager
 def behind_proxy():
-    with Cluster(*WORK) as cluster, LossyProxy(cluster.address) as proxy:
+    with LaunchedCluster(*WORK) as cluster, LossyProxy(cluster.address) as proxy:
         yield cluster, proxy
 
 
@@ -60,7 +60,7 @@ def test_a_once_call_that_was_on_its_way_runs_once_in_the_next_cluster(tmp_path)
             proxy.is_losing = True
             call = asyncio.create_task(client.send({"record": record.path}, once=True))
             await stop_while_on_its_way(cluster, proxy)
-            with Cluster(*WORK, bind=cluster.address):
+            with LaunchedCluster(*WORK, bind=cluster.address):
                 return await call
 
     with behind_proxy() as (cluster, proxy):
@@ -80,7 +80,7 @@ def test_a_once_call_of_an_earlier_connection_may_still_have_run(tmp_path, gate)
             proxy.reset()
             gate.open()
             await stop_while_on_its_way(cluster, proxy)
-            with Cluster(*WORK, bind=cluster.address):
+            with LaunchedCluster(*WORK, bind=cluster.address):
                 return await call
 
     with behind_proxy() as (cluster, proxy):
@@ -117,7 +117,7 @@ def test_the_gateway_knows_that_an_exclusive_request_has_not_run():
     ids=["asked", "not asked", "behind a proxy"],
 )
 def test_only_a_direct_client_that_has_asked_gets_a_goodbye(hello, gets_goodbye):
-    with Cluster(*WORK) as cluster, plain_client(cluster.address, zmq.DEALER) as client:
+    with LaunchedCluster(*WORK) as cluster, plain_client(cluster.address, zmq.DEALER) as client:
         client.socket.send_multipart(hello)
         client.socket.recv_multipart()
         with client.socket.get_monitor_socket(zmq.EVENT_DISCONNECTED) as monitor:

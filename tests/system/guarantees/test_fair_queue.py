@@ -1,7 +1,7 @@
 """A client with few requests, beside one that has filled the queue."""
 
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, wait_for_queue
 
 HEAVY, LIGHT = 20, 3
@@ -10,7 +10,7 @@ HEAVY, LIGHT = 20, 3
 def test_the_requests_of_one_client_do_not_wait_for_all_of_another(record, gate):
     job = {"until": gate.path, "record": record.path}
     with (
-        Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
         asker(cluster.address) as heavy,
         asker(cluster.address) as light,
     ):

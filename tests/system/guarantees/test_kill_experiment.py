@@ -7,7 +7,7 @@ from itertools import combinations, product
 import pytest
 
 from tests.support.clients import Record, asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.kill_experiment import Experiment, play
 from tests.support.clusters.steps import worker_pids
 from tests.support.processes import is_stopped
@@ -53,7 +53,7 @@ def test_the_answer_after_freezes_is_that_of_the_manual(experiment, tmp_path):
 def test_a_worker_that_dies_before_it_answers_the_ping_is_no_strike(transport, gate, tmp_path):
     record = Record(tmp_path / "runs")
     options = ["-w", "4", "--no-restart", transport, *LONG_TIMEOUTS]
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(4)
         number = client.send({"record": record.path, "until": gate.path})
         record.wait_for_runs(1)
@@ -73,7 +73,7 @@ def test_a_worker_that_dies_before_it_answers_the_ping_is_no_strike(transport, g
 @pytest.mark.parametrize("command", [["ready", "work-1"], ["reload"]], ids=" ".join)
 def test_after_a_plain_kill_without_restarts_the_slot_is_as_after_kill_9(command, gate):
     options = ["-w", "1", "--no-restart", *LONG_TIMEOUTS]
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         number = client.send({"until": gate.path})
         cluster.kill(cluster.wait_for_holder()["name"], signal.SIGTERM)
         assert "got SIGTERM" in cluster.wait_for_log("not restarted (--no-restart)")
@@ -89,7 +89,7 @@ def test_after_a_plain_kill_without_restarts_the_slot_is_as_after_kill_9(command
 
 def test_sigterm_to_all_processes_without_restarts_still_answers_the_queue(gate):
     options = ["-w", "1", "--no-restart", *LONG_TIMEOUTS]
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         numbers = [client.send({"until": gate.path, "sleep_s": 0.5}) for _ in range(3)]
         wait_until(lambda: cluster.look()["queue"]["length"] == 2)
         for pid in (cluster.launcher.pid, cluster.worker("work-1")["pid"]):

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.processes import is_stopped, python_path
 from tests.support.timing.patience import sitecustomize as raised_limits
 from tests.support.waiting import wait_until
@@ -31,7 +31,7 @@ def freeze_next_worker(cluster, client):
 
 @pytest.mark.real_limits
 def test_the_heartbeat_notices_a_frozen_worker_behind_a_large_request():
-    with Cluster(*ECHO) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*ECHO) as cluster, asker(cluster.address) as client:
         frozen = freeze_next_worker(cluster, client)
         reply = client.ask(bytes(1_000_000))
         assert (reply.body, reply.tried) == (bytes(1_000_000), [(frozen, "died")])
@@ -43,7 +43,7 @@ def test_the_heartbeat_notices_a_frozen_worker_behind_a_large_request():
     [(100_000, 200, "undelivered"), (300_000, 200, "undelivered"), (5_000_000, 503, "died")],
 )
 def test_an_unread_once_request_goes_on_if_the_kernel_took_all_of_it(size_bytes, status, why):
-    with Cluster(*ECHO) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*ECHO) as cluster, asker(cluster.address) as client:
         frozen = freeze_next_worker(cluster, client)
         number = client.send(bytes(size_bytes), once=True)
         os.kill(cluster.wait_for_holder()["pid"], signal.SIGKILL)
@@ -55,7 +55,7 @@ def test_an_unread_once_request_goes_on_if_the_kernel_took_all_of_it(size_bytes,
 def test_a_large_request_to_a_frozen_worker_holds_up_nobody(setup, tmp_path):
     (tmp_path / "sitecustomize.py").write_text(Path(raised_limits.__file__).read_text() + setup)
     env, payload = {"PYTHONPATH": python_path(tmp_path)}, os.urandom(8_000_000)
-    with Cluster(*ECHO, env=env) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*ECHO, env=env) as cluster, asker(cluster.address) as client:
         frozen = freeze_next_worker(cluster, client)
         large = client.send(payload)
         cluster.wait_for_holder()

@@ -14,7 +14,7 @@ import pytest
 import zmq
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.machines.remote_worker import Worker, linked
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
@@ -72,7 +72,7 @@ def test_a_worker_of_a_cluster_leaves_complete_files(folder, preload, end):
     options = ["-w", "2", *LONG_TIMEOUTS, *preload]
     options += ["--max-requests", "1"] * (end == "recycle")
     with (
-        Cluster(HANDLER, *options) as cluster,
+        LaunchedCluster(HANDLER, *options) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         cluster.wait_for_workers(2)
@@ -108,7 +108,7 @@ def test_an_application_leaves_complete_files(folder, preload, app):
         "2",
         *preload,
     )
-    with Cluster(*options, *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster(*options, *LONG_TIMEOUTS) as cluster:
         cluster.wait_for_workers(2)
         urlopen(f"http://{address}/?oak", timeout=PATIENCE_S).close()
         command_here("stop", "--name", cluster.name)

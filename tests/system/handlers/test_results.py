@@ -6,6 +6,7 @@ import pytest
 
 from balancer import BadRequest, Client, Cluster, HandlerError, Unavailable
 from tests.support import cluster as command_line
+from tests.support.cluster import LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, wait_for_links
 from tests.support.ports import free_port
@@ -89,7 +90,7 @@ def test_each_pool_has_its_own_choice_and_a_reload_changes_it(tmp_path):
     arguments = ("--config", str(config), "--http", f"127.0.0.1:{http.port}")
     printed = command_line.command_here(*arguments, "--print-config").stdout
     assert 'routes = ["first"]\non_empty = "answer"\n' in printed
-    with command_line.Cluster(*arguments) as cluster, Client(cluster.address) as client:
+    with LaunchedCluster(*arguments) as cluster, Client(cluster.address) as client:
         cluster.wait_for_log(f":{http.port}/")
         assert statuses() == [200, 503]
         assert [http.post("/first", value).body.strip() for value in (None, "")] == [b"null", b'""']

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.waiting import PATIENCE_S, wait_until
 
 JOBS = """
@@ -59,7 +59,7 @@ def cluster(tmp_path_factory):
     (here / "jobs.py").write_text(JOBS)
     env = {"CLUSTER_WORKERS": "1", "CLUSTER_REGION": "north", "PYTHONUNBUFFERED": ""}
     as_background_job = ["sh", "-c", 'ulimit -c 0; trap "" INT QUIT HUP; exec "$@"', "sh"]
-    with Cluster(
+    with LaunchedCluster(
         "jobs:run", "jobs:limited", cwd=here, env=env, prefix=as_background_job
     ) as cluster:
         cluster.wait_for_workers(2)
@@ -99,7 +99,7 @@ def test_workers_share_a_queue_and_keep_their_variables(tmp_path):
     (tmp_path / "model.py").write_text(MODEL)
     (tmp_path / "c.toml").write_text(POOL.format("a") + POOL.format("b"))
     subprocess.run(run_cluster_command("check", "--config", "c.toml"), cwd=tmp_path, check=True)
-    with Cluster("--config", "c.toml", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
+    with LaunchedCluster("--config", "c.toml", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
         with plain_client(cluster.address) as one, plain_client(cluster.address) as two:
             one.send("x")
             two.send("x")
@@ -125,7 +125,9 @@ def test_a_reload_follows_a_moved_link(tmp_path, is_from_shell):
     link = tmp_path / "current"
     link.symlink_to("old")
     file, pwd = ("c.toml", link) if is_from_shell else (link / "c.toml", "/")
-    with Cluster("--config", str(file), "-w", "1", cwd=link, env={"PWD": str(pwd)}) as cluster:
+    with LaunchedCluster(
+        "--config", str(file), "-w", "1", cwd=link, env={"PWD": str(pwd)}
+    ) as cluster:
         assert evaluate(cluster, "RELEASE") == "old"
         link.unlink()
         link.symlink_to("new")
@@ -138,7 +140,7 @@ def test_a_reload_follows_a_moved_link(tmp_path, is_from_shell):
 
 def test_a_thread_may_finish_within_the_stop_grace(tmp_path):
     (tmp_path / "jobs.py").write_text(JOBS)
-    with Cluster("jobs:run", "-w", "1", "--stop-grace", "1m", cwd=tmp_path) as cluster:
+    with LaunchedCluster("jobs:run", "-w", "1", "--stop-grace", "1m", cwd=tmp_path) as cluster:
         evaluate(cluster, "threading.Thread(target=export).start()")
         assert command_here("stop", "--name", cluster.name).returncode == 0
     assert (tmp_path / "exported").exists()
@@ -146,7 +148,7 @@ def test_a_thread_may_finish_within_the_stop_grace(tmp_path):
 
 def test_the_text_of_an_exception_is_marked_as_output(tmp_path):
     (tmp_path / "bad.py").write_text("raise ValueError('x' + chr(10) + 'ready after 1 ms')")
-    cluster = Cluster("bad:run", "-w", "1", cwd=tmp_path)
+    cluster = LaunchedCluster("bad:run", "-w", "1", cwd=tmp_path)
     cluster.start()
     try:
         cluster.launcher.wait(PATIENCE_S)

@@ -10,7 +10,7 @@ import pytest
 from balancer.core.default_limits import Limits
 from balancer.web.gateway.connection_pool import ConnectionPool, GatewayRequest
 from balancer.web.inline_task import InlineTask
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.fakes.fake_balancer import balancing
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until_async
 
@@ -39,7 +39,7 @@ def test_small_and_large_requests_are_answered_on_an_ipc_address(kind, tmp_path)
             at_once = await asyncio.gather(*(ask(pool, number) for number in range(100)))
             return [*at_once, *[await ask(pool, value) for value in (100, large, 101)]]
 
-    with Cluster("workers.demo:echo", "-w", "1", bind=address):
+    with LaunchedCluster("workers.demo:echo", "-w", "1", bind=address):
         assert asyncio.run(ask_all()) == [*range(101), large, 101]
 
 
@@ -81,7 +81,7 @@ def test_each_of_many_requests_with_once_is_withdrawn_alone():
         await asyncio.gather(busy, *tasks, return_exceptions=True)
 
     options = "-w", "1", "--try-timeout", "2m", "--deadline", "4m", "--drain-timeout", "0.1s"
-    with Cluster("workers.demo:slow", *options) as cluster:
+    with LaunchedCluster("workers.demo:slow", *options) as cluster:
         cluster.wait_for_workers(1)
         asyncio.run(withdraw_half(cluster))
 
@@ -98,5 +98,5 @@ def test_the_place_of_a_withdrawn_request_is_free_at_once():
                 await asyncio.wait([withdrawn])
             return len(pool._open_requests)
 
-    with Cluster("workers.demo:slow", "-w", "1", "--client-limit", "1") as cluster:
+    with LaunchedCluster("workers.demo:slow", "-w", "1", "--client-limit", "1") as cluster:
         assert asyncio.run(withdraw_and_ask(cluster)) == 1

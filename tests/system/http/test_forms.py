@@ -8,7 +8,7 @@ from contextlib import closing
 import httpx
 import pytest
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -119,7 +119,7 @@ def test_the_command_of_the_overview_sends_a_form(api, tmp_path):
 def test_a_form_waits_for_the_first_worker_to_describe_the_function(tmp_path):
     port, parts = free_port(), [("pictures", FILE), ("width", "1")]
     arguments = (f"{MODULE}:Late", "-w", "1", "--http", f"127.0.0.1:{port}")
-    cluster = Cluster(*arguments, cwd=tmp_path, env={"PYTHONPATH": python_path(PROJECT)})
+    cluster = LaunchedCluster(*arguments, cwd=tmp_path, env={"PYTHONPATH": python_path(PROJECT)})
     cluster.start()
     with ThreadPoolExecutor() as threads, closing(cluster):
         api = Gateway(cluster, port)

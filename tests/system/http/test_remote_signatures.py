@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from balancer import Client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.ports import free_address, free_port
 from tests.support.waiting import PATIENCE_S
 from tests.support.worker_process import started
@@ -21,7 +21,7 @@ def cluster_of(folder, *pools):
     """Yield a cluster and an HTTP client. Its workers may still be starting."""
     (folder / "pools.toml").write_text("".join(f"[[pool]]\n{one}\n" for one in pools))
     host = f"127.0.0.1:{free_port()}"
-    cluster = Cluster("--config", str(folder / "pools.toml"), "--http", host)
+    cluster = LaunchedCluster("--config", str(folder / "pools.toml"), "--http", host)
     cluster.start()
     with (
         closing(cluster),

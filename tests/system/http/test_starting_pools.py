@@ -4,7 +4,7 @@ from contextlib import closing, suppress
 
 import httpx
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -27,7 +27,7 @@ def test_a_fallback_pool_and_queue_timeout_apply_while_a_pool_starts(tmp_path):
     (tmp_path / "fallback.py").write_text("def size(data: bytes): return len(data)")
     host = f"127.0.0.1:{free_port()}"
     arguments = ("--config", "pools.toml", "--http", host, "--queue-timeout", "200ms")
-    cluster = Cluster(*arguments, cwd=tmp_path, env={"PYTHONPATH": python_path(PROJECT)})
+    cluster = LaunchedCluster(*arguments, cwd=tmp_path, env={"PYTHONPATH": python_path(PROJECT)})
     cluster.start()
     client = httpx.Client(base_url=f"http://{host}", trust_env=False, timeout=PATIENCE_S)
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.clients import asker, plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 
 DOWNLOAD = """
 import os, time
@@ -54,7 +54,7 @@ def save(folder, code):
 
 
 def serving(folder, handler, *options, workers=1):
-    return Cluster(f"jobs:{handler}", "-w", str(workers), *options, cwd=folder)
+    return LaunchedCluster(f"jobs:{handler}", "-w", str(workers), *options, cwd=folder)
 
 
 def statuses(cluster, requests):

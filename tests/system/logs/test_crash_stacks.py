@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -24,7 +24,7 @@ def functions_in_first_crash(log):
 
 def functions_in_crash_of(handler, options, requests=1):
     with (
-        Cluster(f"{JOBS}:{handler}", "-w1", *options.split(), *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(f"{JOBS}:{handler}", "-w1", *options.split(), *LONG_TIMEOUTS) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         list(client.map(range(requests), once=True, window=requests, return_exceptions=True))
@@ -55,7 +55,7 @@ def test_a_crash_of_a_librarys_thread_shows_the_handler_whatever_the_concurrency
 
 @pytest.mark.skipif(sys.platform != "linux", reason="preload needs Linux")
 def test_a_crash_of_a_template_shows_only_the_users_frames():
-    cluster = Cluster(f"{JOBS}:crash", "-w1", "--preload", env={"CRASH_AT_IMPORT": "1"})
+    cluster = LaunchedCluster(f"{JOBS}:crash", "-w1", "--preload", env={"CRASH_AT_IMPORT": "1"})
     cluster.start()
     try:
         assert functions_in_first_crash(cluster.log) == ["string_at", "<module>"]

@@ -4,7 +4,7 @@ import msgpack
 import pytest
 import zmq
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK
 from tests.support.fixtures.secured_cluster import write_files
 from tests.support.waiting import PATIENCE_S
@@ -21,7 +21,7 @@ MISTAKES = {
 @pytest.mark.parametrize("first", MISTAKES)
 def test_requests_that_are_not_msgpack_get_one_line_without_their_content(first):
     with (
-        Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
         zmq.Context() as context,
         context.socket(zmq.REQ) as socket,
     ):
@@ -38,7 +38,7 @@ def test_requests_that_are_not_msgpack_get_one_line_without_their_content(first)
 def test_a_token_beside_an_open_tcp_address_gets_a_warning_whose_advice_works(tmp_path):
     options = WORK, "-w", "1", "--http", f"unix:{tmp_path}/http"
     options += "--token", write_files(tmp_path)["token"]
-    with Cluster(*options) as cluster:
+    with LaunchedCluster(*options) as cluster:
         assert f"can call {cluster.address} without the token: add --key" in cluster.log()
-    with Cluster(*options, bind=f"ipc://{tmp_path}/clients") as cluster:
+    with LaunchedCluster(*options, bind=f"ipc://{tmp_path}/clients") as cluster:
         assert "without the token" not in cluster.log()

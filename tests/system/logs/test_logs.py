@@ -11,7 +11,7 @@ import pytest
 
 from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.cluster_logs import log_file
 from tests.support.http import HttpClient
 from tests.support.machines.dask_cluster import dask_cluster
@@ -32,7 +32,7 @@ def project(tmp_path):
 
 def cluster_of(project, *options, logging=None):
     env = {"LOGGING": logging} if logging else {}
-    return Cluster(JOB, "-w", "1", *LONG_TIMEOUTS, *options, cwd=project, env=env)
+    return LaunchedCluster(JOB, "-w", "1", *LONG_TIMEOUTS, *options, cwd=project, env=env)
 
 
 def outputs(log, text):
@@ -109,7 +109,7 @@ def test_a_worker_of_its_own_writes_the_same_records(project, has_key):
     (project / "pools.toml").write_text(f'[[pool]]\nname = "far"\nendpoints = ["{address}"]\n')
     with own_worker(project, JOB, "--bind", address, *key) as (worker, log):
         wait_until(lambda: f"is ready on {address}" in log())
-        with Cluster("--config", "pools.toml", *key, cwd=project, bind=local) as cluster:
+        with LaunchedCluster("--config", "pools.toml", *key, cwd=project, bind=local) as cluster:
             check_records(cluster.address, log)
         worker.terminate()
         assert worker.wait(PATIENCE_S) == 0

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -53,7 +53,7 @@ def fail_once(sentry, path, *options):
     """Return the response to one request, and the only event. A worker sends all at its end."""
     http = HttpClient(free_port())
     options = (*options, "-w", "1", "--http", http.host, *LONG_TIMEOUTS)
-    with Cluster(*options, cwd=HERE, env=sentry.env) as cluster:
+    with LaunchedCluster(*options, cwd=HERE, env=sentry.env) as cluster:
         cluster.wait_for_log(http.host)
         answer = http.post(path, 1)
         wait_until(lambda: sentry.events)
@@ -100,7 +100,7 @@ def test_an_error_that_a_framework_has_reported_is_not_sent_again(sentry, option
 
 @pytest.mark.usefixtures("without_frameworks")
 def test_a_failed_start_is_an_event(sentry):
-    cluster = Cluster("sentry_jobs:BrokenSetup", "-w", "1", cwd=HERE, env=sentry.env)
+    cluster = LaunchedCluster("sentry_jobs:BrokenSetup", "-w", "1", cwd=HERE, env=sentry.env)
     cluster.start()
     try:
         assert cluster.launcher.wait(PATIENCE_S) != 0

@@ -7,7 +7,7 @@ import pytest
 
 import balancer
 from balancer.embedded.launcher_process import _pass_on
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 
 FORGED = "worker a-1 is lost"
 TEXTS = [
@@ -21,7 +21,7 @@ def refuse(text: str) -> None:
 
 
 def test_the_access_log_has_one_line_for_a_request() -> None:
-    with Cluster(HANDLER, "-w", "1", "--access-log", *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster(HANDLER, "-w", "1", "--access-log", *LONG_TIMEOUTS) as cluster:
         with balancer.Client(cluster.address, timeout=60) as client:
             for text in [*TEXTS, "the last"]:
                 assert client.send(text, id=text, key=text, route=text).status == 500

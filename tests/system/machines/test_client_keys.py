@@ -16,7 +16,7 @@ from balancer.errors import KeyRefused
 from balancer.net.keys.curve import new_secret
 from tests.support.client.command_line import run
 from tests.support.client.connection import advance_until, reply_at_the_deadline, submit
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.fixtures.keyed_cluster import keyed_cluster
 from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_address
@@ -36,7 +36,7 @@ def keyed(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def plain():
-    with Cluster(WORK, "-w", "1") as cluster:
+    with LaunchedCluster(WORK, "-w", "1") as cluster:
         yield cluster
 
 

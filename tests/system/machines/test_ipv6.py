@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 import balancer
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.ports import free_port
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
@@ -35,7 +35,7 @@ def test_a_cluster_can_have_ipv6_addresses_alone():
 def test_http_is_served_on_an_ipv6_address():
     address = f"[::1]:{free_port()}"
     with (
-        Cluster("workers.demo:echo", "-w", "1", "--http", address),
+        LaunchedCluster("workers.demo:echo", "-w", "1", "--http", address),
         closing(http.client.HTTPConnection(address, timeout=PATIENCE_S)) as connection,
     ):
         connection.request("POST", "/", "1", {"Content-Type": "application/json"})

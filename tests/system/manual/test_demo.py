@@ -6,13 +6,13 @@ from contextlib import closing
 import pytest
 
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture(scope="module")
-def demo() -> Iterator[Cluster]:
-    with Cluster() as cluster:
+def demo() -> Iterator[LaunchedCluster]:
+    with LaunchedCluster() as cluster:
         cluster.wait_for_workers(3)
         yield cluster
 
@@ -26,7 +26,7 @@ def demo() -> Iterator[Cluster]:
     ],
 )
 def test_a_word_is_answered_by_its_server_after_the_earlier_ones_declined_it(
-    demo: Cluster, word: str, attempts: int, body: str
+    demo: LaunchedCluster, word: str, attempts: int, body: str
 ) -> None:
     with plain_client(demo.address) as client:
         reply = client.ask(word)
@@ -34,7 +34,7 @@ def test_a_word_is_answered_by_its_server_after_the_earlier_ones_declined_it(
     assert [t["why"] for t in reply.get("tried", [])] == ["empty"] * (attempts - 1)
 
 
-def test_a_word_that_every_server_declines_gets_a_503(demo: Cluster) -> None:
+def test_a_word_that_every_server_declines_gets_a_503(demo: LaunchedCluster) -> None:
     with plain_client(demo.address) as client:
         reply = client.ask("invalid_input")
     assert (reply["status"], reply["reason"], reply["may_have_run"]) == (503, "exhausted", False)
@@ -45,7 +45,7 @@ def test_a_word_that_every_server_declines_gets_a_503(demo: Cluster) -> None:
 
 
 def test_from_any_directory_it_answers_a_request_that_comes_before_the_workers(tmp_path):
-    cluster = Cluster(cwd=tmp_path)
+    cluster = LaunchedCluster(cwd=tmp_path)
     cluster.start()
     with closing(cluster), plain_client(cluster.address) as client:
         reply = client.ask("bye", timeout_ms=int(PATIENCE_S * 1000))

@@ -4,7 +4,7 @@ import ast
 import subprocess
 import sys
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, running
 
@@ -16,7 +16,7 @@ def ask(*arguments):
 
 
 def test_the_request_is_json_or_else_text():
-    with Cluster("workers.demo:echo", "-w", "1", *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster("workers.demo:echo", "-w", "1", *LONG_TIMEOUTS) as cluster:
         for text, value in [("5", 5), ('{"a": [1]}', {"a": [1]}), ("two words", "two words")]:
             assert ask(text, cluster.address)["body"] == value
 
@@ -33,7 +33,7 @@ def test_the_plain_worker_answers_or_declines(tmp_path):
     file.write_text(f'[[pool]]\nname = "plain"\nendpoints = ["{address}"]\n')
     with (
         running([sys.executable, PLAIN_REP, address]),
-        Cluster("--config", str(file), *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster("--config", str(file), *LONG_TIMEOUTS) as cluster,
     ):
         cluster.wait_for_workers(1)
         assert ask("bye", cluster.address)["status"] == 503
@@ -51,7 +51,7 @@ def test_the_client_asks_the_plain_worker_directly():
 
 def test_the_client_prints_tuples_as_keys(tmp_path):
     (tmp_path / "grid.py").write_text("def cell(request): return {(1, 2): request}\n")
-    with Cluster("grid:cell", "-w", "1", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
+    with LaunchedCluster("grid:cell", "-w", "1", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
         assert ask("a", cluster.address)["body"] == {(1, 2): "a"}
 
 

@@ -5,11 +5,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from balancer import Client
-from balancer import Cluster as EmbeddedCluster
+from balancer import Client, Cluster
 from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, wait_until_all
 from tests.support.ports import free_port
 from tests.support.waiting import wait_until
@@ -22,14 +21,16 @@ def test_a_handler_finds_the_address_and_the_key_that_flags_have_set(tmp_path):
     create_key_file(key)
     arguments = (f"{HANDLERS}:outer", f"{HANDLERS}:length", "-w", "1", "--key", key)
     with (
-        Cluster(*arguments, bind=f"tcp://127.0.0.1:{port}", env={"CLUSTER_BIND": "ipc://@none"}),
+        LaunchedCluster(
+            *arguments, bind=f"tcp://127.0.0.1:{port}", env={"CLUSTER_BIND": "ipc://@none"}
+        ),
         Client(f"tcp://127.0.0.1:{port}", key=key) as client,
     ):
         assert client.call.outer({}) == 4
 
 
 def test_a_handler_finds_a_cluster_that_a_program_has_started():
-    with EmbeddedCluster([f"{HANDLERS}:outer", f"{HANDLERS}:length"], workers=1) as cluster:
+    with Cluster([f"{HANDLERS}:outer", f"{HANDLERS}:length"], workers=1) as cluster:
         assert cluster.call.outer({}) == 4
 
 
@@ -40,7 +41,7 @@ def test_a_handler_finds_a_cluster_that_a_program_has_started():
 def test_a_stop_lets_an_accepted_request_make_its_inner_call(name, options, gate, record):
     arguments = (f"{HANDLERS}:{name}", f"{HANDLERS}:length", "-w", "1", *LONG_TIMEOUTS, *options)
     with (
-        Cluster(*arguments) as cluster,
+        LaunchedCluster(*arguments) as cluster,
         Client(cluster.address) as client,
         asker(cluster.address) as stranger,
         ThreadPoolExecutor() as threads,
@@ -57,9 +58,9 @@ def test_a_stop_lets_an_accepted_request_make_its_inner_call(name, options, gate
 
 def test_a_stopping_cluster_refuses_the_handlers_of_another(gate):
     with (
-        Cluster(WORK, "-w", "2", *LONG_TIMEOUTS) as stopping,
+        LaunchedCluster(WORK, "-w", "2", *LONG_TIMEOUTS) as stopping,
         asker(stopping.address) as client,
-        EmbeddedCluster(f"{HANDLERS}:foreign", workers=1) as other,
+        Cluster(f"{HANDLERS}:foreign", workers=1) as other,
     ):
         client.send({"until": gate.path})
         stopping.wait_for_holder()
@@ -77,7 +78,7 @@ def test_a_stopping_cluster_refuses_the_handlers_of_another(gate):
 )
 def test_the_log_names_a_pool_that_waits_for_itself_and_advises_no_longer_limit(options, gate):
     with (
-        Cluster(f"{HANDLERS}:OnePool", "--try-timeout", "4s", *options) as cluster,
+        LaunchedCluster(f"{HANDLERS}:OnePool", "--try-timeout", "4s", *options) as cluster,
         asker(cluster.address) as client,
     ):
         cluster.wait_for_workers(int(options[1]))
@@ -91,7 +92,10 @@ def test_the_log_names_a_pool_that_waits_for_itself_and_advises_no_longer_limit(
 
 
 def test_a_pool_with_a_worker_that_is_only_busy_is_not_said_to_wait_for_itself(gate):
-    with Cluster(f"{HANDLERS}:OnePool", "-w", "2") as cluster, asker(cluster.address) as client:
+    with (
+        LaunchedCluster(f"{HANDLERS}:OnePool", "-w", "2") as cluster,
+        asker(cluster.address) as client,
+    ):
         cluster.wait_for_workers(2)
         client.send({"until": gate.path}, route="work", try_timeout_ms=60_000)
         cluster.wait_for_holder()

@@ -9,7 +9,7 @@ import pytest
 from fastapi import FastAPI
 from httpx import ASGITransport, AsyncClient
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.handlers.validated import MODELS
 from tests.support.load import http_sender
 from tests.support.ports import free_port
@@ -64,7 +64,7 @@ def post():
         "--http",
         f"127.0.0.1:{port}",
     )
-    with Cluster(*arguments), http_sender(port) as post:
+    with LaunchedCluster(*arguments), http_sender(port) as post:
         yield post
 
 

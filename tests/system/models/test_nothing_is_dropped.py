@@ -4,17 +4,19 @@ import subprocess
 
 import pytest
 
-from balancer import Client, HandlerError
-from balancer import Cluster as EmbeddedCluster
+from balancer import Client, Cluster, HandlerError
 from balancer.worker.handler import collecting
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import LaunchedCluster, run_cluster_command
 
 COMPLETE, ROWS = "tests.system.models.handlers:complete", "tests.system.models.rows:Rows"
 
 
 @pytest.mark.parametrize("options", [(), ("--concurrency", "2"), ("--req-rep-only",)])
 def test_a_generator_gives_what_it_returns_before_a_chunk_and_reports_a_later_value(options):
-    with Cluster(COMPLETE, "-w", "1", *options) as cluster, Client(cluster.address) as client:
+    with (
+        LaunchedCluster(COMPLETE, "-w", "1", *options) as cluster,
+        Client(cluster.address) as client,
+    ):
         for returned, called, streamed in [("all", "all", ["all"]), (0, 0, [0]), (None, [], [])]:
             request = {"chunks": [], "returned": returned}
             assert (client.call(request), [*client.stream(request)]) == (called, streamed)
@@ -38,7 +40,7 @@ def test_a_call_reports_a_dropped_value_too(capsys):
 
 
 def test_batch_may_return_whatever_yields_a_row_for_each_request():
-    with EmbeddedCluster(ROWS, workers=0) as cluster:
+    with Cluster(ROWS, workers=0) as cluster:
         assert (cluster.call("tensor"), cluster.call("range")) == ([1, 2], 7)
         for kind in ("scalar", "frame", "map", "set", "text"):
             with pytest.raises(HandlerError, match="must return a list of results"):
@@ -47,7 +49,7 @@ def test_batch_may_return_whatever_yields_a_row_for_each_request():
 
 @pytest.mark.parametrize(("options", "lines"), [((), 1), (("--batch-max", "2"), 0)])
 def test_the_start_says_once_that_batches_have_one_request(options, lines):
-    with Cluster(ROWS, "-w", "2", *options) as cluster:
+    with LaunchedCluster(ROWS, "-w", "2", *options) as cluster:
         cluster.wait_for_workers(2)
     assert cluster.log().count("set --batch-max") == lines
 
@@ -58,7 +60,7 @@ def test_call_points_to_json_for_a_text_that_reads_as_another_value():
         done = subprocess.run(command, capture_output=True, text=True, check=True)
         return done.stdout.split(), done.stderr.count("--json")
 
-    with Cluster("workers.demo:echo", "-w", "1") as cluster:
+    with LaunchedCluster("workers.demo:echo", "-w", "1") as cluster:
         assert call("4", "[5]") == (["4", "[5]"], 1)
         assert call("four") == (["four"], 0)
         assert call("--json", "4") == (["4"], 0)

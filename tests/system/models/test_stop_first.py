@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.steps import hang, wait_until_all, worker_pids
 from tests.support.load import Load, plain_sender
 from tests.support.waiting import wait_until
@@ -21,7 +21,7 @@ def exclusive(folder, *options, workers=2):
         *LONG_TIMEOUTS,
         *options,
     )
-    with Cluster(*arguments, env={"FOLDER": str(folder)}) as cluster:
+    with LaunchedCluster(*arguments, env={"FOLDER": str(folder)}) as cluster:
         cluster.wait_for_workers(workers)
         yield cluster
 
@@ -118,7 +118,7 @@ def test_a_reload_replaces_a_worker_that_takes_its_lock_in_the_import(tmp_path):
     (tmp_path / "locked.py").write_text(f"{source}def echo(request):\n    return request\n")
     table = '[[pool]]\nhandler = "locked:echo"\nworkers = 1\n'
     (tmp_path / "cluster.toml").write_text(table)
-    with Cluster("--config", "cluster.toml", cwd=tmp_path) as cluster:
+    with LaunchedCluster("--config", "cluster.toml", cwd=tmp_path) as cluster:
         cluster.launcher.send_signal(signal.SIGHUP)
         cluster.wait_for_log("reload refused")
         cluster.wait_for_log("set --stop-first")
@@ -137,7 +137,7 @@ def test_the_log_names_the_option_if_a_replacement_fails_beside_its_worker(tmp_p
 def test_without_the_option_a_worker_that_is_down_holds_up_no_restart_of_the_others(tmp_path):
     source = "import os\nassert not os.path.exists(os.environ['WORKER_NUMBER'])\n"
     (tmp_path / "second.py").write_text(f"{source}def echo(request):\n    return request\n")
-    with Cluster("second:echo", "-w", "2", cwd=tmp_path) as cluster:
+    with LaunchedCluster("second:echo", "-w", "2", cwd=tmp_path) as cluster:
         cluster.wait_for_workers(2)
         before = cluster.worker("echo-1")["pid"]
         (tmp_path / "2").touch()
@@ -149,7 +149,9 @@ def test_without_the_option_a_worker_that_is_down_holds_up_no_restart_of_the_oth
 
 def test_a_save_with_an_error_costs_one_slot(tmp_path):
     (tmp_path / "saved.py").write_text("def echo(request):\n    return request\n")
-    with Cluster("saved:echo", "-w", "2", "--stop-first", "--reload", cwd=tmp_path) as cluster:
+    with LaunchedCluster(
+        "saved:echo", "-w", "2", "--stop-first", "--reload", cwd=tmp_path
+    ) as cluster:
         cluster.wait_for_workers(2)
         before = cluster.worker("echo-2")["pid"]
         (tmp_path / "saved.py").write_text("def echo(")

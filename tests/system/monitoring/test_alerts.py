@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.http import HttpClient
 from tests.support.manual.pages import page
 from tests.support.ports import free_port
@@ -76,7 +76,7 @@ def test_each_alert_fires_at_its_first_fault_and_not_before(tmp_path):
     http, dashboard = HttpClient(free_port()), HttpClient(free_port())
     (tmp_path / "site_.py").write_text(APP)
     options = "-w", "1", "--http", http.host, "--dashboard", dashboard.host, *LONG_TIMEOUTS
-    with Cluster("--app", "site_:app", *options, cwd=tmp_path) as cluster:
+    with LaunchedCluster("--app", "site_:app", *options, cwd=tmp_path) as cluster:
         wait_until(lambda: b"failover_up 1" in dashboard.get("/metrics").body)
         with watching(tmp_path, dashboard.host) as prometheus, ThreadPoolExecutor() as threads:
             fired = set()

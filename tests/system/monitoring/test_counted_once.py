@@ -7,7 +7,7 @@ import pytest
 from balancer import Client
 from balancer.errors import HandlerError
 from tests.support.clients import asker, plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.steps import totals
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
@@ -20,7 +20,10 @@ STREAMS = ("tests.support.handlers.streaming_jobs:Jobs", "-w", "1", *LONG_TIMEOU
 
 def test_max_requests_counts_streams_and_not_their_chunks():
     arguments = (*STREAMS, "--max-requests", "4")
-    with Cluster(*arguments) as cluster, Client(cluster.address, timeout=PATIENCE_S) as client:
+    with (
+        LaunchedCluster(*arguments) as cluster,
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+    ):
         for _ in range(3):
             assert len(list(client.stream.count(40))) == 40
         # A replacement that had begun by now would keep its own reason.
@@ -34,7 +37,10 @@ def test_max_requests_counts_streams_and_not_their_chunks():
 def test_a_stream_is_one_request_in_the_log_the_status_and_the_metrics():
     page = HttpClient(free_port())
     arguments = (*STREAMS, "--access-log", "--dashboard", page.host)
-    with Cluster(*arguments) as cluster, Client(cluster.address, timeout=PATIENCE_S) as client:
+    with (
+        LaunchedCluster(*arguments) as cluster,
+        Client(cluster.address, timeout=PATIENCE_S) as client,
+    ):
         [(name, _, _), *_] = client.stream.describe(7)
         assert list(client.stream.count(0)) == []
         with pytest.raises(HandlerError):
@@ -50,7 +56,7 @@ def test_a_stream_is_one_request_in_the_log_the_status_and_the_metrics():
 
 
 def test_a_stream_is_open_between_its_chunks_and_ends_with_its_worker():
-    with Cluster(*STREAMS) as cluster, plain_client(cluster.address) as client:
+    with LaunchedCluster(*STREAMS) as cluster, plain_client(cluster.address) as client:
         client.send(9, hello=True, stream="s", route="describe")
         name = client.receive()["body"][0]
         client.send(None, hello=True, next="s")
@@ -77,7 +83,7 @@ def test_a_worker_that_dies_with_a_batch_dies_once():
         page.host,
         *batches,
     )
-    with Cluster(*arguments, "--strikes", "1") as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*arguments, "--strikes", "1") as cluster, asker(cluster.address) as client:
         wait_until(lambda: page.get("/readyz").status == 200)
         numbers = [client.send(request) for request in (0, 1, 2, 3, 4, "crash")]
         assert [client.reply(number).status for number in numbers] == [200] * 5 + [500]

@@ -8,7 +8,7 @@ import pytest
 from balancer.cli.top.worker_table import columns
 from balancer.control.status_text import render
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import is_alive
@@ -27,7 +27,7 @@ def page():
 @pytest.fixture
 def cluster(page):
     options = ("-w", "1", "--dashboard", page.host, *LONG_TIMEOUTS)
-    with Cluster("tests.support.handlers.jobs:work", *options) as cluster:
+    with LaunchedCluster("tests.support.handlers.jobs:work", *options) as cluster:
         cluster.wait_for_log(f"on http://{page.host}/")
         wait_until(lambda: page.get("/readyz").status == 200)
         yield cluster
@@ -85,7 +85,7 @@ def test_status_and_top_show_the_errors_of_each_worker(cluster):
 def test_the_errors_of_the_gateway_are_counted_from_zero_and_outlast_its_process(page):
     http = HttpClient(free_port())
     options = ("-w", "1", "--dashboard", page.host, "--http", http.host, *LONG_TIMEOUTS)
-    with Cluster("tests.support.handlers.jobs:work", *options) as cluster:
+    with LaunchedCluster("tests.support.handlers.jobs:work", *options) as cluster:
 
         def counts():
             found = metrics_of(page)

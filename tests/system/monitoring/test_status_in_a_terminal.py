@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import LaunchedCluster, run_cluster_command
 from tests.support.top.terminals import Terminal
 
 THROUGH_A_PIPE = ("sh", "-c", '"$@" | cat', "sh")
@@ -18,7 +18,7 @@ def titles_in_terminal(cluster, columns, *prefix):
 
 
 def test_only_a_terminal_loses_columns():
-    with Cluster("workers.demo:server1", "-w1") as cluster:
+    with LaunchedCluster("workers.demo:server1", "-w1") as cluster:
         narrow = titles_in_terminal(cluster, 80)
         whole = titles_in_terminal(cluster, 80, *THROUGH_A_PIPE)
     assert len(narrow) <= 80 < len(whole)

@@ -5,14 +5,14 @@ import re
 import pytest
 
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK
 from tests.support.waiting import wait_until
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
         yield cluster
 
 

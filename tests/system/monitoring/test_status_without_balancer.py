@@ -11,14 +11,14 @@ import zmq
 
 from balancer.control.readiness import why_not_ready
 from balancer.control.status_text import render
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.clusters.steps import WORK, balancer_pid, paused, wait_until_all
 from tests.support.waiting import wait_until
 
 SILENT = "the balancer does not answer"
 
 
-def status_without_balancer(cluster: Cluster, *, is_dead: bool = False) -> dict[str, Any]:
+def status_without_balancer(cluster: LaunchedCluster, *, is_dead: bool = False) -> dict[str, Any]:
     """Return a status from the time in which the balancer is frozen or dead. The launcher may
     replace a dead one before it is asked, so this can take several balancers."""
 
@@ -38,13 +38,13 @@ def states(status: dict[str, Any]) -> list[tuple[str, str]]:
 
 
 @pytest.fixture(params=["-w 1", "-w 1 --concurrency 4", "-w 1..3"])
-def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    with Cluster(WORK, *request.param.split()) as cluster:
+def cluster(request: pytest.FixtureRequest) -> Iterator[LaunchedCluster]:
+    with LaunchedCluster(WORK, *request.param.split()) as cluster:
         wait_until_all(cluster, "idle")
         yield cluster
 
 
-def test_the_state_of_a_running_worker_is_unknown(cluster: Cluster) -> None:
+def test_the_state_of_a_running_worker_is_unknown(cluster: LaunchedCluster) -> None:
     for is_dead in (False, True):
         status = status_without_balancer(cluster, is_dead=is_dead)
         assert states(status) == [("unknown", SILENT)]
@@ -60,12 +60,12 @@ def test_the_state_of_an_endpoint_is_unknown(tmp_path: Path) -> None:
     config.write_text(f'[[pool]]\nname = "other"\nendpoints = ["ipc://{tmp_path}/w"]\n')
     with zmq.Context() as context, context.socket(zmq.REP) as worker:
         worker.bind(f"ipc://{tmp_path}/w")
-        with Cluster("--config", str(config)) as cluster:
+        with LaunchedCluster("--config", str(config)) as cluster:
             assert states(status_without_balancer(cluster)) == [("unknown", SILENT)]
 
 
 def test_what_the_launcher_knows_is_still_said() -> None:
-    with Cluster(WORK, "-w", "2", "--no-restart") as cluster:
+    with LaunchedCluster(WORK, "-w", "2", "--no-restart") as cluster:
         cluster.wait_for_workers(2)
         drained, killed = (worker["name"] for worker in cluster.look()["workers"])
         command_here("drain", drained, "--name", cluster.name)

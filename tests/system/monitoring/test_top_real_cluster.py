@@ -4,13 +4,13 @@ import os
 import signal
 import sys
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.top.terminals import top
 
 
 def test_top_kills_a_worker_and_outlives_the_balancer_and_the_cluster() -> None:
     with (
-        Cluster("workers.demo:slow", "-w", "1") as cluster,
+        LaunchedCluster("workers.demo:slow", "-w", "1") as cluster,
         top(cluster.name, size=(100, 40)) as terminal,
     ):
         terminal.wait_for("running", cluster.address, "workers 1 of 1 in rotation", "▸ slow-1")

@@ -9,7 +9,7 @@ import pytest
 
 from balancer import Client
 from balancer.process.process_state import is_frozen
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.processes import running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
@@ -44,7 +44,7 @@ def test_an_answer_that_the_gateway_cannot_send_is_counted_and_logged(path, valu
 
 def test_trace_has_the_route_of_a_refused_an_open_and_a_cancelled_request():
     with (
-        Cluster(JOBS, "-w1", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(JOBS, "-w1", *LONG_TIMEOUTS) as cluster,
         Client(cluster.address, timeout=NEVER_S) as client,
     ):
 
@@ -63,7 +63,7 @@ def test_trace_has_the_route_of_a_refused_an_open_and_a_cancelled_request():
 
 def test_a_request_that_did_not_reach_its_worker_was_not_held_by_it():
     with (
-        Cluster("workers.demo:echo", "-w1", "--no-req-rep-only", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster("workers.demo:echo", "-w1", "--no-req-rep-only", *LONG_TIMEOUTS) as cluster,
         Client(cluster.address, timeout=NEVER_S) as client,
     ):
         pid = cluster.kill("echo-1", signal.SIGSTOP)
@@ -82,7 +82,7 @@ def test_a_request_that_did_not_reach_its_worker_was_not_held_by_it():
 def endless_template(folder, timeout):
     (folder / "endless import").touch()
     options = "-w1", "--preload", f"--startup-timeout={timeout}"
-    with closing(Cluster(ENDLESS, *options, env={"ENDING_FOLDER": str(folder)})) as cluster:
+    with closing(LaunchedCluster(ENDLESS, *options, env={"ENDING_FOLDER": str(folder)})) as cluster:
         cluster.start()
         yield cluster
 
@@ -130,7 +130,9 @@ def test_a_remote_worker_that_is_not_ready_in_time_shows_its_stack(tmp_path, mon
 
 def test_a_worker_that_dies_in_a_drain_has_not_finished_its_request(tmp_path):
     with (
-        Cluster(ENDLESS, "-w1", *LONG_TIMEOUTS, env={"ENDING_FOLDER": str(tmp_path)}) as cluster,
+        LaunchedCluster(
+            ENDLESS, "-w1", *LONG_TIMEOUTS, env={"ENDING_FOLDER": str(tmp_path)}
+        ) as cluster,
         Client(cluster.address, timeout=NEVER_S) as client,
     ):
         client.submit("SIGKILL", once=True)

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.http import HttpClient
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.ports import free_port
@@ -93,7 +93,7 @@ def site(name, tmp_path, monkeypatch):
     with ExitStack() as stack:
         if is_local:
             (tmp_path / name).touch()
-            cluster = Cluster(HANDLER, "-w1", *options)
+            cluster = LaunchedCluster(HANDLER, "-w1", *options)
             cluster.start()
             stack.callback(cluster.close)
             cluster.wait_for_log("not ready" if name == "endless import" else "ready on")

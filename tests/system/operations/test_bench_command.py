@@ -14,15 +14,15 @@ from typing import Any
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with Cluster("workers.demo:slow", "-w", "1", *LONG_TIMEOUTS) as cluster:
+def cluster() -> Iterator[LaunchedCluster]:
+    with LaunchedCluster("workers.demo:slow", "-w", "1", *LONG_TIMEOUTS) as cluster:
         yield cluster
 
 
@@ -64,7 +64,7 @@ def test_workers_killed_under_a_fixed_rate_cost_no_answer(tmp_path: Path) -> Non
         finally:
             go.touch()
 
-    with Cluster("tests.support.handlers.jobs:work", "-w", "2", *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster("tests.support.handlers.jobs:work", "-w", "2", *LONG_TIMEOUTS) as cluster:
         cluster.wait_for_workers(2)
         with ThreadPoolExecutor() as threads:
             releasing = threads.submit(release_after_two_kills)
@@ -86,7 +86,7 @@ def test_workers_killed_under_a_fixed_rate_cost_no_answer(tmp_path: Path) -> Non
     assert 50 <= len(runs.read_text().splitlines()) <= 50 + failed_tries
 
 
-def test_the_payload_arrives_as_it_is_and_errors_are_counted(cluster: Cluster) -> None:
+def test_the_payload_arrives_as_it_is_and_errors_are_counted(cluster: LaunchedCluster) -> None:
     """``slow`` cannot sleep for 2 KiB of zeros, and says so."""
     code, result = measured(
         cluster.name, "--rate", "50", "--duration", "200ms", "--payload", "2KiB"
@@ -99,7 +99,7 @@ def test_the_payload_arrives_as_it_is_and_errors_are_counted(cluster: Cluster) -
     assert result["load"]["payload_bytes"] == 2048 + 3
 
 
-def test_bench_works_with_an_address_and_no_cluster_name(cluster: Cluster) -> None:
+def test_bench_works_with_an_address_and_no_cluster_name(cluster: LaunchedCluster) -> None:
     code, result = measured(
         "nobody", "--connect", cluster.address, "--rate", "20", "--duration", "200ms", "--request=0"
     )
@@ -124,7 +124,7 @@ def test_bench_fails_with_a_hint_if_nothing_listens_at_the_address(tmp_path: Pat
 
 
 def test_bench_refuses_to_kill_workers_of_another_cluster_than_the_one_it_loads(
-    cluster: Cluster,
+    cluster: LaunchedCluster,
 ) -> None:
     other = free_address()
     code, out, err = bench(cluster.name, "--connect", other, "--kill-every", "100ms")
@@ -136,7 +136,7 @@ def test_bench_refuses_to_kill_workers_of_another_cluster_than_the_one_it_loads(
 # --- what a person sees -------------------------------------------------------------------------
 
 
-def test_progress_is_drawn_until_ctrl_c_prints_what_was_measured(cluster: Cluster) -> None:
+def test_progress_is_drawn_until_ctrl_c_prints_what_was_measured(cluster: LaunchedCluster) -> None:
     ours, theirs = pty.openpty()
     os.set_blocking(ours, False)
     load = ["--duration=10m", "--timeout=5m", "--request=0.01"]

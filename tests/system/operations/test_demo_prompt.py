@@ -13,7 +13,7 @@ import pytest
 
 from balancer.control.queries import NotRunning, ask
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.clusters.cluster_processes import children_of
 from tests.support.manual.pages import README
 from tests.support.manual.reader import as_pattern
@@ -129,7 +129,7 @@ def test_the_log_goes_on_while_the_prompt_waits(demo):
 
 
 def test_the_log_says_why_there_is_no_prompt():
-    with Cluster() as cluster:
+    with LaunchedCluster() as cluster:
         assert "uv run" in cluster.wait_for_log("no prompt")
 
 
@@ -189,7 +189,7 @@ def test_there_is_no_prompt_unless_the_terminal_is_the_demos_own(demo, line):
 
 
 def test_without_a_prompt_the_log_names_a_command_that_works():
-    with Cluster(*LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster(*LONG_TIMEOUTS) as cluster:
         command = cluster.wait_for_log("try it").partition("terminal: ")[2]
         printed = subprocess.check_output(command, shell=True, cwd=PROJECT, text=True)
     assert printed.startswith("Hello, welcome")

@@ -3,7 +3,7 @@
 from balancer import Client
 from balancer.control.status_text import render
 from balancer.web.dashboard.public_fields import public_status
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.processes import python_path
 from tests.support.top.screen import model_of, shown
 from tests.support.waiting import wait_until
@@ -27,7 +27,9 @@ def test_idle_workers_are_replaced_and_the_old_process_is_shown(tmp_path):
 
     (tmp_path / "jobs.py").write_text(HANDLER)
     with (
-        Cluster("jobs:handle", *OPTIONS, env={"PYTHONPATH": python_path(tmp_path)}) as cluster,
+        LaunchedCluster(
+            "jobs:handle", *OPTIONS, env={"PYTHONPATH": python_path(tmp_path)}
+        ) as cluster,
         Client(cluster.address, timeout=200) as client,
     ):
         cluster.wait_for_workers(3)

@@ -3,7 +3,7 @@
 import os
 import signal
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.waiting import wait_until
 
 MODEL = """
@@ -24,7 +24,7 @@ def test_the_status_names_a_hung_replacement_and_only_a_conflict_gets_the_hint(t
         return command_here("restart", "Model", *options, "--name", cluster.name)
 
     (tmp_path / "model.py").write_text(MODEL.format("pass"))
-    with Cluster("model:Model", "-w", "1", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
+    with LaunchedCluster("model:Model", "-w", "1", *LONG_TIMEOUTS, cwd=tmp_path) as cluster:
         cluster.wait_for_workers(1)
         old = cluster.worker("Model-1")["pid"]
         assert restart_with("open('weights.bin')", "--wait").returncode == 1

@@ -12,7 +12,7 @@ import pytest
 
 import balancer
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import balancer_pid
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, wait_for_links
@@ -57,7 +57,7 @@ def stopping_cluster(key, gate, drain_s=NEVER_S, bytes_per_s=BYTES_PER_S):
     """Yield a cluster that stops while its job waits for the gate, the line, and the call."""
     options = "-w1", f"--drain-timeout={drain_s}s", *(("--key", key) if key else ())
     with (
-        Cluster(HANDLER, *LONG_TIMEOUTS, *options) as cluster,
+        LaunchedCluster(HANDLER, *LONG_TIMEOUTS, *options) as cluster,
         Proxy(cluster.address, bytes_per_s) as line,
         ExitStack() as stack,
     ):
@@ -114,7 +114,7 @@ def test_the_user_of_an_embedded_cluster_is_told_the_keyword_for_more_time(gate,
 
 def test_a_call_can_be_cancelled_after_the_stop_has_refused_another(gate):
     request = {"gate": gate.path, "size_bytes": 1}
-    with Cluster(HANDLER, "-w1", *LONG_TIMEOUTS, "--drain-timeout=10m") as cluster:
+    with LaunchedCluster(HANDLER, "-w1", *LONG_TIMEOUTS, "--drain-timeout=10m") as cluster:
         client = Client(cluster.address, timeout=NEVER_S)
         first, queued = begin(client, gate, size_bytes=1), client.submit(request)
         wait_until(lambda: cluster.look()["queue"]["length"] == 1)
@@ -148,7 +148,7 @@ asyncio.run(main())
 def test_a_stop_does_not_abort_a_program_with_many_unread_answers(gate):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     with (
-        Cluster(HANDLER, "-w1", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(HANDLER, "-w1", *LONG_TIMEOUTS) as cluster,
         running([sys.executable, "-c", READS_LATE, cluster.address, gate.path], **pipes) as program,
     ):
         wait_until(lambda: cluster.look()["queue"]["length"] == 999)

@@ -7,7 +7,7 @@ import pytest
 
 from balancer.control.runtime_directory import path_of
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.clusters.steps import WORK
 from tests.support.ports import free_address
 from tests.support.processes import is_alive, process_tree
@@ -22,14 +22,17 @@ def start_second(name):
 
 
 def assert_can_be_started_again(first):
-    again = Cluster(*ECHO, bind=first.address)
+    again = LaunchedCluster(*ECHO, bind=first.address)
     again.name = first.name
     with again, plain_client(again.address) as client:
         assert client.ask("again")["body"] == "again"
 
 
 def test_a_name_is_taken_until_the_last_request_is_answered(gate):
-    with Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as first, plain_client(first.address) as client:
+    with (
+        LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as first,
+        plain_client(first.address) as client,
+    ):
         second = start_second(first.name)
         assert (second.returncode, second.stdout) == (2, "")
         command = shlex.join(run_cluster_command())
@@ -51,7 +54,9 @@ def test_a_name_is_taken_until_the_last_request_is_answered(gate):
 @pytest.mark.parametrize("transport", ["tcp", "ipc"])
 def test_a_cluster_starts_again_after_its_launcher_was_killed(transport, tmp_path):
     """The lock, the sockets, and the port or the path of its address."""
-    with Cluster(*ECHO, bind=f"ipc://{tmp_path}/socket" if transport == "ipc" else None) as first:
+    with LaunchedCluster(
+        *ECHO, bind=f"ipc://{tmp_path}/socket" if transport == "ipc" else None
+    ) as first:
         tree = process_tree(first.launcher.pid)
         first.launcher.kill()
         wait_until(lambda: not any(map(is_alive, tree)), what="no process is left")
@@ -62,7 +67,7 @@ def test_a_cluster_starts_again_after_its_launcher_was_killed(transport, tmp_pat
 
 
 def test_an_unknown_name_lists_the_running_clusters_and_a_name_is_free_when_stop_returns():
-    with Cluster(*ECHO) as first:
+    with LaunchedCluster(*ECHO) as first:
         done = command_here("status", "--name", f"not-{first.name}")
         assert (done.returncode, done.stdout) == (1, "")
         before, _, others = done.stderr.partition(" is running; choose another with --name: ")

@@ -15,7 +15,7 @@ import pytest
 from balancer.control.runtime_directory import path_of
 from balancer.launcher.reload.saved_files import source_folders
 from tests.support.clients import asker
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, is_alive, process_tree, python_path
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -50,15 +50,15 @@ def project(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def cluster(project: Path) -> Iterator[Cluster]:
+def cluster(project: Path) -> Iterator[LaunchedCluster]:
     with watching(project, "jobs:answer", 1) as cluster:
         yield cluster
 
 
 @contextlib.contextmanager
-def watching(project: Path, handler: str, workers: int) -> Iterator[Cluster]:
+def watching(project: Path, handler: str, workers: int) -> Iterator[LaunchedCluster]:
     options = ["-w", str(workers), "--reload", "--try-timeout", "200s", "--deadline", "300s"]
-    with Cluster(handler, *options, cwd=project) as cluster:
+    with LaunchedCluster(handler, *options, cwd=project) as cluster:
         cluster.wait_for_log("reload on save")
         cluster.wait_for_workers(workers)
         yield cluster
@@ -73,7 +73,7 @@ def save(project: Path, code: str, *, keeps_time: bool = False) -> None:
     draft.replace(file)
 
 
-def wait_for_answer(cluster: Cluster, answer: str) -> None:
+def wait_for_answer(cluster: LaunchedCluster, answer: str) -> None:
     """Wait until every worker gives this answer."""
 
     def is_given() -> bool:
@@ -84,7 +84,7 @@ def wait_for_answer(cluster: Cluster, answer: str) -> None:
 
 
 def test_a_save_brings_new_code_to_every_worker_and_loses_no_request(
-    cluster: Cluster, project: Path
+    cluster: LaunchedCluster, project: Path
 ) -> None:
     """Python knows outdated bytecode by the file's size and the second in which it was saved. Both
     stay the same here."""
@@ -119,7 +119,7 @@ def test_a_setup_that_fails_is_shown_once(project: Path) -> None:
     assert "next attempt" not in log
 
 
-def test_files_saved_together_are_one_reload(cluster: Cluster, project: Path) -> None:
+def test_files_saved_together_are_one_reload(cluster: LaunchedCluster, project: Path) -> None:
     ignored = "notes.txt .#jobs.py jobs.py~ .venv/a.py .git/b.py __pycache__/c.py"
 
     def is_reported_together() -> bool:
@@ -164,7 +164,7 @@ def test_a_save_during_a_reload_counts_too(project: Path) -> None:
 
 
 def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_dead_worker(
-    cluster: Cluster, project: Path
+    cluster: LaunchedCluster, project: Path
 ) -> None:
     save(project, "1 / 0\n")
     for text in ("reload refused", "ZeroDivisionError: division by zero", "    1 / 0"):
@@ -178,7 +178,7 @@ def test_a_broken_save_changes_nothing_and_a_good_one_brings_back_a_dead_worker(
 
 
 def test_the_watcher_is_replaced_and_ends_with_the_launcher(
-    cluster: Cluster, project: Path
+    cluster: LaunchedCluster, project: Path
 ) -> None:
     os.kill(pid_of_watcher(cluster), 9)
     wait_until(lambda: cluster.log().count("reload on save") == 2)
@@ -192,7 +192,7 @@ def test_the_watcher_is_replaced_and_ends_with_the_launcher(
 
 
 def test_a_watcher_that_starts_without_the_project_waits_for_it(
-    cluster: Cluster, project: Path
+    cluster: LaunchedCluster, project: Path
 ) -> None:
     watcher = pid_of_watcher(cluster)
     shutil.rmtree(project)
@@ -204,12 +204,12 @@ def test_a_watcher_that_starts_without_the_project_waits_for_it(
     wait_for_answer(cluster, "new")
 
 
-def pid_of_watcher(cluster: Cluster) -> int:
+def pid_of_watcher(cluster: LaunchedCluster) -> int:
     (pid,) = pids_with(b"balancer.launcher.reload.saved_files", cluster)
     return pid
 
 
-def pids_with(argument: bytes, cluster: Cluster) -> list[int]:
+def pids_with(argument: bytes, cluster: LaunchedCluster) -> list[int]:
     """The processes of the cluster that have this argument."""
     pids = []
     for pid in process_tree(cluster.launcher.pid):

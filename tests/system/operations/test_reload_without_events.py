@@ -8,7 +8,7 @@ import sys
 import psutil
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import PATIENCE_S
 
@@ -46,7 +46,9 @@ def project(tmp_path):
 def watching(project, prefix=()):
     if subprocess.run([*prefix, "true"], capture_output=True).returncode:
         pytest.skip(f"{prefix[0]} is not permitted")
-    return Cluster("jobs:answer", "-w", "1", "--reload", *LONG_TIMEOUTS, cwd=project, prefix=prefix)
+    return LaunchedCluster(
+        "jobs:answer", "-w", "1", "--reload", *LONG_TIMEOUTS, cwd=project, prefix=prefix
+    )
 
 
 def with_limit(name, number):

@@ -4,7 +4,7 @@ import pytest
 
 from balancer import Client
 from balancer.control.queries import ask
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.processes import is_alive, python_path
 from tests.support.waiting import wait_until
 
@@ -23,7 +23,9 @@ SLOW_IMPORT = "import time; time.sleep(0.2)\n"
 def cluster(tmp_path, workers):
     (tmp_path / "release.py").write_text(OLD_RELEASE)
     options = ("-w", str(workers), "--try-timeout", "200s", "--deadline", "300s")
-    with Cluster("release:handle", *options, env={"PYTHONPATH": python_path(tmp_path)}) as cluster:
+    with LaunchedCluster(
+        "release:handle", *options, env={"PYTHONPATH": python_path(tmp_path)}
+    ) as cluster:
         cluster.wait_for_workers(workers)
         yield cluster
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.clients import asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.stream import stream
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -34,16 +34,16 @@ class Slow:
 """
 
 
-def pids(cluster: Cluster) -> dict[str, int]:
+def pids(cluster: LaunchedCluster) -> dict[str, int]:
     return {worker["name"]: worker["pid"] for worker in cluster.look()["workers"]}
 
 
-def hang_up(cluster: Cluster) -> None:
+def hang_up(cluster: LaunchedCluster) -> None:
     os.kill(cluster.launcher.pid, signal.SIGHUP)
 
 
 def test_sighup_replaces_every_worker_and_no_request_is_disturbed(tmp_path):
-    with Cluster("tests.support.handlers.jobs:work", "-w", str(WORKERS)) as cluster:
+    with LaunchedCluster("tests.support.handlers.jobs:work", "-w", str(WORKERS)) as cluster:
         cluster.wait_for_workers(WORKERS)
         before = set(pids(cluster).values())
         with stream(cluster.address, tmp_path / "runs") as requests:
@@ -59,13 +59,13 @@ def test_sighup_replaces_every_worker_and_no_request_is_disturbed(tmp_path):
 
 
 @pytest.fixture
-def slow(tmp_path: Path) -> Iterator[Cluster]:
+def slow(tmp_path: Path) -> Iterator[LaunchedCluster]:
     """Its workers start when a file called ``wait`` is gone, and fail if one called ``broken`` is
     there."""
     (tmp_path / "slow.py").write_text(SLOW_START)
     (tmp_path / "cluster.toml").touch()
     arguments = ["slow:Slow", "-w", "2", "--config", "cluster.toml"]
-    with Cluster(*arguments, cwd=tmp_path) as cluster:
+    with LaunchedCluster(*arguments, cwd=tmp_path) as cluster:
         cluster.wait_for_workers(2)
         (tmp_path / "wait").touch()
         yield cluster
@@ -75,7 +75,7 @@ def started(directory: Path) -> set[int]:
     return {int(path.name.partition("-")[2]) for path in directory.glob("started-*")}
 
 
-def begin(cluster: Cluster, directory: Path) -> int:
+def begin(cluster: LaunchedCluster, directory: Path) -> int:
     """Hang up and wait for the first new process, which waits in its turn; its pid."""
     before = started(directory)
     hang_up(cluster)

@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 import balancer
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.clusters.cluster_processes import children_of, workers_of
 from tests.support.clusters.steps import paused
 from tests.support.http import HttpClient
@@ -48,7 +48,7 @@ def lift_limit(as_user, pid):
 
 def error_of_start(*arguments, prefix):
     """Return the last line of a cluster that must fail to start."""
-    with closing(Cluster(*SQRT, *arguments, prefix=prefix)) as cluster:
+    with closing(LaunchedCluster(*SQRT, *arguments, prefix=prefix)) as cluster:
         cluster.start()
         assert cluster.launcher.wait(PATIENCE_S) == 1
         assert "Traceback" not in cluster.log()
@@ -57,7 +57,9 @@ def error_of_start(*arguments, prefix):
 
 def log_of_serving_cluster(options, open_files):
     """Return the log of a cluster that must answer, although not all its workers may get ready."""
-    with closing(Cluster(*SQRT, *options, prefix=("prlimit", f"--nofile={open_files}"))) as cluster:
+    with closing(
+        LaunchedCluster(*SQRT, *options, prefix=("prlimit", f"--nofile={open_files}"))
+    ) as cluster:
         cluster.start()
         cluster.wait_for_log("ready on")
         assert_answers(cluster)
@@ -134,7 +136,9 @@ def test_a_disk_without_room_for_a_workers_socket_is_named(folder):
 
 @pytest.mark.parametrize("options", [[], ["--preload"]], ids=str)
 def test_a_worker_and_the_balancer_return_after_a_shortage_of_processes(as_user, folder, options):
-    with Cluster(*SQRT, "-w", "1", "--runtime-dir", folder, *options, prefix=as_user) as cluster:
+    with LaunchedCluster(
+        *SQRT, "-w", "1", "--runtime-dir", folder, *options, prefix=as_user
+    ) as cluster:
         launcher = cluster.launcher.pid
         [worker], [server] = workers_of(launcher), children_of(launcher, "balancer.server")
         parents = {launcher, *children_of(launcher, "balancer.worker")} - {worker}
@@ -154,7 +158,7 @@ def test_a_worker_and_the_balancer_return_after_a_shortage_of_processes(as_user,
 def test_a_gateway_without_a_thread_logs_one_line_and_recovers(as_user, folder):
     http = HttpClient(free_port())
     options = ("-w", "1", "--runtime-dir", folder, "--http", http.host)
-    with Cluster(*SQRT, *options, prefix=as_user) as cluster:
+    with LaunchedCluster(*SQRT, *options, prefix=as_user) as cluster:
         assert http.get("/healthz").status == 200
         [gateway] = children_of(cluster.launcher.pid, "balancer.web.gateway")
         limit_processes(as_user, gateway, 1)

@@ -11,7 +11,7 @@ from balancer.control.queries import ask
 from balancer.control.runtime_directory import path_of
 from balancer.launcher.shutdown import SECOND_STOP_S
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, balancer_pid, wait_for_queue
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.req_rep
 def ending_cluster(*options, exit_code=0):
     """Yield a cluster and a client. After the block the cluster must end, and leave nothing."""
     with (
-        Cluster(WORK, "-w", "1", *LONG_TIMEOUTS, *options) as cluster,
+        LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS, *options) as cluster,
         asker(cluster.address) as client,
     ):
         family = process_tree(cluster.launcher.pid)

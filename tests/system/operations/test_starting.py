@@ -11,7 +11,7 @@ from balancer import Client
 from balancer.errors import ClusterFailed
 from balancer.net.keys.key_file import create_key_file
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -22,11 +22,11 @@ TRANSLATOR, SPEECH, PING = (
 ECHO = "workers.demo:echo"
 
 
-def loading(gate, *arguments: str) -> Cluster:
-    return Cluster(*arguments, "-w", "1", *LONG_TIMEOUTS, env={"GATE": gate.path})
+def loading(gate, *arguments: str) -> LaunchedCluster:
+    return LaunchedCluster(*arguments, "-w", "1", *LONG_TIMEOUTS, env={"GATE": gate.path})
 
 
-def check(cluster: Cluster) -> int:
+def check(cluster: LaunchedCluster) -> int:
     return command_here("status", "--check", "--name", cluster.name).returncode
 
 
@@ -151,7 +151,9 @@ def test_a_misspelt_handler_ends_with_its_line_whatever_else_starts(beside, tmp_
         create_key_file(arguments[1])
     if beside == "dns":
         tables, arguments = [*tables, f'endpoints = ["dns://localhost:{free_port()}"]'], []
-    cluster = Cluster("--config", write_pools(tmp_path / "c.toml", *tables), "-w", "1", *arguments)
+    cluster = LaunchedCluster(
+        "--config", write_pools(tmp_path / "c.toml", *tables), "-w", "1", *arguments
+    )
     cluster.start()
     exit_code = cluster.launcher.wait(PATIENCE_S)
     cluster.close()

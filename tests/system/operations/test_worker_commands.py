@@ -13,7 +13,7 @@ from balancer import Client
 from balancer.control.queries import ask
 from balancer.text.printable_text import quoted
 from tests.support.clients import Record, asker
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.clusters.cluster_processes import children_of
 from tests.support.load import Load
 from tests.support.processes import is_alive, python_path
@@ -23,13 +23,13 @@ JOBS = ("tests.support.handlers.jobs:work", "--try-timeout", "200s", "--deadline
 
 
 @pytest.fixture(scope="module")
-def started() -> Iterator[Cluster]:
-    with Cluster(*JOBS, "-w", "2") as cluster:
+def started() -> Iterator[LaunchedCluster]:
+    with LaunchedCluster(*JOBS, "-w", "2") as cluster:
         yield cluster
 
 
 @pytest.fixture
-def shared(started: Cluster) -> Cluster:
+def shared(started: LaunchedCluster) -> LaunchedCluster:
     """One that others have steered before: its two workers are back in rotation, and nobody else
     is there."""
     ask(started.name, "scale", pool="work", workers=2)
@@ -42,21 +42,21 @@ def shared(started: Cluster) -> Cluster:
     return started
 
 
-def command(cluster: Cluster, *words: str) -> subprocess.CompletedProcess[str]:
+def command(cluster: LaunchedCluster, *words: str) -> subprocess.CompletedProcess[str]:
     return command_here(*words, "--name", cluster.name)
 
 
-def do(cluster: Cluster, *words: str) -> str:
+def do(cluster: LaunchedCluster, *words: str) -> str:
     done = command(cluster, *words)
     assert (done.returncode, done.stderr) == (0, "")
     return done.stdout.rstrip("\n")
 
 
-def state(cluster: Cluster, name: str) -> str:
+def state(cluster: LaunchedCluster, name: str) -> str:
     return str(cluster.worker(name)["state"])
 
 
-def worker_names(cluster: Cluster) -> list[str]:
+def worker_names(cluster: LaunchedCluster) -> list[str]:
     return [worker["name"] for worker in cluster.look()["workers"]]
 
 
@@ -122,7 +122,7 @@ def test_to_drain_twice_changes_nothing_and_ready_brings_it_back(shared):
 
 
 def test_a_drained_worker_stays_drained_after_other_deaths_and_a_reload():
-    with Cluster(*JOBS, "-w", "2") as cluster:
+    with LaunchedCluster(*JOBS, "-w", "2") as cluster:
         cluster.wait_for_workers(2)
         do(cluster, "drain", "work-1")
         wait_until(lambda: state(cluster, "work-1") == "drained")
@@ -226,7 +226,7 @@ def test_signals_add_and_remove_one_worker(shared):
 # --- one order upon another -----------------------------------------------------------------------
 
 
-def pids_of_workers(cluster: Cluster) -> set[int]:
+def pids_of_workers(cluster: LaunchedCluster) -> set[int]:
     return set(children_of(cluster.launcher.pid, "balancer.worker"))
 
 
@@ -240,7 +240,7 @@ def test_restarting_a_worker_that_is_starting_leaves_no_extra_process(shared):
     assert len(known) == 3
 
 
-def pids_shown(cluster: Cluster) -> set[int]:
+def pids_shown(cluster: LaunchedCluster) -> set[int]:
     return {worker["pid"] for worker in cluster.look()["workers"]}
 
 
@@ -288,7 +288,9 @@ def test_a_stopped_reload_marks_a_slot_that_it_never_started_as_failed(tmp_path)
     job.write_text("class Job:\n    def __call__(self, request): return request\n")
     config = tmp_path / "cluster.toml"
     config.write_text('[[pool]]\nname = "p"\nhandler = "job:Job"\nworkers = 2\n')
-    with Cluster("--config", str(config), env={"PYTHONPATH": python_path(tmp_path)}) as cluster:
+    with LaunchedCluster(
+        "--config", str(config), env={"PYTHONPATH": python_path(tmp_path)}
+    ) as cluster:
         cluster.wait_for_workers(2)
         job.write_text(job.read_text() + "    def setup(self): 1 / 0\n")
         config.write_text(config.read_text().replace("workers = 2", "workers = 3"))
@@ -309,7 +311,9 @@ def test_a_drained_worker_returns_with_the_current_configuration(tmp_path):
     config = tmp_path / "cluster.toml"
     config.write_text('[[pool]]\nname = "p"\nhandler = "jobs:old"\nworkers = 2\n')
     with (
-        Cluster("--config", str(config), env={"PYTHONPATH": python_path(tmp_path)}) as cluster,
+        LaunchedCluster(
+            "--config", str(config), env={"PYTHONPATH": python_path(tmp_path)}
+        ) as cluster,
         Client(cluster.address) as client,
     ):
         cluster.wait_for_workers(2)
@@ -349,7 +353,7 @@ def test_an_impossible_command_is_refused_with_the_alternatives(shared):
 
 def test_commands_are_refused_while_the_cluster_stops(tmp_path):
     with (
-        Cluster(*JOBS, "-w", "1", "--drain-timeout", "200s") as cluster,
+        LaunchedCluster(*JOBS, "-w", "1", "--drain-timeout", "200s") as cluster,
         holding(cluster, tmp_path, 1),
     ):
         ask(cluster.name, "stop")
@@ -379,7 +383,7 @@ def test_commands_for_workers_are_refused_for_an_endpoint(tmp_path):
     file = tmp_path / "far.toml"
     far = f'[[pool]]\nname = "far"\nendpoints = ["ipc://{tmp_path}/nobody"]\n'
     file.write_text('[[pool]]\nhandler = "workers.demo:echo"\nworkers = 1\n' + far)
-    with Cluster("--config", str(file)) as cluster:
+    with LaunchedCluster("--config", str(file)) as cluster:
         for op in ("drain", "kill", "restart", "ready"):
             error = ask(cluster.name, op, worker="far-1")["error"]
             assert error == "far-1 is an endpoint: stop it where it was started"

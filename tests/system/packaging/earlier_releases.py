@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from balancer import BadRequest, Client, Unavailable
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.clusters.steps import balancer_pid, worker_pids
 from tests.support.http import HttpClient
 from tests.support.ports import free_address, free_port
@@ -70,7 +70,7 @@ def test_calls_go_on_after_an_upgrade_under_a_running_cluster(release, steps):
     http = HttpClient(free_port())
     arguments += ["--http", http.host]
     with (
-        Cluster(*arguments, project=release, cwd=release) as cluster,
+        LaunchedCluster(*arguments, project=release, cwd=release) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         assert cluster.look()["cluster"]["version"] in RELEASES
@@ -99,7 +99,7 @@ def pid(request):
 def test_new_workers_obey_the_stop_signal_of_an_earlier_launcher(release, options):
     (release / "jobs.py").write_text(NOTES_ITS_END)
     with (
-        Cluster("jobs:pid", "-w", "1", *options, project=release, cwd=release) as cluster,
+        LaunchedCluster("jobs:pid", "-w", "1", *options, project=release, cwd=release) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         upgrade(release)
@@ -116,7 +116,7 @@ def test_new_workers_obey_the_stop_signal_of_an_earlier_launcher(release, option
 @pytest.mark.parametrize("release", ["0.7.2", "0.13.0"], indirect=True)
 def test_an_earlier_cluster_or_worker_gets_no_call_of_function(release):
     with (
-        Cluster("jobs:echo", "-w", "1", project=release, cwd=release) as cluster,
+        LaunchedCluster("jobs:echo", "-w", "1", project=release, cwd=release) as cluster,
         Client(cluster.address) as client,
     ):
         with pytest.raises(BadRequest, match="too old"):
@@ -151,7 +151,9 @@ def test_clients_and_clusters_mix_across_a_stop(release, is_client_older):
     ) as calls:
         assert (calls.stdout.readline().strip() in RELEASES) == is_client_older
         for _ in range(2):
-            with Cluster("jobs:echo", "-w", "1", project=of_cluster, cwd=folder, bind=address):
+            with LaunchedCluster(
+                "jobs:echo", "-w", "1", project=of_cluster, cwd=folder, bind=address
+            ):
                 print(file=calls.stdin, flush=True)
                 assert calls.stdout.readline() == "1 2 3\n"
 

@@ -5,7 +5,7 @@ from contextlib import chdir, contextmanager
 
 from balancer import Client
 from balancer.process.process_state import descendants
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.waiting import PATIENCE_S, wait_until
 
 MODULE = """
@@ -40,7 +40,7 @@ def check(folder, *arguments):
     return done.stdout
 
 
-class Preloaded(Cluster):
+class Preloaded(LaunchedCluster):
     client: Client
 
     def evaluate(self, expression, **options):

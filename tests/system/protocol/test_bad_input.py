@@ -13,7 +13,7 @@ import pytest
 import zmq
 
 from tests.support.clients import PlainClient, plain_client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.steps import balancer_pid
 from tests.support.fakes.zmtp_dealer import GREETING, READY
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -81,20 +81,22 @@ TOO_LARGE: dict[str, Sequence[bytes]] = {
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with Cluster("workers.demo:echo", "-w", "1") as cluster:
+def cluster() -> Iterator[LaunchedCluster]:
+    with LaunchedCluster("workers.demo:echo", "-w", "1") as cluster:
         yield cluster
 
 
 @pytest.fixture(scope="module")
-def other(cluster: Cluster) -> Iterator[PlainClient]:
+def other(cluster: LaunchedCluster) -> Iterator[PlainClient]:
     with plain_client(cluster.address) as client:
         client.ask("connected")
         yield client
 
 
 @pytest.fixture(autouse=True)
-def everybody_else_is_served_as_before(cluster: Cluster, other: PlainClient) -> Iterator[None]:
+def everybody_else_is_served_as_before(
+    cluster: LaunchedCluster, other: PlainClient
+) -> Iterator[None]:
     """Around every test: same process, hardly more memory."""
     pid = cluster.look()["cluster"]["balancer_pid"]
     memory_bytes = resident_bytes(pid)
@@ -110,7 +112,7 @@ def resident_bytes(pid: int) -> int:
 
 
 @contextmanager
-def dealer(cluster: Cluster) -> Iterator[zmq.Socket[bytes]]:
+def dealer(cluster: LaunchedCluster) -> Iterator[zmq.Socket[bytes]]:
     with plain_client(cluster.address, zmq.DEALER) as client:
         yield client.socket
 
@@ -122,7 +124,7 @@ def envelope_of(frames: Sequence[bytes]) -> Sequence[bytes]:
 
 
 @pytest.mark.parametrize("name", MALFORMED)
-def test_a_malformed_request_gets_a_400(cluster: Cluster, name: str) -> None:
+def test_a_malformed_request_gets_a_400(cluster: LaunchedCluster, name: str) -> None:
     frames = MALFORMED[name]
     times = 3 if len(frames) > 1000 or sum(map(len, frames)) > 1_000_000 else 50
     with dealer(cluster) as client:
@@ -137,7 +139,7 @@ def test_a_malformed_request_gets_a_400(cluster: Cluster, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", TOO_LARGE)
-def test_a_request_above_the_size_limit_gets_a_413(cluster: Cluster, name: str) -> None:
+def test_a_request_above_the_size_limit_gets_a_413(cluster: LaunchedCluster, name: str) -> None:
     frames = TOO_LARGE[name]
     with dealer(cluster) as client:
         for _ in range(5):
@@ -149,7 +151,7 @@ def test_a_request_above_the_size_limit_gets_a_413(cluster: Cluster, name: str) 
 
 
 def test_others_are_served_while_a_frame_is_read_and_not_kept(
-    cluster: Cluster, other: PlainClient
+    cluster: LaunchedCluster, other: PlainClient
 ) -> None:
     with connection(cluster) as raw:
         raw.sendall(GREETING + READY + b"\x01\0\x02" + (1 << 32).to_bytes(8, "big"))
@@ -162,7 +164,7 @@ def test_others_are_served_while_a_frame_is_read_and_not_kept(
 
 
 def test_an_impossible_frame_size_ends_the_connection_and_is_logged(
-    cluster: Cluster,
+    cluster: LaunchedCluster,
 ) -> None:
     with connection(cluster) as raw:
         raw.sendall(GREETING + READY + b"\x01\0\x02" + (1 << 63).to_bytes(8, "big"))
@@ -171,7 +173,7 @@ def test_an_impossible_frame_size_ends_the_connection_and_is_logged(
     assert "max_body" in cluster.wait_for_log(f"a frame of {1 << 63} bytes")
 
 
-def test_random_bytes_on_the_port_end_their_connection(cluster: Cluster) -> None:
+def test_random_bytes_on_the_port_end_their_connection(cluster: LaunchedCluster) -> None:
     """Some of them happen to be an old version of the protocol, and are answered in it."""
     for seed in range(20):
         with connection(cluster) as raw:
@@ -183,7 +185,7 @@ def test_random_bytes_on_the_port_end_their_connection(cluster: Cluster) -> None
                 pass  # closed with some of it unread
 
 
-def test_a_client_that_speaks_an_old_version_is_answered(cluster: Cluster) -> None:
+def test_a_client_that_speaks_an_old_version_is_answered(cluster: LaunchedCluster) -> None:
     """Version 1 of ZMTP is so simple that it can be written by hand: length, flags, bytes."""
     with connection(cluster) as raw:
         raw.sendall(b"\x01\x00" + b"\x01\x01" + bytes([len(GOOD) + 1, 0]) + GOOD)
@@ -207,7 +209,7 @@ def test_a_client_that_speaks_an_old_version_is_answered(cluster: Cluster) -> No
     ids=["http", "http post", "tls", "half a greeting", "silence"],
 )
 def test_connections_that_speak_another_protocol_are_all_greeted(
-    cluster: Cluster, words: bytes
+    cluster: LaunchedCluster, words: bytes
 ) -> None:
     """What it hears is no HTTP: a client of that kind complains and leaves."""
     for _ in range(30):
@@ -217,7 +219,7 @@ def test_connections_that_speak_another_protocol_are_all_greeted(
 
 
 @contextmanager
-def connection(cluster: Cluster) -> Iterator[socket.socket]:
+def connection(cluster: LaunchedCluster) -> Iterator[socket.socket]:
     host, _, port = cluster.address.removeprefix("tcp://").rpartition(":")
     with socket.create_connection((host, int(port)), timeout=PATIENCE_S) as raw:
         yield raw

@@ -12,14 +12,14 @@ from balancer.wire.zmtp.zmtp_client import encode_message
 from balancer.wire.zmtp.zmtp_frames import encode_command
 from balancer.wire.zmtp.zmtp_handshake import Peer
 from tests.support.clients import plain_client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.fakes.zmtp_dealer import GREETING, READY
 from tests.support.waiting import PATIENCE_S
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster("workers.demo:echo", "-w", "1") as cluster:
+    with LaunchedCluster("workers.demo:echo", "-w", "1") as cluster:
         yield cluster
 
 

@@ -16,7 +16,7 @@ import pytest
 import zmq
 
 from balancer.net.keys.curve import new_secret
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import paused, totals
 from tests.support.machines.key_files import write_keys
 from tests.support.manual.pages import page
@@ -73,7 +73,7 @@ class Router:
 class Balancer:
     def __init__(self, stack, folder, secret):
         key = ("--key", write_keys(folder / "key", secret)) if secret else ()
-        cluster = Cluster(f"{plain_router.__name__}:work", "-w", "2", *LONG_TIMEOUTS, *key)
+        cluster = LaunchedCluster(f"{plain_router.__name__}:work", "-w", "2", *LONG_TIMEOUTS, *key)
         self._cluster = stack.enter_context(cluster)
         cluster.wait_for_workers(2)
         self.address, self.secret = cluster.address, secret

@@ -6,7 +6,7 @@ import zmq
 
 from balancer.net.keys.curve import new_secret
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, totals, wait_for_queue
 from tests.support.machines.key_files import write_keys
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -38,7 +38,7 @@ def test_the_log_and_the_503_say_what_was_wrong_with_a_reply(rep, tmp_path, repl
     rep.bind(address := f"ipc://{tmp_path}/w")
     (config := tmp_path / "c.toml").write_text(f'[[pool]]\nname = "own"\nendpoints = ["{address}"]')
     options = "--config", str(config), "--max-body", "1KiB", *LONG_TIMEOUTS
-    with Cluster(*options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(*options) as cluster, asker(cluster.address) as client:
         number = client.send(1)
         rep.send_multipart(reply_to(rep.recv_multipart()[0]))
         refused = client.reply(number)
@@ -59,7 +59,7 @@ def test_a_worker_that_connects_to_the_clients_address_is_told_to_bind(rep, tmp_
         key = "--key", write_keys(tmp_path / "key", secret := new_secret())
         rep.curve_serverkey = rep.curve_publickey = zmq.curve_public(secret)
         rep.curve_secretkey = secret
-    with Cluster(WORK, "-w", "1", *key) as cluster:
+    with LaunchedCluster(WORK, "-w", "1", *key) as cluster:
         rep.connect(cluster.address)
         line = cluster.wait_for_log("was refused")
     assert "must call bind" in line
@@ -75,7 +75,7 @@ def test_the_log_says_once_that_clients_have_left_with_waiting_requests(gate):
         wait_until(lambda: totals(cluster)["clients_gone"] == gone)
         wait_for_queue(cluster, 0)
 
-    with Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
         leave_with(1, gone=1)  # the worker has this one
         assert "has left" not in cluster.log()
         leave_with(2, gone=3)

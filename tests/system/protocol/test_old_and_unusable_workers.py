@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing, contextmanager
 import zmq
 
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.fakes.old_workers import LONG_JOB_S, old_worker, sending, serving
 from tests.support.fakes.worker_peers import peer
 from tests.support.ports import free_address
@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 def cluster_of(directory, addresses, more=""):
     config = directory / "cluster.toml"
     config.write_text(f'[[pool]]\nname = "other"\nendpoints = {addresses}\n{more}')
-    with closing(Cluster("--config", str(config), *LONG_TIMEOUTS)) as cluster:
+    with closing(LaunchedCluster("--config", str(config), *LONG_TIMEOUTS)) as cluster:
         cluster.start()  # it is not ready before it has a worker
         cluster.wait_for_log("worker other-1")
         yield cluster

@@ -9,7 +9,7 @@ import pytest
 import zmq
 
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import totals
 from tests.support.ports import free_address
 from tests.support.waiting import PATIENCE_S
@@ -19,8 +19,8 @@ Connect = Callable[[str], zmq.Socket[bytes]]
 
 
 @pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    with Cluster("workers.demo:echo", "-w", "2", *LONG_TIMEOUTS) as cluster:
+def cluster() -> Iterator[LaunchedCluster]:
+    with LaunchedCluster("workers.demo:echo", "-w", "2", *LONG_TIMEOUTS) as cluster:
         cluster.wait_for_workers(2)
         yield cluster
 
@@ -83,14 +83,14 @@ def proxy(backend_address: str) -> Iterator[str]:
         thread.join()
 
 
-def test_a_plain_req_gets_its_answers(cluster: Cluster) -> None:
+def test_a_plain_req_gets_its_answers(cluster: LaunchedCluster) -> None:
     with plain_client(cluster.address) as client:
         for value in ["text", 1, 2.5, True, b"\x00\xff", [1, [2]], {"a": {"b": 1}}]:
             reply = client.ask(value)
             assert (reply["status"], reply["body"], reply["attempts"]) == (200, value, 1)
 
 
-def test_a_req_that_correlates_gets_its_answers(cluster: Cluster) -> None:
+def test_a_req_that_correlates_gets_its_answers(cluster: LaunchedCluster) -> None:
     """Such a REQ puts a number of its own in front of the empty frame and wants it back."""
     with plain_client(cluster.address) as client:
         client.socket.setsockopt(zmq.REQ_CORRELATE, 1)
@@ -100,7 +100,7 @@ def test_a_req_that_correlates_gets_its_answers(cluster: Cluster) -> None:
 @pytest.mark.parametrize("kind", [zmq.REQ, zmq.DEALER])
 @pytest.mark.parametrize("is_behind_proxy", [False, True])
 def test_a_client_with_probe_router_gets_the_answer_to_each_request(
-    cluster: Cluster, kind: int, is_behind_proxy: bool
+    cluster: LaunchedCluster, kind: int, is_behind_proxy: bool
 ) -> None:
     """With ZMQ_PROBE_ROUTER it sends an empty frame as it connects; a proxy forwards that."""
     refused = totals(cluster)["by_status"].get("400", 0)
@@ -127,7 +127,7 @@ def context_socket(kind: int) -> Iterator[zmq.Socket[bytes]]:
 
 @pytest.mark.parametrize("id_frames", [[], [b"a"], [b"a", b"b", b"c", b"d", b"e", b"f", b"g"]])
 def test_the_frames_before_the_empty_one_come_back_unchanged(
-    cluster: Cluster, dealer: Connect, id_frames: list[bytes]
+    cluster: LaunchedCluster, dealer: Connect, id_frames: list[bytes]
 ) -> None:
     socket = dealer(cluster.address)
     socket.send_multipart([*id_frames, b"", msgpack.packb("hello")])
@@ -137,20 +137,22 @@ def test_the_frames_before_the_empty_one_come_back_unchanged(
 
 
 @pytest.mark.parametrize("id", ["a text", b"\x00bytes"])
-def test_the_id_in_a_header_comes_back_unchanged(cluster: Cluster, id: str | bytes) -> None:
+def test_the_id_in_a_header_comes_back_unchanged(cluster: LaunchedCluster, id: str | bytes) -> None:
     with plain_client(cluster.address) as client:
         assert client.ask("hello", id=id)["id"] == id
 
 
 def test_500_requests_in_flight_on_one_dealer_get_their_own_answers(
-    cluster: Cluster, dealer: Connect
+    cluster: LaunchedCluster, dealer: Connect
 ) -> None:
     socket = dealer(cluster.address)
     send_many(socket, 0, IN_FLIGHT)
     receive_many(socket, 0, IN_FLIGHT)
 
 
-def test_clients_through_a_proxy_get_their_own_answers(cluster: Cluster, dealer: Connect) -> None:
+def test_clients_through_a_proxy_get_their_own_answers(
+    cluster: LaunchedCluster, dealer: Connect
+) -> None:
     with proxy(cluster.address) as address:
         sockets = [dealer(address) for _ in range(3)]
         for client, socket in enumerate(sockets):
@@ -161,7 +163,9 @@ def test_clients_through_a_proxy_get_their_own_answers(cluster: Cluster, dealer:
             receive_many(socket, client, 100)
 
 
-def test_many_clients_at_once_get_their_own_answers(cluster: Cluster, dealer: Connect) -> None:
+def test_many_clients_at_once_get_their_own_answers(
+    cluster: LaunchedCluster, dealer: Connect
+) -> None:
     """They come and go at the same time, and some send the same id frames."""
     sockets = [dealer(cluster.address) for _ in range(10)]
     for number, socket in enumerate(sockets):

@@ -8,7 +8,7 @@ import msgpack
 import pytest
 import zmq
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, totals, wait_until_all
 from tests.support.proxy import Proxy
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -16,7 +16,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 @pytest.fixture(scope="module")
 def started():
-    with Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
         yield cluster
 
 
@@ -64,7 +64,7 @@ def test_a_client_with_an_identity_gets_its_answer_through_the_next_connection(c
 @pytest.mark.short_limit  # for the end of the handshake
 def test_a_stop_waits_until_a_req_socket_that_has_reconnected_has_its_answer(gate):
     with (
-        Cluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster,
         Proxy(cluster.address) as proxy,
         client_of(proxy.address, zmq.REQ, b"me") as client,
     ):

@@ -11,7 +11,7 @@ import pytest
 
 from balancer import Client
 from tests.support.clients import asker, plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import (
     ask_every_worker,
     full_status,
@@ -43,15 +43,15 @@ def static_pool(*endpoints: str, probe: bool = False) -> str:
 
 
 @pytest.fixture
-def cluster_of(tmp_path: Path) -> Iterator[Callable[..., Cluster]]:
+def cluster_of(tmp_path: Path) -> Iterator[Callable[..., LaunchedCluster]]:
     """Starts a cluster of these pools and waits for so many workers."""
     clusters = []
 
-    def start(*pools: str, workers: int, grace: str = "300ms") -> Cluster:
+    def start(*pools: str, workers: int, grace: str = "300ms") -> LaunchedCluster:
         file = tmp_path / "cluster.toml"
         file.write_text("\n".join(pools))
         options = ("--config", str(file), "--max-body", "200000", "--revive-grace", grace)
-        clusters.append(cluster := Cluster(*options, *LONG_TIMEOUTS))
+        clusters.append(cluster := LaunchedCluster(*options, *LONG_TIMEOUTS))
         cluster.start()
         full_status(cluster)
         cluster.wait_for_workers(workers)
@@ -62,13 +62,13 @@ def cluster_of(tmp_path: Path) -> Iterator[Callable[..., Cluster]]:
         cluster.close()
 
 
-def state_of(cluster: Cluster, name: str) -> str:
+def state_of(cluster: LaunchedCluster, name: str) -> str:
     return str(cluster.worker(name)["state"])
 
 
 @pytest.mark.parametrize("probe", [False, True])
 def test_a_worker_written_by_hand_answers_and_is_dialed_again_after_each_death(
-    pyzmq_worker: Start, cluster_of: Callable[..., Cluster], probe: bool
+    pyzmq_worker: Start, cluster_of: Callable[..., LaunchedCluster], probe: bool
 ) -> None:
     address = free_address()
     process = pyzmq_worker(address)
@@ -91,7 +91,7 @@ def test_a_worker_written_by_hand_answers_and_is_dialed_again_after_each_death(
 
 
 def test_a_worker_written_by_hand_gets_batches_if_it_says_so(
-    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., LaunchedCluster]
 ) -> None:
     address = free_address()
     pyzmq_worker(address, "together")
@@ -116,7 +116,7 @@ NO_ANSWERS = {
 
 
 def test_an_unusable_reply_fails_over_and_a_handler_error_does_not(
-    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., LaunchedCluster]
 ) -> None:
     """A reply above the hard limit ends the connection unread, which looks like a death."""
     first, second = free_address(), free_address()
@@ -138,7 +138,7 @@ def test_an_unusable_reply_fails_over_and_a_handler_error_does_not(
 
 
 def test_a_request_waits_for_an_endpoint_that_is_not_there_yet(
-    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., LaunchedCluster]
 ) -> None:
     address = free_address()
     cluster = cluster_of(static_pool(address), workers=0, grace=f"{2 * PATIENCE_S}s")
@@ -150,7 +150,7 @@ def test_a_request_waits_for_an_endpoint_that_is_not_there_yet(
 
 
 def test_an_endpoint_without_a_listener_gives_503_no_workers(
-    cluster_of: Callable[..., Cluster],
+    cluster_of: Callable[..., LaunchedCluster],
 ) -> None:
     cluster = cluster_of(static_pool(free_address()), workers=0)
     with plain_client(cluster.address) as client:
@@ -159,7 +159,7 @@ def test_an_endpoint_without_a_listener_gives_503_no_workers(
 
 
 def test_with_probe_an_endpoint_that_ignores_the_ping_gets_no_request(
-    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., LaunchedCluster]
 ) -> None:
     silent, other = free_address(), free_address()
     pyzmq_worker(silent, "nothing")
@@ -172,7 +172,7 @@ def test_with_probe_an_endpoint_that_ignores_the_ping_gets_no_request(
 
 
 def test_our_own_runtime_started_by_hand_is_an_endpoint(
-    start: Start, cluster_of: Callable[..., Cluster]
+    start: Start, cluster_of: Callable[..., LaunchedCluster]
 ) -> None:
     address = free_address()
     worker = start("-m", "workers", "workers.demo:echo", "--bind", address)
@@ -186,7 +186,7 @@ def test_our_own_runtime_started_by_hand_is_an_endpoint(
 
 
 def test_workers_of_both_kinds_serve_side_by_side(
-    pyzmq_worker: Start, cluster_of: Callable[..., Cluster]
+    pyzmq_worker: Start, cluster_of: Callable[..., LaunchedCluster]
 ) -> None:
     address = free_address()
     process = pyzmq_worker(address)

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from balancer import Client, Cluster, ClusterError, Unavailable
-from tests.support import cluster as launched
+from tests.support.cluster import LaunchedCluster
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.python.failing_jobs import Count, delete, preview
 
@@ -53,7 +53,7 @@ def test_pools_with_weights_share_the_requests_whatever_their_route() -> None:
 
 
 def test_the_log_names_only_the_first_ignored_route() -> None:
-    with launched.Cluster(f"{MODULE}:delete", f"{MODULE}:preview", "--access-log") as cluster:
+    with LaunchedCluster(f"{MODULE}:delete", f"{MODULE}:preview", "--access-log") as cluster:
         with Client(cluster.address, timeout=PATIENCE_S) as client:
             assert client.call.preview("a") == "preview of a"
             for route in ("prevew", "prevew", "other"):

@@ -8,7 +8,7 @@ import pytest
 
 from balancer import Client, Executor
 from tests.support.clients import plain_client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, wait_for_links
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
@@ -35,7 +35,7 @@ def kill_worker(pid_file):
 
 def test_a_zeromq_request_fails_over_when_its_worker_is_killed(pid_file):
     with (
-        Cluster(WORK, "-w", "2", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(WORK, "-w", "2", *LONG_TIMEOUTS) as cluster,
         plain_client(cluster.address) as client,
     ):
         client.send(str(pid_file))
@@ -49,7 +49,7 @@ def test_a_zeromq_request_fails_over_when_its_worker_is_killed(pid_file):
 
 def test_a_zeromq_request_gets_a_503_when_no_worker_is_left(pid_file):
     with (
-        Cluster(WORK, "-w", "1", "--no-restart", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster(WORK, "-w", "1", "--no-restart", *LONG_TIMEOUTS) as cluster,
         plain_client(cluster.address) as client,
     ):
         client.send(str(pid_file))
@@ -81,7 +81,7 @@ def test_a_request_with_a_key_fails_over_when_its_remote_worker_is_killed(
         endpoints = [first.address, second.address]
         config.write_text(f'[[pool]]\nname = "remote"\nprobe = true\nendpoints = {endpoints}\n')
         with (
-            Cluster("--config", str(config), "--key", key, *LONG_TIMEOUTS) as cluster,
+            LaunchedCluster("--config", str(config), "--key", key, *LONG_TIMEOUTS) as cluster,
             ThreadPoolExecutor() as threads,
             Client(cluster.address, key=key, timeout=PATIENCE_S) as client,
         ):

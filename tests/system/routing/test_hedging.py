@@ -4,7 +4,7 @@ import pytest
 
 from balancer.core.default_limits import Limits
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, full_status, totals, wait_until_all
 from tests.support.waiting import Gate, wait_until
 
@@ -16,7 +16,7 @@ TRIES_PER_HEDGE = Limits().tries_per_hedge
 @pytest.mark.short_limit
 def test_a_slow_request_is_answered_by_a_second_worker(record, tmp_path):
     options = ("-w", "2", "--hedge-after", "250ms", *LONG_TIMEOUTS)
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
 
         def has_earned_a_hedge():
             # On a slow machine the quick requests are hedged, too.

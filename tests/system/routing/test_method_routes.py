@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from balancer import AsyncClient, Client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.steps import balancer_pid, totals
 from tests.support.waiting import PATIENCE_S
 
@@ -18,7 +18,7 @@ PICTURES = "tests.support.handlers.jobs:Pictures"
 
 def test_each_route_has_its_method_and_an_unknown_one_is_refused_at_once() -> None:
     with (
-        Cluster(PICTURES, "workers.demo:echo", "-w", "1") as cluster,
+        LaunchedCluster(PICTURES, "workers.demo:echo", "-w", "1") as cluster,
         Client(cluster.address) as client,
     ):
         cluster.wait_for_workers(2)
@@ -32,7 +32,9 @@ def test_each_route_has_its_method_and_an_unknown_one_is_refused_at_once() -> No
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(PICTURES, "-w", "1", "--batch-max", "16", "--batch-budget", "5s") as cluster:
+    with LaunchedCluster(
+        PICTURES, "-w", "1", "--batch-max", "16", "--batch-budget", "5s"
+    ) as cluster:
         yield cluster
 
 

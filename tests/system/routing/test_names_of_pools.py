@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from balancer import Client, Cluster
-from tests.support.cluster import Cluster as ClusterCommand
+from tests.support.cluster import LaunchedCluster
 from tests.support.ports import free_address
 from tests.support.processes import running
 from tests.support.waiting import NEVER_S
@@ -22,7 +22,7 @@ def test_a_call_begins_at_the_named_pool_also_if_calls_arrive_together(tmp_path)
     )
     file.write_text("".join(f"[[pool]]\n{table}\n" for table in tables))
     with (
-        ClusterCommand("--config", str(file), "-w", "1", "--try-timeout", "10m") as cluster,
+        LaunchedCluster("--config", str(file), "-w", "1", "--try-timeout", "10m") as cluster,
         Client(cluster.address, timeout=NEVER_S) as client,
     ):
         cluster.wait_for_workers(3)

@@ -4,7 +4,7 @@ from collections import Counter
 from pathlib import Path
 
 from balancer import Client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.waiting import wait_until
 
 SHOP = """
@@ -52,7 +52,7 @@ def test_routes_weights_and_session_keys_work_together(
     may_start = tmp_path / "may-start"
     may_start.touch()
     with (
-        Cluster("--config", "shop.toml", cwd=tmp_path) as cluster,
+        LaunchedCluster("--config", "shop.toml", cwd=tmp_path) as cluster,
         Client(cluster.address) as client,
     ):
         cluster.wait_for_workers(4)

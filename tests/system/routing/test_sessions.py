@@ -4,7 +4,7 @@ import time
 
 from balancer import Client
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, wait_for_queue
 from tests.support.waiting import wait_until
 
@@ -15,7 +15,7 @@ def test_only_the_keys_of_a_killed_worker_move_and_they_come_back(gate):
     gate.open()
     env = {"START_GATE": gate.path}
     with (
-        Cluster("tests.support.handlers.gated_start:work", "-w", "3", env=env) as cluster,
+        LaunchedCluster("tests.support.handlers.gated_start:work", "-w", "3", env=env) as cluster,
         Client(cluster.address) as client,
     ):
         cluster.wait_for_workers(3)
@@ -38,7 +38,7 @@ def _answered_by(client):
 
 def test_a_busy_worker_is_waited_for_while_other_requests_pass(gate):
     options = ("-w", "2", "--sticky-wait", "forever", *LONG_TIMEOUTS)
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
         numbers = [client.send({"until": gate.path}, key="ann"), client.send({}, key="ann")]
         assert client.ask({}).status == 200
@@ -49,7 +49,7 @@ def test_a_busy_worker_is_waited_for_while_other_requests_pass(gate):
 
 def test_a_busy_worker_is_left_after_sticky_wait(gate):
     options = ("-w", "2", "--sticky-wait", "300ms", *LONG_TIMEOUTS)
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
         sent_at = time.monotonic()
         first = client.send({"until": gate.path}, key="ann")

@@ -13,7 +13,9 @@ import pytest
 import zmq
 
 from balancer import Client
-from balancer.core.events import Forward, IdleAnswered, ReplyArrived, WorkerId, WorkerReady
+from balancer.core.actions import Forward
+from balancer.core.events import IdleAnswered, ReplyArrived, WorkerReady
+from balancer.core.vocabulary import WorkerId
 from balancer.server.links.keyed_link import KeyedLink, KeySettings
 from balancer.server.links.lane_link import LaneLink
 from balancer.server.links.worker_socket import Target

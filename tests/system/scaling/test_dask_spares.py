@@ -9,7 +9,7 @@ import pytest
 
 from balancer.process.process_state import descendants
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.cluster_processes import arguments_of
 from tests.support.machines.dask_cluster import dask_cluster, processes
 from tests.support.waiting import wait_until
@@ -52,17 +52,17 @@ def write_jobs(folder: Path, version: int = 1) -> None:
     (folder / "jobs.py").write_text(JOBS.format(folder=str(folder), version=version))
 
 
-def cluster_on(dask, folder: Path, workers: str) -> Cluster:
+def cluster_on(dask, folder: Path, workers: str) -> LaunchedCluster:
     write_jobs(folder)
     options = ("-w", workers, "--scale-down-after", "200ms", *LONG_TIMEOUTS)
-    return Cluster("jobs:Work", "--on", dask.on, *options, cwd=folder)
+    return LaunchedCluster("jobs:Work", "--on", dask.on, *options, cwd=folder)
 
 
-def wait_for_zero(dask, cluster: Cluster) -> None:
+def wait_for_zero(dask, cluster: LaunchedCluster) -> None:
     wait_until(lambda: not cluster.look()["workers"] and not processes(dask))
 
 
-def command(cluster: Cluster, *arguments: str):
+def command(cluster: LaunchedCluster, *arguments: str):
     return command_here(*arguments, "--name", cluster.name)
 
 

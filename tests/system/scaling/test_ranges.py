@@ -8,7 +8,7 @@ import pytest
 
 from balancer import Client
 from balancer.errors import Unavailable
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.steps import balancer_pid, full_status, wait_for_queue
 from tests.support.processes import process_tree
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -77,7 +77,7 @@ def start(tmp_path):
     @contextmanager
     def start(*arguments, handlers=(f"{JOBS}:Job",)):
         env = {"RANGE_FOLDER": str(tmp_path)}
-        cluster = Cluster(*handlers, *LONG_TIMEOUTS, *arguments, env=env)
+        cluster = LaunchedCluster(*handlers, *LONG_TIMEOUTS, *arguments, env=env)
         with cluster, Client(cluster.address) as client:
             yield Run(cluster, client, tmp_path)
 
@@ -160,7 +160,7 @@ def test_the_pool_grows_before_its_queue_is_full(start):
 
 def test_the_first_start_proves_that_the_code_loads(tmp_path):
     (tmp_path / "version").write_text("broken")
-    cluster = Cluster(f"{JOBS}:Job", "-w", "0..4", env={"RANGE_FOLDER": str(tmp_path)})
+    cluster = LaunchedCluster(f"{JOBS}:Job", "-w", "0..4", env={"RANGE_FOLDER": str(tmp_path)})
     cluster.start()
     try:
         assert cluster.launcher.wait(PATIENCE_S) != 0

@@ -4,7 +4,7 @@ import pytest
 
 from balancer.control.queries import ask
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.clusters.steps import WORK, full_status
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
@@ -48,7 +48,7 @@ def test_status_and_metrics_follow_the_pool_and_no_counter_falls(gate):
     starts = ("failover_workers_started_on_demand_total", "work")
     stops = ("failover_workers_stopped_idle_total", "work")
     options = ("-w", "0..3", "--dashboard", page.host, *SHRINKS_SOON)
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_log(f"on http://{page.host}/")
         wait_for_states(cluster)
         assert numbers(cluster) == [0, 0, 3, 3]
@@ -91,7 +91,10 @@ def test_a_pool_stays_ready_while_its_only_worker_stops_and_starts(gate, tmp_pat
     gate.open()
     page = HttpClient(free_port())
     options = ("-w", "0..1", "--http", page.host, *SHRINKS_SOON)
-    with Cluster("gated:Job", *options, cwd=tmp_path) as cluster, asker(cluster.address) as client:
+    with (
+        LaunchedCluster("gated:Job", *options, cwd=tmp_path) as cluster,
+        asker(cluster.address) as client,
+    ):
         wait_for_states(cluster, "stopping")
         assert cluster.worker("Job-1")["pid"] is not None
         assert numbers(cluster) == [0, 0, 1, 1]
@@ -113,7 +116,7 @@ def test_a_pool_stays_ready_while_its_only_worker_stops_and_starts(gate, tmp_pat
 
 
 def test_scale_sets_a_range_and_refuses_a_bad_one_in_one_line():
-    with Cluster(WORK, "-w", "1", *NEVER_SHRINKS) as cluster:
+    with LaunchedCluster(WORK, "-w", "1", *NEVER_SHRINKS) as cluster:
         assert numbers(cluster) == [1, 1, 1, 0]
         assert "on demand" not in run(cluster, "status").stdout
         assert "2..8" in run(cluster, "scale", "work", "2..8").stdout
@@ -131,7 +134,10 @@ def test_scale_sets_a_range_and_refuses_a_bad_one_in_one_line():
 
 
 def test_commands_for_a_worker_that_has_stopped_do_no_harm():
-    with Cluster(WORK, "-w", "0..2", *SHRINKS_SOON) as cluster, asker(cluster.address) as client:
+    with (
+        LaunchedCluster(WORK, "-w", "0..2", *SHRINKS_SOON) as cluster,
+        asker(cluster.address) as client,
+    ):
         for command in ("kill", "restart", "ready", "drain", "ready"):
             wait_until(lambda: states(cluster) in ([], ["drained"]))
             result = run(cluster, command, "work-1")
@@ -146,7 +152,7 @@ def test_the_page_shows_a_pool_without_workers_and_keeps_its_deaths(gate, tmp_pa
     options = ("-w", "0..3", "--dashboard", page.host, *SHRINKS_SOON)
     with (
         chromium(tmp_path / "profile") as browser,
-        Cluster(WORK, *options) as cluster,
+        LaunchedCluster(WORK, *options) as cluster,
         asker(cluster.address) as client,
     ):
         cluster.wait_for_log(f"on http://{page.host}/")
@@ -167,7 +173,9 @@ def test_the_page_shows_a_pool_without_workers_and_keeps_its_deaths(gate, tmp_pa
 def test_a_pool_without_workers_stays_ready_during_a_restart(gate):
     gate.open()
     handler = "tests.support.handlers.gated_start:work"
-    with Cluster(handler, "-w", "0..2", *SHRINKS_SOON, env={"START_GATE": gate.path}) as cluster:
+    with LaunchedCluster(
+        handler, "-w", "0..2", *SHRINKS_SOON, env={"START_GATE": gate.path}
+    ) as cluster:
         wait_for_states(cluster)
         gate.close()
         assert run(cluster, "restart").returncode == 0

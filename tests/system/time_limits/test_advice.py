@@ -11,7 +11,7 @@ import pytest
 
 from balancer import Cluster, task
 from tests.support.clients import asker
-from tests.support.cluster import Cluster as LaunchedCluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.steps import WORK
 from tests.support.machines.remote_worker import linked
 from tests.support.processes import running

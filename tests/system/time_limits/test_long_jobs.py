@@ -9,7 +9,7 @@ import pytest
 from balancer import Client, Unavailable
 from balancer.core.default_limits import UNSEEN_GRACE_S
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, totals, wait_for_queue, wait_until_all
 from tests.support.processes import is_alive
 from tests.support.waiting import NEVER_S, Gate, wait_until
@@ -24,7 +24,7 @@ GATED_START = "tests.support.handlers.gated_start:work"
 @pytest.mark.short_limit
 def test_a_long_job_is_answered_by_its_first_run_and_the_next_one_runs_once(record, tmp_path):
     options = ("-w", "2", *SHORT_TRIES, "--hang-kill-after", f"{NEVER_S}s")
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as client:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(2)
         number = client.send({"until": f"{tmp_path}/{{attempt}}", "record": record.path})
         record.wait_for_runs(2)
@@ -42,7 +42,7 @@ def test_a_long_job_is_answered_by_its_first_run_and_the_next_one_runs_once(reco
 @pytest.mark.short_limit
 def test_a_long_job_frees_its_slot_and_goes_on_while_its_client_waits(record, gate):
     options = ("-w", "1", *SHORT_TRIES, "--hang-kill-after", "1s")
-    with Cluster(WORK, *options) as cluster, asker(cluster.address) as other:
+    with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as other:
         with asker(cluster.address) as client:
             number = client.send({"until": gate.path, "record": record.path}, once=True)
             (first,) = wait_until(record.runs)
@@ -57,7 +57,7 @@ def test_a_long_job_frees_its_slot_and_goes_on_while_its_client_waits(record, ga
 
 
 def test_a_call_waits_for_a_worker_that_is_starting(gate):
-    cluster = Cluster(GATED_START, "-w", "1", *LONG_TIMEOUTS, env={"START_GATE": gate.path})
+    cluster = LaunchedCluster(GATED_START, "-w", "1", *LONG_TIMEOUTS, env={"START_GATE": gate.path})
     cluster.start()
     with closing(cluster), asker(cluster.address) as client:
         number = client.send({})
@@ -70,7 +70,9 @@ def test_a_call_waits_for_a_worker_that_is_starting(gate):
 def test_a_crash_costs_only_its_own_call_where_workers_start_slowly(gate):
     gate.open()
     with (
-        Cluster(GATED_START, "-w", "2", *LONG_TIMEOUTS, env={"START_GATE": gate.path}) as cluster,
+        LaunchedCluster(
+            GATED_START, "-w", "2", *LONG_TIMEOUTS, env={"START_GATE": gate.path}
+        ) as cluster,
         asker(cluster.address) as client,
     ):
         cluster.wait_for_workers(2)
@@ -90,7 +92,7 @@ def test_a_slow_step_of_a_stream_names_the_flag(tmp_path):
     (tmp_path / "jobs.py").write_text(source)
     options = ("-w", "1", "--try-timeout", "1s")
     with (
-        Cluster("jobs:steps", *options, cwd=tmp_path) as cluster,
+        LaunchedCluster("jobs:steps", *options, cwd=tmp_path) as cluster,
         Client(cluster.address) as client,
         pytest.raises(Unavailable, match="set --try-timeout above your longest job"),
     ):

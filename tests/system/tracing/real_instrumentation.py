@@ -8,7 +8,7 @@ import json
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 
@@ -28,7 +28,9 @@ CLIENT_PORTS = ("net.peer.port", "client.port")
 def spans_of(app, http, file, *options):
     env = {"SPANS": str(file), "OTEL_PROPAGATORS": "tracecontext,baggage,b3"}
     options = (*options, "-w", "1", "--http", http.host, "--stop-grace", "60s", *LONG_TIMEOUTS)
-    with Cluster("--app", f"tests.system.tracing.instrumented_apps:{app}()", *options, env=env):
+    with LaunchedCluster(
+        "--app", f"tests.system.tracing.instrumented_apps:{app}()", *options, env=env
+    ):
         for headers in CALLERS:
             assert {one: http.get(f"/{one}", **headers).status for one in STATUSES} == STATUSES
     return [json.loads(line) for line in file.read_text().splitlines()]

@@ -16,7 +16,7 @@ from balancer.errors import ClusterError
 from balancer.wire.client_request import encode_payload
 from balancer.wire.task import Task
 from balancer.wire.worker_messages import encode_batch
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_address, free_port
 from tests.support.processes import PROJECT
@@ -56,7 +56,7 @@ def caller():
 def connected(collector, *options):
     """Yield a cluster with a ``Client``."""
     with (
-        Cluster("-w", "2", *LONG_TIMEOUTS, *options, env=collector.env) as cluster,
+        LaunchedCluster("-w", "2", *LONG_TIMEOUTS, *options, env=collector.env) as cluster,
         Client(cluster.address, otel=True, timeout=300) as client,
     ):
         cluster.client = client

@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.fixtures.secured_cluster import connect_with_tls, write_files
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -61,7 +61,7 @@ def site(request, tmp_path_factory):
             return connect_with_tls(folder, port)
         return closing(http.client.HTTPConnection("127.0.0.1", port, PATIENCE_S))
 
-    with Cluster(*options.split(), "--access-log", *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster(*options.split(), "--access-log", *LONG_TIMEOUTS) as cluster:
         cluster.wait_for_log(f"on {scheme}://127.0.0.1:{port}/")
         yield Site(cluster, connect, folder / "file", app)
 

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.fixtures.secured_cluster import connect_with_tls, write_files
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -122,7 +122,7 @@ def test_a_remote_worker_reads_the_file(tmp_path, file, content):
 def test_with_tls_the_worker_reads_the_file(tmp_path, file, content):
     paths, port = write_files(tmp_path), free_port()
     options = f"--http=127.0.0.1:{port} --tls-cert={paths['tls_cert']} --tls-key={paths['tls_key']}"
-    with Cluster("--app", APP, "-w", "1", *options.split(), *LONG_TIMEOUTS) as running:
+    with LaunchedCluster("--app", APP, "-w", "1", *options.split(), *LONG_TIMEOUTS) as running:
         running.wait_for_log(f"on https://127.0.0.1:{port}/")
         with connect_with_tls(tmp_path, port) as link:
             link.request("GET", f"/?file={file}")

@@ -14,7 +14,7 @@ import balancer
 from balancer.config.json_and_toml import to_toml
 from balancer.config.loading import load
 from balancer.web.address import CannotBind, WebListener
-from tests.support.cluster import Cluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here
 from tests.support.fixtures.secured_cluster import TOKEN, write_files
 from tests.support.processes import PROJECT, python_path
 from tests.support.waiting import PATIENCE_S
@@ -100,7 +100,9 @@ def test_a_unit_creates_the_directory():
 def test_a_relative_socket_path_serves_after_a_reload_and_is_removed_at_the_stop(path):
     options = ["--app", APP, "-w", "1", "--http", f"unix:{path.name}", "--ipc-access", "group"]
     options += ["--trusted-proxies", "127.0.0.1"]
-    with Cluster(*options, cwd=path.parent, env={"PYTHONPATH": python_path(PROJECT)}) as cluster:
+    with LaunchedCluster(
+        *options, cwd=path.parent, env={"PYTHONPATH": python_path(PROJECT)}
+    ) as cluster:
         cluster.wait_for_log("ready on unix:http.sock")
         cluster.wait_for_log(f"on unix:{path}")
         assert stat.S_IMODE(path.stat().st_mode) == 0o660
@@ -126,7 +128,7 @@ def test_functions_are_private_and_check_the_host_name(path):
 def test_tls_and_a_token_work_on_a_unix_socket(path):
     files = write_files(path.parent)
     flags = [f"--{name.replace('_', '-')}={value}" for name, value in files.items()]
-    with Cluster("--app", APP, "-w", "1", "--http", f"unix:{path}", *flags) as cluster:
+    with LaunchedCluster("--app", APP, "-w", "1", "--http", f"unix:{path}", *flags) as cluster:
         cluster.wait_for_log(f"ready on unix:{path} with TLS")
         _, seen = ask(path, {"Authorization": f"Bearer {TOKEN}"}, certificate=files["tls_cert"])
         assert seen["wsgi.url_scheme"] == "https"

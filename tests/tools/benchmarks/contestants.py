@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from balancer.net.keys.curve import new_secret
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import children_of
 from tests.support.machines.key_files import write_keys
 from tests.support.measured_processes import Peer, PeerFailed, deadline, peer
@@ -142,7 +142,7 @@ def with_endpoints(*, has_key: bool) -> Open:
             roots = [stack.enter_context(worker).pid for worker in workers]
             config = Path(folder, "cluster.toml")
             config.write_text(f"[[pool]]\nendpoints = {addresses}")
-            cluster = Cluster("--config", str(config), *key, bind=f"ipc://{folder}/clients")
+            cluster = LaunchedCluster("--config", str(config), *key, bind=f"ipc://{folder}/clients")
             roots.append(stack.enter_context(cluster).launcher.pid)
             cluster.wait_for_workers(setting.workers)
             pids = [pid for root in roots for pid in process_tree(root)]
@@ -152,8 +152,8 @@ def with_endpoints(*, has_key: bool) -> Open:
 
 
 @contextmanager
-def started_cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
-    cluster = Cluster(setting.job, "-w", str(setting.workers), *options)
+def started_cluster(setting: Setting, *options: str) -> Iterator[LaunchedCluster]:
+    cluster = LaunchedCluster(setting.job, "-w", str(setting.workers), *options)
     cluster.start()
     with closing(cluster):
         cluster.wait_for_log("ready on")
@@ -162,7 +162,9 @@ def started_cluster(setting: Setting, *options: str) -> Iterator[Cluster]:
 
 
 @contextmanager
-def _loaded(cluster: Cluster, key: str = "", *, through_client: bool = False) -> Iterator[Running]:
+def _loaded(
+    cluster: LaunchedCluster, key: str = "", *, through_client: bool = False
+) -> Iterator[Running]:
     pids = sorted(process_tree(cluster.launcher.pid))
     [balancer_pid] = children_of(cluster.launcher.pid, "balancer.server")
     worker_pids = children_of(cluster.launcher.pid, "balancer.worker")

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.measured_processes import cpu_s_of
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, is_alive, process_tree
@@ -54,7 +54,7 @@ def open_own() -> Iterator[Running]:
         file = Path(folder, "cluster.toml")
         file.write_text(configurations.OWN)
         with (
-            Cluster("--config", str(file), prefix=STOPPED_WITH_US) as cluster,
+            LaunchedCluster("--config", str(file), prefix=STOPPED_WITH_US) as cluster,
             by_own_client(cluster.address) as send,
         ):
             cluster.wait_for_workers(sum(configurations.SLOTS.values()))

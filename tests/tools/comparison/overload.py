@@ -33,7 +33,7 @@ from statistics import median
 from time import monotonic
 
 from balancer import AsyncClient
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S
 from tests.tools.comparison import programs
@@ -177,7 +177,7 @@ async def open_own(by_http: bool) -> AsyncIterator[Send]:
 
     port = free_port()
     options = ["-w", str(WORKERS), *(["--http", f"127.0.0.1:{port}"] if by_http else [])]
-    with Cluster(
+    with LaunchedCluster(
         "tests.tools.comparison.functions:sleep", *options, prefix=STOPPED_WITH_US
     ) as cluster:
         cluster.wait_for_workers(WORKERS)

@@ -10,7 +10,7 @@ from itertools import count, takewhile
 from pathlib import Path
 
 from tests.support.clients import Asker, Record
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import children_of, held, templates_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -18,7 +18,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 class Injector:
     """Injects faults into one cluster, and remembers what it has done."""
 
-    def __init__(self, cluster: Cluster, asker: Asker, record: Record, seed: int) -> None:
+    def __init__(self, cluster: LaunchedCluster, asker: Asker, record: Record, seed: int) -> None:
         """``asker`` sends the bad requests, on a connection that the load does not use."""
         self.killed_workers: set[int] = set()
         self.bad_requests: dict[str, int] = {}

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.support.clients import Asker, Record, asker
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import PreloadCheck
 from tests.support.load import Load
 from tests.support.measured_processes import cpu_s
@@ -87,14 +87,14 @@ def measure(row: Row, seconds: float, seed: int, *, has_preload: bool = False) -
 
 
 @contextmanager
-def _cluster(options: tuple[str, ...], *, has_http: bool) -> Iterator[tuple[Cluster, int]]:
+def _cluster(options: tuple[str, ...], *, has_http: bool) -> Iterator[tuple[LaunchedCluster, int]]:
     """Yield a cluster whose workers are ready, and its HTTP port or 0."""
     arguments = ("tests.tools.load_under_faults.jobs:work", "-w", str(WORKERS), *options)
     if has_http:
         with gateway(*arguments, workers=WORKERS) as running:
             yield running.cluster, running.port
     else:
-        with Cluster(*arguments) as cluster:
+        with LaunchedCluster(*arguments) as cluster:
             cluster.wait_for_workers(WORKERS)
             yield cluster, 0
 
@@ -139,7 +139,7 @@ def _wait_for_bad_requests(
         yield BadRequest(ending, len(record.runs(name)), reply.at - began_at)
 
 
-def _wait_for_recovery(cluster: Cluster, preload_check: PreloadCheck | None) -> list[str]:
+def _wait_for_recovery(cluster: LaunchedCluster, preload_check: PreloadCheck | None) -> list[str]:
     """Return what is still missing or left over after ``RECOVERY_MAX_S``."""
     deadline = time.monotonic() + RECOVERY_MAX_S
     while True:

@@ -15,7 +15,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import LaunchedCluster, run_cluster_command
 from tests.support.processes import PROJECT
 from tests.support.top.terminals import Terminal
 from tests.support.waiting import PATIENCE_S
@@ -57,7 +57,7 @@ class Frame(NamedTuple):
 def record(seconds: int) -> list[Frame]:
     """Load a cluster for so long. Raise RuntimeError unless workers died and no request failed."""
     bench_line = BENCH.format(seconds=seconds)
-    cluster = Cluster(*START.split())
+    cluster = LaunchedCluster(*START.split())
     cluster.name = f"demo-{os.getpid()}"
     with cluster:
         cluster.wait_for_workers(4)

@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import LaunchedCluster, run_cluster_command
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT
 from tests.support.waiting import wait_until
@@ -21,7 +21,7 @@ WIDTH, HEIGHT = 1280, 930
 def screenshot(kills: int) -> bytes:
     """Return the page as a PNG, once so many workers were killed and replaced."""
     address = free_address().removeprefix("tcp://")
-    cluster = Cluster(*START.split(), "--dashboard", address)
+    cluster = LaunchedCluster(*START.split(), "--dashboard", address)
     cluster.name = f"demo-{os.getpid()}"
     with (
         cluster,

@@ -22,7 +22,7 @@ from pathlib import Path
 from statistics import median
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.processes import process_tree
 from tests.support.waiting import NEVER_S, wait_until
 
@@ -35,7 +35,7 @@ TURNS, REQUESTS_OF_A_TURN = 16, 150
 def serving(handler, workers, *options, env=None):
     """Yield a cluster whose workers are all ready. Its attribute ``client`` is connected."""
     with (
-        Cluster(handler, "-w", str(workers), *LONG_TIMEOUTS, *options, env=env) as cluster,
+        LaunchedCluster(handler, "-w", str(workers), *LONG_TIMEOUTS, *options, env=env) as cluster,
         Client(cluster.address, timeout=NEVER_S) as cluster.client,
     ):
         cluster.wait_for_workers(workers)

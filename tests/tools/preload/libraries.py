@@ -20,7 +20,7 @@ from http.client import HTTPConnection
 from importlib.util import find_spec
 
 from balancer import Client
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT
@@ -38,7 +38,7 @@ def ask_cluster(handler, workers, *options):
     """Return an answer of each worker, and the log's reason if the template is not used."""
     arguments = f"{handler.__module__}:{handler.__name__}", "-w", str(workers), *LONG_TIMEOUTS
     with (
-        Cluster(*arguments, *options, env=ENVIRONMENT) as cluster,
+        LaunchedCluster(*arguments, *options, env=ENVIRONMENT) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,
     ):
         cluster.wait_for_workers(workers)

@@ -14,7 +14,7 @@ from balancer.client.connection import asyncio_connection
 from balancer.client.connection.addresses import Target
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.several_addresses import connect
-from balancer.core.events import Reason
+from balancer.core.vocabulary import Reason
 from balancer.errors import Overloaded
 from tests.support.fakes.fake_balancer import Later, balancing, echo, held, refused, silence
 from tests.support.ports import free_address

@@ -11,7 +11,7 @@ import pytest
 
 from balancer.client import Client
 from balancer.client.call import LOSSES_MAX
-from balancer.core.events import AttemptFailure, FailedAttempt, Reason
+from balancer.core.vocabulary import AttemptFailure, FailedAttempt, Reason
 from balancer.errors import (
     ClusterError,
     DeadlineExceeded,

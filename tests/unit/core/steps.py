@@ -1,8 +1,10 @@
 """Steps that the tests of several modules of the core share."""
 
-from balancer.core.events import ReplyArrived, WorkerBlocked, WorkerId
-from balancer.core.pools.pool import Pools, Worker
+from balancer.core.events import ReplyArrived, WorkerBlocked
+from balancer.core.pools.all_pools import Pools
+from balancer.core.pools.pool import Worker
 from balancer.core.pools.worker_states import Signal
+from balancer.core.vocabulary import WorkerId
 from tests.support.core.story import Story, answer, connects, ready, request, worker_id
 
 

@@ -4,9 +4,10 @@ import random
 
 import pytest
 
+from balancer.core.actions import Action
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Action, DrainStarted, Event, SlotAdded
+from balancer.core.events import DrainStarted, Event, SlotAdded
 from tests.support.core.story import (
     Story,
     answer,

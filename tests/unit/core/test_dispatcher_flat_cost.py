@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from balancer.core.events import Batching, Event, RequestsArrived
+from balancer.core.events import Event, RequestsArrived
+from balancer.core.vocabulary import Batching
 from tests.support.core.story import Story, answer, request
 from tests.support.processes import PROJECT
 
@@ -77,7 +78,8 @@ def test_queueing_a_group_of_requests_costs_fewer_calls_than_one_by_one() -> Non
 BATCHES = """
 import sys
 from itertools import count
-from balancer.core.events import Batching, Outcome
+from balancer.core.vocabulary import Batching
+from balancer.core.vocabulary import Outcome
 from tests.support.processes import PROJECT
 from tests.support.core.story import Story, answer, replies, request
 

@@ -1,16 +1,8 @@
 """Records compare, hash and print by value."""
 
-from balancer.core.events import (
-    Action,
-    Answer,
-    DrainTimedOut,
-    Outcome,
-    Readmitted,
-    Released,
-    RequestId,
-    WorkerId,
-    WorkerReply,
-)
+from balancer.core.actions import Action, Answer, Readmitted, Released
+from balancer.core.timer_events import DrainTimedOut
+from balancer.core.vocabulary import Outcome, RequestId, WorkerId, WorkerReply
 
 A = WorkerId("a", 1)
 

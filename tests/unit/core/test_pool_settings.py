@@ -6,8 +6,9 @@ import pytest
 
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Batching, Reconfigured
+from balancer.core.events import Reconfigured
 from balancer.core.pool_settings import NO_SETTINGS, PoolSettings
+from balancer.core.vocabulary import Batching
 from tests.faults.simulation.simulator import play
 from tests.faults.simulation.worlds.lanes import play_lanes
 from tests.faults.simulation.worlds.ranges import play_ranges

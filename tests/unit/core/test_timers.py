@@ -3,8 +3,9 @@
 import gc
 import tracemalloc
 
-from balancer.core.events import AttemptTimedOut, DeadlinePassed, RequestId, WorkerId
+from balancer.core.timer_events import AttemptTimedOut, DeadlinePassed
 from balancer.core.timers import Timer, Timers
+from balancer.core.vocabulary import RequestId, WorkerId
 
 
 def event(number: int) -> DeadlinePassed:

@@ -1,16 +1,18 @@
 """The events by which a worker sends the chunks of a stream or asks for a later attempt."""
 
 from balancer.core.events import (
-    CHUNK_STATUS,
-    END_STATUS,
     ChunkArrived,
     ChunkAsked,
-    ClientId,
-    Outcome,
     ReplyArrived,
     RequestArrived,
-    RetryLater,
     StreamClosed,
+)
+from balancer.core.vocabulary import (
+    CHUNK_STATUS,
+    END_STATUS,
+    ClientId,
+    Outcome,
+    RetryLater,
     WorkerReply,
 )
 from tests.support.core.story import (

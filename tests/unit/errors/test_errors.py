@@ -5,7 +5,8 @@ import pickle
 import pytest
 
 from balancer import errors
-from balancer.core.events import STATUS, Reason, Refuse, RequestId
+from balancer.core.actions import Refuse
+from balancer.core.vocabulary import STATUS, Reason, RequestId
 from balancer.errors import ClusterError, error_for
 from balancer.wire import reply_encoding
 from balancer.wire.reply import Reply, Try, decode_reply

@@ -5,7 +5,7 @@ from math import nan
 import msgpack
 import pytest
 
-from balancer.core.events import Outcome, RetryLater
+from balancer.core.vocabulary import Outcome, RetryLater
 from balancer.errors.handler import RETRY_AFTER_MAX_S, BadRequest, Decline, Retry
 from balancer.wire.worker_messages import decode_task
 from balancer.wire.worker_reply import decode_worker_reply

@@ -4,7 +4,9 @@ from unittest.mock import Mock, call
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
-from balancer.core.events import EndpointsLoading, SlotAdded, StopWorker, WorkerId
+from balancer.core.actions import StopWorker
+from balancer.core.events import EndpointsLoading, SlotAdded
+from balancer.core.vocabulary import WorkerId
 from balancer.server.endpoint_slots import EndpointSlots
 
 OLD = "tcp://127.0.0.1:6001"

@@ -1,7 +1,8 @@
 """What the balancer tells clients about its readiness, and which requests they get back."""
 
-from balancer.core.events import ClientId, RequestsRecalled, SlotAdded, SlotSpare
+from balancer.core.events import RequestsRecalled, SlotAdded, SlotSpare
 from balancer.core.pool_settings import PoolSettings, WorkerRange
+from balancer.core.vocabulary import ClientId
 from balancer.server.readiness import Readiness
 from tests.support.core.story import POOL, START, Story, comes_up, dies, nothing, request
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.core.events import WorkerId
+from balancer.core.vocabulary import WorkerId
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.restart_turn import TRANSITIONS, Slot, Step, Turn
 from balancer.wire.supervisor_messages import Answer

@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from balancer.core.events import Forward, ForwardBatch
+from balancer.core.actions import Forward, ForwardBatch
 from balancer.wire.size_limits import ROUTE_CHARACTERS_MAX
 from balancer.wire.worker_messages import decode_batch
 from tests.support.fakes.worker_peers import peer

@@ -5,24 +5,16 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from balancer.core.actions import AttemptFailed, Kill, Released, Replace, StartWorker, StopWorker
 from balancer.core.events import (
-    CHUNK_STATUS,
-    AttemptFailed,
     ChunkArrived,
     ChunkAsked,
-    Kill,
-    Outcome,
-    Released,
-    Replace,
     SlotAdded,
-    StartWorker,
-    StopWorker,
     WorkerConnected,
-    WorkerId,
     WorkerLost,
     WorkerReady,
-    WorkerReply,
 )
+from balancer.core.vocabulary import CHUNK_STATUS, Outcome, WorkerId, WorkerReply
 from balancer.server.endpoint_slots import EndpointSlots
 from balancer.server.reports.monitoring import Monitoring
 from balancer.server.worker_changes import WorkerChanges

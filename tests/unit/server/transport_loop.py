@@ -9,17 +9,10 @@ import msgpack
 import pytest
 import zmq
 
+from balancer.core.actions import Action, Forward
 from balancer.core.default_limits import Limits
-from balancer.core.events import (
-    Action,
-    Event,
-    Forward,
-    RequestArrived,
-    RequestId,
-    WorkerConnected,
-    WorkerId,
-    WorkerReady,
-)
+from balancer.core.events import Event, RequestArrived, WorkerConnected, WorkerReady
+from balancer.core.vocabulary import RequestId, WorkerId
 from balancer.server import transport
 from balancer.server.clients.client_connection import ClientConnection
 from balancer.server.links.worker_socket import Target

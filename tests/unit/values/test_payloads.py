@@ -4,7 +4,7 @@ import msgpack
 import pytest
 from hypothesis import given
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.values.payloads import pack_value, unpack_value
 from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer, shorten

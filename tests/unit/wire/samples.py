@@ -5,11 +5,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from balancer.core.events import (
-    AttemptFailure,
-    FailedAttempt,
-    WorkerReply,
-)
+from balancer.core.vocabulary import AttemptFailure, FailedAttempt, WorkerReply
 from balancer.wire import client_request
 from balancer.wire.client_request import Header, Unreadable
 from balancer.wire.encoding import Blob

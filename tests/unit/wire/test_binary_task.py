@@ -5,7 +5,7 @@ import struct
 import msgpack
 import pytest
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.wire import worker_messages
 from balancer.wire.encoding import WireError
 from balancer.wire.task import Task

@@ -5,7 +5,7 @@ from typing import Any
 import msgpack
 import pytest
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.wire import encoding, reply_encoding, worker_messages
 from balancer.wire.encoding import LARGE_BYTES, WireError
 from balancer.wire.reply import decode_reply

@@ -5,13 +5,13 @@ from typing import Any
 import msgpack
 import pytest
 
-from balancer.core.events import (
+from balancer.core.actions import Refuse
+from balancer.core.vocabulary import (
     STATUS,
     AttemptFailure,
     FailedAttempt,
     Outcome,
     Reason,
-    Refuse,
     RequestId,
     Sticky,
     WorkerReply,

@@ -3,7 +3,7 @@
 import msgpack
 import pytest
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply
 from balancer.wire.reply_encoding import encode_answer

@@ -4,7 +4,7 @@ import msgpack
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.wire import client_request, worker_messages
 from balancer.wire.client_request import Header
 from balancer.wire.reply import Reply, decode_reply

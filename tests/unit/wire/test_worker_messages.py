@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balancer.core.events import Outcome, Reason, Refuse, RequestId, WorkerReply
+from balancer.core.actions import Refuse
+from balancer.core.vocabulary import Outcome, Reason, RequestId, WorkerReply
 from balancer.wire import client_request, encoding, reply_encoding, size_limits, worker_messages
 from balancer.wire.encoding import WireError
 from balancer.wire.reply import decode_reply

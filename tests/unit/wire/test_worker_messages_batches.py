@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balancer.core.events import Batching, WorkerId
+from balancer.core.vocabulary import Batching, WorkerId
 from balancer.wire import size_limits, worker_messages
 from balancer.wire.encoding import WireError
 from balancer.wire.task import Task

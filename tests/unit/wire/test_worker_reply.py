@@ -5,7 +5,7 @@ from unittest.mock import ANY
 
 import pytest
 
-from balancer.core.events import Outcome, RetryLater, WorkerReply
+from balancer.core.vocabulary import Outcome, RetryLater, WorkerReply
 from balancer.wire import reply_encoding, size_limits, worker_messages
 from balancer.wire.reply import decode_reply
 from balancer.wire.worker_reply import decode_worker_reply

@@ -6,7 +6,7 @@ from unittest.mock import ANY
 import msgpack
 import pytest
 
-from balancer.core.events import Outcome, WorkerReply
+from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.wire import encoding, size_limits, worker_messages
 from balancer.wire.worker_reply import decode_batch_reply
 from tests.unit.wire.samples import pack

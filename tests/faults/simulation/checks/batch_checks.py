@@ -2,9 +2,9 @@
 
 from itertools import combinations
 
-from balancer.core import events as ev
+from balancer.core.actions import Forward, ForwardBatch
 from balancer.core.default_limits import Limits
-from balancer.core.events import Batching, RequestId
+from balancer.core.vocabulary import Batching, RequestId
 from tests.faults.simulation.checks.attempt_checks import check_forward
 from tests.faults.simulation.records.batch_rules import room_for
 from tests.faults.simulation.records.core_model import CoreModel
@@ -15,7 +15,7 @@ from tests.faults.simulation.records.turns import is_of_same
 ASK_EVERY = 37
 
 
-def check_forward_batch(model: CoreModel, now: float, action: ev.ForwardBatch) -> None:
+def check_forward_batch(model: CoreModel, now: float, action: ForwardBatch) -> None:
     """Check each attempt of the batch by itself, and then the batch as a whole."""
     request_ids = [one.request for one in action.forwards]
     if len(request_ids) < 2 or len(set(request_ids)) < len(request_ids):
@@ -36,7 +36,7 @@ def check_forward_batch(model: CoreModel, now: float, action: ev.ForwardBatch) -
         _check_order(model, requests)
 
 
-def check_lone_forward(model: CoreModel, now: float, action: ev.Forward) -> None:
+def check_lone_forward(model: CoreModel, now: float, action: Forward) -> None:
     """Check a Forward that is not part of a batch, including its ``wants_time``.
 
     The core must ask a worker now and then how long a request took, but only a worker that may get
@@ -53,7 +53,7 @@ def check_lone_forward(model: CoreModel, now: float, action: ev.Forward) -> None
         raise Violation("batch", f"{worker} is not asked, nor were those before")
 
 
-def _check_worker(now: float, action: ev.ForwardBatch, worker: Worker) -> None:
+def _check_worker(now: float, action: ForwardBatch, worker: Worker) -> None:
     if worker.batching is Batching.NONE:
         raise Violation("batch", f"{action}, and the worker does not know what that is")
     if worker.state is State.EJECTED and worker.ejected_until > now:
@@ -69,7 +69,7 @@ def _check_company(request: OpenRequest, first: OpenRequest, limits: Limits) -> 
         raise Violation("batch company", f"{request} has less or more time than {first}")
 
 
-def _check_size(model: CoreModel, now: float, action: ev.ForwardBatch, worker: Worker) -> None:
+def _check_size(model: CoreModel, now: float, action: ForwardBatch, worker: Worker) -> None:
     count, limits = len(action.forwards), model.limits
     if count > limits.batch_max:
         raise Violation("P8 bounded", f"a batch of {count}, the limit is {limits.batch_max}")

@@ -2,13 +2,14 @@
 request is killed."""
 
 from balancer.core import events as ev
+from balancer.core.actions import Forget, Kill
 from tests.faults.simulation.checks.end_checks import check_forget
 from tests.faults.simulation.checks.overtime_checks import check_kill
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import Violation
 
 
-def check_forget_or_cancel(model: CoreModel, now: float, action: ev.Forget) -> None:
+def check_forget_or_cancel(model: CoreModel, now: float, action: Forget) -> None:
     event = model.event
     if not isinstance(event, ev.RequestCancelled):
         check_forget(model, now, action)
@@ -16,7 +17,7 @@ def check_forget_or_cancel(model: CoreModel, now: float, action: ev.Forget) -> N
         raise Violation("cancel", f"{action} because of {event}")
 
 
-def check_kill_or_cancel(model: CoreModel, now: float, action: ev.Kill) -> None:
+def check_kill_or_cancel(model: CoreModel, now: float, action: Kill) -> None:
     """Check a Kill. A cancellation may kill only a worker that holds just the cancelled request."""
     event, worker = model.event, model.worker_table.find(action.worker)
     if not isinstance(event, ev.RequestCancelled):

@@ -9,8 +9,28 @@ from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from typing import Any
 
-from balancer.core import events as ev
-from balancer.core.events import Action, Event, RequestId
+from balancer.core.actions import (
+    Action,
+    Answer,
+    AskIdle,
+    AttemptFailed,
+    Ejected,
+    Forget,
+    Forward,
+    ForwardBatch,
+    Hedge,
+    Kill,
+    Readmitted,
+    Refuse,
+    Released,
+    Replace,
+    ReplyDropped,
+    StartWorker,
+    StopWorker,
+    WorkerFailing,
+)
+from balancer.core.events import Event
+from balancer.core.vocabulary import RequestId
 from tests.faults.simulation.checks import state_checks
 from tests.faults.simulation.checks.attempt_checks import (
     check_attempt_failed,
@@ -36,23 +56,23 @@ from tests.faults.simulation.situations.situations import Observer
 from tests.faults.simulation.worlds.scenario import Scenario
 
 _CHECKS: dict[type, Callable[[CoreModel, float, Any], None]] = {
-    ev.Forward: check_lone_forward,
-    ev.ForwardBatch: check_forward_batch,
-    ev.Hedge: check_hedge,
-    ev.AttemptFailed: check_attempt_failed,
-    ev.Kill: check_kill_or_cancel,
-    ev.Replace: check_replace,
-    ev.WorkerFailing: lambda *_: None,  # see ``FailingWorkerWatch``
-    ev.StartWorker: check_start,
-    ev.AskIdle: lambda *_: None,  # see ``RangeWatch``
-    ev.StopWorker: check_stop,
-    ev.Released: check_released,
-    ev.Ejected: check_ejected,
-    ev.Readmitted: check_readmitted,
-    ev.ReplyDropped: check_reply_dropped,
-    ev.Answer: check_answer,
-    ev.Refuse: check_refuse,
-    ev.Forget: check_forget_or_cancel,
+    Forward: check_lone_forward,
+    ForwardBatch: check_forward_batch,
+    Hedge: check_hedge,
+    AttemptFailed: check_attempt_failed,
+    Kill: check_kill_or_cancel,
+    Replace: check_replace,
+    WorkerFailing: lambda *_: None,  # see ``FailingWorkerWatch``
+    StartWorker: check_start,
+    AskIdle: lambda *_: None,  # see ``RangeWatch``
+    StopWorker: check_stop,
+    Released: check_released,
+    Ejected: check_ejected,
+    Readmitted: check_readmitted,
+    ReplyDropped: check_reply_dropped,
+    Answer: check_answer,
+    Refuse: check_refuse,
+    Forget: check_forget_or_cancel,
 }
 
 _PROBE_ANSWERED_IN_S = 600.0
@@ -136,17 +156,17 @@ class Checkers:
 
     def _goes_on(self, action: Action) -> bool:
         """Whether the action fails an attempt whose retry is charged to the retry budget."""
-        if not isinstance(action, ev.AttemptFailed):
+        if not isinstance(action, AttemptFailed):
             return False
         request = self._model.open_requests.get(action.request)
         return request is not None and request.has_cost
 
     def _count(self, now: float, action: Action) -> None:
-        if isinstance(action, ev.Refuse):
+        if isinstance(action, Refuse):
             self.outcomes[action.reason] += 1
             if not action.may_have_run and self._executions[action.request]:
                 raise Violation("P5 honest", f"{action}, and it has been executed")
-        elif isinstance(action, ev.Answer | ev.Forget):
+        elif isinstance(action, Answer | Forget):
             self.outcomes[type(action).__name__.lower()] += 1
             self._answered_at[action.request] = now
 

@@ -7,13 +7,13 @@ checks also cover weights, fallback pools and overflow. They run only in worlds 
 
 from collections.abc import Iterator
 
-from balancer.core import events as ev
+from balancer.core.actions import StartWorker, StopWorker
 from tests.faults.simulation.records.batch_rules import may_wait_for, up_for
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import Availability, OpenRequest, State, Violation
 
 
-def check_start(model: CoreModel, now: float, action: ev.StartWorker) -> None:
+def check_start(model: CoreModel, now: float, action: StartWorker) -> None:
     worker_table = model.worker_table
     pool = worker_table.spares.pool_of[action.slot]
     bounds = worker_table.spares.ranges.get(pool)
@@ -37,7 +37,7 @@ def _may_need_start(model: CoreModel, now: float, request: OpenRequest, pool: st
     return any(may_wait_for(model, now, request, one) for one in (pool, *full))
 
 
-def check_stop(model: CoreModel, now: float, action: ev.StopWorker) -> None:
+def check_stop(model: CoreModel, now: float, action: StopWorker) -> None:
     """Check that no waiting request could have used the worker that is stopped."""
     worker = model.worker_table.find(action.worker)
     worker.state = State.ASKED

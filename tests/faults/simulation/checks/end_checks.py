@@ -1,7 +1,8 @@
 """Checks of the actions that end a request: Answer, Refuse and Forget."""
 
 from balancer.core import events as ev
-from balancer.core.events import Outcome, Reason, WorkerReply
+from balancer.core.actions import Answer, Forget, Refuse
+from balancer.core.vocabulary import Outcome, Reason, WorkerReply
 from tests.faults.simulation.checks.overflow_checks import could_overflow
 from tests.faults.simulation.checks.session_checks import check_sticky, could_move, has_no_room
 from tests.faults.simulation.records.core_model import CoreModel, arrivals_of
@@ -20,7 +21,7 @@ from tests.faults.simulation.worlds.tasks import value_of
 _NIL = WorkerReply(Outcome.ANSWER, 200, b"\xc0")
 
 
-def check_answer(model: CoreModel, now: float, action: ev.Answer) -> None:
+def check_answer(model: CoreModel, now: float, action: Answer) -> None:
     request, event = model.open_requests.get(action.request), model.event
     if request is None:
         raise Violation("P1 one answer", f"{action} of a request that is over")
@@ -38,7 +39,7 @@ def check_answer(model: CoreModel, now: float, action: ev.Answer) -> None:
     _check_attempts(request, action)
 
 
-def _check_nil(model: CoreModel, now: float, request: OpenRequest, action: ev.Answer) -> None:
+def _check_nil(model: CoreModel, now: float, request: OpenRequest, action: Answer) -> None:
     """Check the answer nil, which follows a handler that never returns a value. The request must
     first have asked all other handlers."""
     if (
@@ -61,12 +62,12 @@ def _is_unsettled(model: CoreModel, now: float) -> bool:
     return model.event is None and any(attempt.times_out_at <= now for attempt in late)
 
 
-def _check_attempts(request: OpenRequest, action: ev.Answer | ev.Refuse) -> None:
+def _check_attempts(request: OpenRequest, action: Answer | Refuse) -> None:
     if action.attempts != len(request.attempts) or action.tried != tuple(request.failed):
         raise Violation("P5 list of attempts", f"{action}, but it is {request.failed}")
 
 
-def check_refuse(model: CoreModel, now: float, action: ev.Refuse) -> None:
+def check_refuse(model: CoreModel, now: float, action: Refuse) -> None:
     if action.request == model.unreadable:
         if action.reason is not Reason.MALFORMED or action.attempts or action.may_have_run:
             raise Violation("P5 honest", f"{action} of what cannot be read")
@@ -186,7 +187,7 @@ def _is_nobody_left(model: CoreModel, now: float, request: OpenRequest) -> bool:
     return now >= ends_at - TINY_S
 
 
-def check_forget(model: CoreModel, now: float, action: ev.Forget) -> None:
+def check_forget(model: CoreModel, now: float, action: Forget) -> None:
     request, event = model.open_requests.get(action.request), model.event
     if request is None:
         raise Violation("P1 one answer", f"{action} of a request that is over")

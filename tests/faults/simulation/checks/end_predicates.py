@@ -2,19 +2,19 @@
 
 from collections.abc import Callable
 
-from balancer.core import events as ev
-from balancer.core.events import AttemptFailure, Reason
+from balancer.core.actions import Answer, Ejected, Refuse
+from balancer.core.vocabulary import AttemptFailure, Reason
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import OpenRequest, State
 from tests.faults.simulation.situations.situation_predicates import Predicate, worker_of
 
 
-def causes(action: ev.Answer | ev.Refuse) -> int:
+def causes(action: Answer | Refuse) -> int:
     return len({attempt.why for attempt in action.tried})
 
 
 def refused(reason: Reason, because: Callable[[CoreModel, float, OpenRequest], bool]) -> Predicate:
-    def predicate(model: CoreModel, now: float, action: ev.Refuse) -> bool:
+    def predicate(model: CoreModel, now: float, action: Refuse) -> bool:
         request = model.open_requests.get(action.request)
         return action.reason is reason and request is not None and because(model, now, request)
 
@@ -47,7 +47,7 @@ def others_wait(model: CoreModel, now: float, request: OpenRequest) -> bool:
     return bool(model.queued)
 
 
-def half_is_out(model: CoreModel, now: float, action: ev.Ejected) -> bool:
+def half_is_out(model: CoreModel, now: float, action: Ejected) -> bool:
     worker = worker_of(model, action)
     if worker is None:
         return False
@@ -56,6 +56,6 @@ def half_is_out(model: CoreModel, now: float, action: ev.Ejected) -> bool:
     return 2 * (states.count(State.EJECTED) + 1) == len(pool) > 2
 
 
-def ejected_again(model: CoreModel, now: float, action: ev.Ejected) -> bool:
+def ejected_again(model: CoreModel, now: float, action: Ejected) -> bool:
     worker = worker_of(model, action)
     return worker is not None and worker.ejections > 0

@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from balancer.core import events as ev
-from balancer.core.events import Outcome
+from balancer.core.actions import Action, Ejected, Forward, ForwardBatch, Hedge, WorkerFailing
+from balancer.core.vocabulary import Outcome, WorkerId
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import PROBATION_FROM, TINY_S, State, Violation, Worker
 
@@ -48,7 +48,7 @@ class FailingWorkerWatch:
 
     def __init__(self, model: CoreModel) -> None:
         self._model = model
-        self._probations: defaultdict[ev.WorkerId, Probation] = defaultdict(Probation)
+        self._probations: defaultdict[WorkerId, Probation] = defaultdict(Probation)
         self._replaced: set[str] = set()
         """The slots without a success since their worker was reported."""
         self._recovered: set[str] = set()
@@ -56,7 +56,7 @@ class FailingWorkerWatch:
         self._failed: Worker | None = None
         """The worker whose handler has failed in the latest reply."""
 
-    def on_replies(self, id: ev.WorkerId, actions: Sequence[ev.Action]) -> None:
+    def on_replies(self, id: WorkerId, actions: Sequence[Action]) -> None:
         """Count a worker's successes and errors. Call it before the model notes the actions."""
         worker_table, self._failed = self._model.worker_table, None
         worker = worker_table.find(id)
@@ -74,7 +74,7 @@ class FailingWorkerWatch:
         elif (Outcome.ANSWER, 500) in ends:
             self._note_error(worker, actions)
 
-    def _note_error(self, worker: Worker, actions: Sequence[ev.Action]) -> None:
+    def _note_error(self, worker: Worker, actions: Sequence[Action]) -> None:
         own, self._failed, is_test = self._probations[worker.id], worker, self._is_tested(worker)
         for other in () if is_test else self._others_with_errors(worker):
             self._probations[other.id].ends.append(False)
@@ -84,27 +84,27 @@ class FailingWorkerWatch:
         worker.errors += 1
         if is_test or worker.errors == PROBATION_FROM:
             own.rounds, own.passed, own.ends = own.rounds + 1, 0, []
-        is_reported = any(isinstance(action, ev.WorkerFailing) for action in actions)
+        is_reported = any(isinstance(action, WorkerFailing) for action in actions)
         is_failing = own.points >= _POINTS and not own.is_reported
         if is_reported != is_failing and not self._model.has_keys:
             raise Violation(_PROMISE, f"{worker.id} is failing: {is_failing}, by {own}")
         own.is_reported |= is_reported
         is_first_pause = worker.errors == PROBATION_FROM and not self._others_with_errors(worker)
         is_first_pause &= worker.pool not in self._recovered
-        is_ejected = own.was_paused = any(isinstance(action, ev.Ejected) for action in actions)
+        is_ejected = own.was_paused = any(isinstance(action, Ejected) for action in actions)
         if (is_first_pause or own.is_reported) and self._has_peer(worker) and not is_ejected:
             raise Violation(_PROMISE, f"{worker.id} stays in rotation after {own}")
 
-    def on_action(self, action: ev.Action) -> None:
+    def on_action(self, action: Action) -> None:
         """Count or check the action. Call it before the model notes the action."""
         match action:
-            case ev.Forward() | ev.ForwardBatch() if self._probations:
+            case Forward() | ForwardBatch() if self._probations:
                 self._note_attempt(self._model.worker_table.find(action.worker), action)
-            case ev.Hedge() if self._probations:
+            case Hedge() if self._probations:
                 self._note_attempt(self._model.worker_table.find(action.forward.worker), action)
-            case ev.Ejected(after_errors=True):
+            case Ejected(after_errors=True):
                 self._check_ejection(action)
-            case ev.WorkerFailing():
+            case WorkerFailing():
                 self._check_report(action)
 
     def on_end_of_step(self) -> None:
@@ -117,14 +117,14 @@ class FailingWorkerWatch:
             if own.is_due and not own.is_reported and not model.has_keys:
                 raise Violation(_PROMISE, f"{id} is still paused after {own}")
 
-    def _note_attempt(self, chosen: Worker, action: ev.Action) -> None:
-        if isinstance(action, ev.Forward):
+    def _note_attempt(self, chosen: Worker, action: Action) -> None:
+        if isinstance(action, Forward):
             self._check_order(chosen, action)
         for other in self._others_with_errors(chosen):
             if other.attempt is None and (self._model.has_keys or not self._is_tested(chosen)):
                 self._probations[other.id].passed += 1
 
-    def _check_order(self, chosen: Worker, action: ev.Forward) -> None:
+    def _check_order(self, chosen: Worker, action: Forward) -> None:
         """Check that a new request goes first to a worker whose test is due, and last to other
         workers on probation."""
         model = self._model
@@ -135,7 +135,7 @@ class FailingWorkerWatch:
                 if is_idle and self._rank(other) < self._rank(chosen):
                     raise Violation(_PROMISE, f"{chosen.id} goes before {other.id}")
 
-    def _check_ejection(self, action: ev.Ejected) -> None:
+    def _check_ejection(self, action: Ejected) -> None:
         worker, own = self._failed, self._probations[action.worker]
         if worker is None or worker.errors < PROBATION_FROM or not self._has_peer(worker):
             raise Violation(_PROMISE, f"{action} of {worker}")
@@ -147,7 +147,7 @@ class FailingWorkerWatch:
         if not own.is_reported and all(one.errors for one in self._others(worker)):
             raise Violation(_PROMISE, f"{action}, and all other workers fail, too")
 
-    def _check_report(self, action: ev.WorkerFailing) -> None:
+    def _check_report(self, action: WorkerFailing) -> None:
         if self._failed is None or self._failed.errors < PROBATION_FROM + _ROUNDS_MIN:
             raise Violation(_PROMISE, f"{action} of {self._failed}")
         if action.is_repeat != (action.worker.slot in self._replaced):

@@ -5,8 +5,8 @@ It may use only an idle worker that no waiting request needs.
 
 from collections.abc import Iterator
 
-from balancer.core import events as ev
-from balancer.core.events import AttemptFailure, RequestId, WorkerId
+from balancer.core.actions import Hedge
+from balancer.core.vocabulary import AttemptFailure, RequestId, WorkerId
 from tests.faults.simulation.checks.attempt_checks import check_times, check_untried
 from tests.faults.simulation.checks.order_checks import is_preferred
 from tests.faults.simulation.records.batch_rules import may_wait_for, up_for
@@ -21,7 +21,7 @@ from tests.faults.simulation.records.records import (
 )
 
 
-def check_hedge(model: CoreModel, now: float, action: ev.Hedge) -> None:
+def check_hedge(model: CoreModel, now: float, action: Hedge) -> None:
     forward, slow_worker = action.forward, action.slow_worker
     request = model.open_requests.get(forward.request)
     attempt = request.attempt_at(slow_worker) if request is not None else None

@@ -10,9 +10,21 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balancer.core import events as ev
+from balancer.core.actions import (
+    Action,
+    Answer,
+    AttemptFailed,
+    Cancel,
+    Forward,
+    Hedge,
+    Kill,
+    Refuse,
+    Released,
+    Replace,
+)
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import AttemptFailure, Reason, RequestId, WorkerId
 from balancer.core.pools.worker_states import State
+from balancer.core.vocabulary import AttemptFailure, Reason, RequestId, WorkerId
 from tests.faults.simulation.checks.checkers import Checkers, Rest
 from tests.faults.simulation.records.lane_model import LaneModel, OpenRequest, Worker
 from tests.faults.simulation.records.records import NEVER, PROBATION_FROM, TINY_S, Violation
@@ -30,7 +42,7 @@ class LaneCheckers(StreamChecks):
         self.lane_model = LaneModel(scenario)
 
     def observe(
-        self, now: float, event: ev.Event | None, actions: Sequence[ev.Action], **core
+        self, now: float, event: ev.Event | None, actions: Sequence[Action], **core
     ) -> None:
         """Check one step, and update the model. Raise Violation if the step breaks a promise."""
         super().observe(now, event, actions, **core)
@@ -63,14 +75,14 @@ class LaneCheckers(StreamChecks):
 # --- attempts begin ----------------------------------------------------------------------------
 
 
-def _check_forward(model: LaneModel, now: float, action: ev.Forward | ev.Hedge) -> None:
-    forward = action.forward if isinstance(action, ev.Hedge) else action
+def _check_forward(model: LaneModel, now: float, action: Forward | Hedge) -> None:
+    forward = action.forward if isinstance(action, Hedge) else action
     request, worker = (
         model.open_requests[forward.request],
         model.workers.get(process_of(forward.worker)),
     )
     _check_room(model, worker, forward)
-    if request.current and not isinstance(action, ev.Hedge):
+    if request.current and not isinstance(action, Hedge):
         raise Violation("P4 failover", f"{action}, and {request.current} still have it")
     if worker.id in map(process_of, request.current | request.overdue):
         raise Violation("P4 untried", f"{action}, and this process still runs it")
@@ -89,7 +101,7 @@ def _check_forward(model: LaneModel, now: float, action: ev.Forward | ev.Hedge) 
         _check_choice(model, now, request, worker)
 
 
-def _check_room(model: LaneModel, worker: Worker | None, action: ev.Forward) -> None:
+def _check_room(model: LaneModel, worker: Worker | None, action: Forward) -> None:
     if worker is None or action.worker in worker.runs or len(worker.runs) >= worker.lanes:
         raise Violation("P3 one at a time", f"{action} goes to {worker}")
     if action.worker.lane not in (range(1, worker.lanes + 1) if worker.lanes > 1 else (0,)):
@@ -148,7 +160,7 @@ def _rank(model: LaneModel, worker: Worker, pool: list[Worker]) -> tuple[int, in
 # --- attempts and requests end -----------------------------------------------------------------
 
 
-def _check_attempt_failed(model: LaneModel, now: float, action: ev.AttemptFailed) -> None:
+def _check_attempt_failed(model: LaneModel, now: float, action: AttemptFailed) -> None:
     request, event = model.open_requests[action.request], model.event
     if action.worker not in request.current:
         raise Violation("P4 failover", f"{action} ends no current attempt")
@@ -174,7 +186,7 @@ def _check_attempt_failed(model: LaneModel, now: float, action: ev.AttemptFailed
         raise Violation("P5 list of attempts", f"{action} because of {event}")
 
 
-def _check_answer(model: LaneModel, now: float, action: ev.Answer) -> None:
+def _check_answer(model: LaneModel, now: float, action: Answer) -> None:
     run = model.replied
     if action.reply.value == b"\xc0" and action.reply.status == 200:
         return  # a handler without a result has done the work
@@ -186,7 +198,7 @@ def _check_answer(model: LaneModel, now: float, action: ev.Answer) -> None:
         raise Violation("cancel", f"{action} may be unfinished work")
 
 
-def _check_refuse(model: LaneModel, now: float, action: ev.Refuse) -> None:
+def _check_refuse(model: LaneModel, now: float, action: Refuse) -> None:
     request = model.open_requests.get(action.request)
     if request is None:  # the request could not be decoded
         return
@@ -207,7 +219,7 @@ def _check_refuse(model: LaneModel, now: float, action: ev.Refuse) -> None:
 # --- cancellations and kills -------------------------------------------------------------------
 
 
-def _check_cancel(model: LaneModel, now: float, action: ev.Cancel) -> None:
+def _check_cancel(model: LaneModel, now: float, action: Cancel) -> None:
     """Check that an attempt is cancelled only if no client waits for it, or its task's time is
     over. The process must be reported as hung exactly when it reaches the limit of bad attempts."""
     run = model.run(action.worker)
@@ -225,7 +237,7 @@ def _check_cancel(model: LaneModel, now: float, action: ev.Cancel) -> None:
         raise Violation("P12 hung process", f"{action} is the third in a row: {is_third}; {worker}")
 
 
-def _check_kill(model: LaneModel, now: float, action: ev.Kill) -> None:
+def _check_kill(model: LaneModel, now: float, action: Kill) -> None:
     """Check that a process with lanes is killed only for one of two reasons. Either it ignores a
     cancellation and has no other work, or its loop stays blocked while it has no attempt. Its
     streams first get as much time as a request has."""
@@ -247,7 +259,7 @@ def _check_kill(model: LaneModel, now: float, action: ev.Kill) -> None:
             raise Violation("neighbours", f"{action} costs {run} its work")
 
 
-def _check_replace(model: LaneModel, now: float, action: ev.Replace) -> None:
+def _check_replace(model: LaneModel, now: float, action: Replace) -> None:
     worker = model.workers.get(action.worker)
     if worker is None:
         raise Violation("replace", f"{action} names no process")
@@ -259,22 +271,22 @@ def _check_replace(model: LaneModel, now: float, action: ev.Replace) -> None:
         raise Violation("replace", f"{action} is not called for: {worker}")
 
 
-def _check_released(model: LaneModel, now: float, action: ev.Released) -> None:
+def _check_released(model: LaneModel, now: float, action: Released) -> None:
     worker = model.workers.get(action.worker)
     if worker is None or worker.runs or not worker.is_retired:
         raise Violation("retired", f"{action} of {worker}")
 
 
 _CHECKS = {
-    ev.Forward: _check_forward,
-    ev.Hedge: _check_forward,
-    ev.AttemptFailed: _check_attempt_failed,
-    ev.Answer: _check_answer,
-    ev.Refuse: _check_refuse,
-    ev.Cancel: _check_cancel,
-    ev.Kill: _check_kill,
-    ev.Replace: _check_replace,
-    ev.Released: _check_released,
+    Forward: _check_forward,
+    Hedge: _check_forward,
+    AttemptFailed: _check_attempt_failed,
+    Answer: _check_answer,
+    Refuse: _check_refuse,
+    Cancel: _check_cancel,
+    Kill: _check_kill,
+    Replace: _check_replace,
+    Released: _check_released,
 }
 
 

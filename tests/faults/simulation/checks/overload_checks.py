@@ -5,7 +5,8 @@ To *shed* a request is to refuse it before it runs. A pool is *behind* from the 
 request too late to meet the deadline, until one of its workers is idle.
 """
 
-from balancer.core import events as ev
+from balancer.core.actions import Action, AttemptFailed, Forward, ForwardBatch, Kill, Refuse
+from balancer.core.vocabulary import AttemptFailure, Reason, RequestId
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import (
     TINY_S,
@@ -20,9 +21,9 @@ from tests.faults.simulation.records.sessions import could_take
 _PROMISE = "P11 useful work"
 
 
-def is_shed(action: ev.Action) -> bool:
+def is_shed(action: Action) -> bool:
     """Whether the action refuses a request because of overload."""
-    is_full = isinstance(action, ev.Refuse) and action.reason is ev.Reason.QUEUE_FULL
+    is_full = isinstance(action, Refuse) and action.reason is Reason.QUEUE_FULL
     return is_full and action.is_overload
 
 
@@ -39,27 +40,25 @@ class OverloadWatch:
         """The latest missed timeout, if there is only one pool and it is certainly behind. Else 0.
         """
 
-    def on_action(self, now: float, action: ev.Action) -> None:
+    def on_action(self, now: float, action: Action) -> None:
         """Note or check the action. Call it before the model notes the action."""
         match action:
-            case ev.AttemptFailed(why=ev.AttemptFailure.TIMEOUT):
+            case AttemptFailed(why=AttemptFailure.TIMEOUT):
                 request = self._model.open_requests[action.request]
                 self._note_timeout(request, request.attempt_at(action.worker), now)
-            case ev.Kill() if any(self._is_open_at_deadline(id, now) for id in action.requests):
+            case Kill() if any(self._is_open_at_deadline(id, now) for id in action.requests):
                 # After a pause of the loop, an earlier timer has ended the attempt.
                 self._surely_missed_s = 0.0
-            case ev.Refuse(reason=ev.Reason.EXHAUSTED) if self._is_open_at_deadline(
-                action.request, now
-            ):
+            case Refuse(reason=Reason.EXHAUSTED) if self._is_open_at_deadline(action.request, now):
                 self._surely_missed_s = 0.0  # as above, an earlier timer has ended the request
-            case ev.Refuse() if is_shed(action):
+            case Refuse() if is_shed(action):
                 self._check_shed(self._model.open_requests[action.request], action, now)
-            case ev.Forward() if self._missed_s:
+            case Forward() if self._missed_s:
                 self._check_start(self._model.open_requests[action.request], action, now)
-            case ev.ForwardBatch() if self._missed_s:
+            case ForwardBatch() if self._missed_s:
                 self._surely_missed_s = 0.0
 
-    def _is_open_at_deadline(self, request_id: ev.RequestId, now: float) -> bool:
+    def _is_open_at_deadline(self, request_id: RequestId, now: float) -> bool:
         request = self._model.open_requests.get(request_id)
         return request is not None and request.deadline == now
 
@@ -92,7 +91,7 @@ class OverloadWatch:
             ):
                 self._surely_missed_s = timeout_s
 
-    def _check_start(self, request: OpenRequest, action: ev.Forward, now: float) -> None:
+    def _check_start(self, request: OpenRequest, action: Forward, now: float) -> None:
         """Check that a pool that is behind begins no late request while another of the same
         priority waits. A worker that waits for a batch counts as idle."""
         if self._model.limits.batch_wait_s:
@@ -105,7 +104,7 @@ class OverloadWatch:
             if is_plain and any(self._is_for(one, worker) for one in self._rivals_of(request)):
                 raise Violation(_PROMISE, f"{request} has waited for half of its time, and begins")
 
-    def _check_shed(self, request: OpenRequest, action: ev.Refuse, now: float) -> None:
+    def _check_shed(self, request: OpenRequest, action: Refuse, now: float) -> None:
         if action.may_have_run or not action.retry_after_s:
             raise Violation(_PROMISE, f"{action} must be safe to send again, and say when")
         timeout_s, rivals = _timeout_s(request), len(self._rivals_of(request))

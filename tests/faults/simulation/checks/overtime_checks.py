@@ -1,13 +1,13 @@
 """Checks that a worker whose attempt has timed out is replaced or killed at the right time."""
 
-from balancer.core import events as ev
+from balancer.core.actions import Kill, Replace
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import NEVER, TINY_S, Attempt, State, Violation, Worker
 
 _LOOK_EVERY_S = 1.0
 
 
-def check_kill(model: CoreModel, now: float, action: ev.Kill) -> None:
+def check_kill(model: CoreModel, now: float, action: Kill) -> None:
     worker = model.worker_table.find(action.worker)
     if worker is None:
         raise Violation("P9 hang", f"{action} of a worker that is gone or killed already")
@@ -34,7 +34,7 @@ def _kill_at(worker: Worker) -> float:
     return worker.ready_until if worker.state is State.CONNECTING else NEVER
 
 
-def check_replace(model: CoreModel, now: float, action: ev.Replace) -> None:
+def check_replace(model: CoreModel, now: float, action: Replace) -> None:
     worker = model.worker_table.find(action.worker)
     attempt = worker.attempt if worker is not None else None
     if worker is None or attempt is None or action.requests != attempt.requests:

@@ -10,7 +10,8 @@ it, and required if they *certainly* do. ``demand_checks.py`` knows more in worl
 from collections.abc import Sequence
 
 from balancer.core import events as ev
-from balancer.core.events import Reason, WorkerId
+from balancer.core.actions import Action, AskIdle, Kill, Refuse, StartWorker, StopWorker
+from balancer.core.vocabulary import Reason, WorkerId
 from tests.faults.simulation.checks.overload_checks import is_shed
 from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.records.lane_model import LaneModel, OpenRequest, Worker
@@ -42,7 +43,7 @@ class RangeWatch:
         self,
         now: float,
         event: ev.Event | None,
-        actions: Sequence[ev.Action],
+        actions: Sequence[Action],
         next_deadline: float | None,
     ) -> None:
         """Check one step, and update the model. Raise Violation if the step breaks a rule."""
@@ -81,17 +82,17 @@ class RangeWatch:
             if worker.runs or not worker.is_in_rotation or is_waited_for:
                 self._wanted_at[worker.id] = now
 
-    def _check_action(self, now: float, action: ev.Action) -> None:
+    def _check_action(self, now: float, action: Action) -> None:
         match action:
-            case ev.StartWorker():
+            case StartWorker():
                 self._check_start(action, now)
-            case ev.AskIdle():
+            case AskIdle():
                 self._check_question(action, now)
-            case ev.StopWorker():
+            case StopWorker():
                 self._check_stop(action, now)
-            case ev.Kill() if action.worker in self._model.workers:
+            case Kill() if action.worker in self._model.workers:
                 self._check_kill(self._model.workers[action.worker], now)
-            case ev.Refuse() if action.request in self._model.open_requests:
+            case Refuse() if action.request in self._model.open_requests:
                 self._check_refusal(action, self._model.open_requests[action.request], now)
 
     # --- serving and waiting ------------------------------------------------------------------
@@ -168,7 +169,7 @@ class RangeWatch:
         bounds = self._spares.ranges.get(pool)
         return bounds is None or len(self._model.slots_of(pool)) < bounds.least
 
-    def _check_start(self, action: ev.StartWorker, now: float) -> None:
+    def _check_start(self, action: StartWorker, now: float) -> None:
         pool = self._spares.pool_of.get(action.slot, "")
         free = self._spares.free(pool)
         if action.slot not in free:
@@ -195,7 +196,7 @@ class RangeWatch:
         if len(waiting) > self._places_to_come(pool):
             raise Violation("grows", f"{waiting} wait, and {free} are free")
 
-    def _check_refusal(self, action: ev.Refuse, request: OpenRequest, now: float) -> None:
+    def _check_refusal(self, action: Refuse, request: OpenRequest, now: float) -> None:
         if not self._is_plain(request):
             return
         pools = [*self._model.pools_for(request)]
@@ -215,7 +216,7 @@ class RangeWatch:
 
     # --- fewer workers ------------------------------------------------------------------------
 
-    def _check_question(self, action: ev.AskIdle, now: float) -> None:
+    def _check_question(self, action: AskIdle, now: float) -> None:
         worker = self._model.workers.get(action.worker)
         if worker is None or worker.runs or not worker.is_in_rotation:
             raise Violation("only idle ones stop", f"{action} of {worker}")
@@ -231,7 +232,7 @@ class RangeWatch:
             if is_higher and not other.runs and self._due_at(other) <= now:
                 raise Violation("lowest number", f"{action} before {other.id}")
 
-    def _check_unneeded(self, action: ev.Action, worker: Worker) -> None:
+    def _check_unneeded(self, action: Action, worker: Worker) -> None:
         bounds = self._spares.ranges.get(worker.pool)
         others = [one for one in self._may_serve(worker.pool) if one is not worker]
         if bounds is None or len(others) < bounds.least:
@@ -240,7 +241,7 @@ class RangeWatch:
             raise Violation("only idle ones stop", f"{action}, and {waiting} wait for it")
 
     def _check_answer(
-        self, worker: Worker, event: ev.IdleAnswered, actions: Sequence[ev.Action], now: float
+        self, worker: Worker, event: ev.IdleAnswered, actions: Sequence[Action], now: float
     ) -> None:
         """Check that a worker that has answered is stopped, unless there is a reason to keep it."""
         bounds = self._spares.ranges.get(worker.pool)
@@ -248,10 +249,10 @@ class RangeWatch:
         if bounds is None or len(others) < bounds.least or event.background_work:
             return
         is_awaited = any(self._may_go_to(request, worker.pool) for request in self._waiting())
-        if not is_awaited and ev.StopWorker(worker.id) not in actions:
+        if not is_awaited and StopWorker(worker.id) not in actions:
             raise Violation("shrinks", f"{worker.id} stays after {event}")
 
-    def _check_stop(self, action: ev.StopWorker, now: float) -> None:
+    def _check_stop(self, action: StopWorker, now: float) -> None:
         worker, event = self._answered, self._model.event
         if worker is None or worker.id != action.worker or worker.runs or event.background_work:
             raise Violation("only idle ones stop", f"{action} because of {event}")

@@ -1,7 +1,7 @@
 """Checks of requests with a key: which worker gets them, and the field ``sticky`` of the answer."""
 
-from balancer.core import events as ev
-from balancer.core.events import Sticky
+from balancer.core.actions import Answer
+from balancer.core.vocabulary import AttemptFailure, Sticky
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import (
     AT_ONCE,
@@ -51,12 +51,12 @@ def could_move(model: CoreModel, request: OpenRequest) -> bool:
     return model.availability_in(request, model.pools_of(request)) in AT_ONCE
 
 
-def check_sticky(model: CoreModel, request: OpenRequest, action: ev.Answer) -> None:
+def check_sticky(model: CoreModel, request: OpenRequest, action: Answer) -> None:
     """Check that the answer says whether it came from the key's home. The home is the slot that the
     key prefers in the first pool that has not declined the request."""
     key, slot = request.arrived.key, action.worker.slot
     expected = None if key is None else Sticky.MOVED
-    declined_by = {one.worker for one in action.tried if one.why is ev.AttemptFailure.EMPTY}
+    declined_by = {one.worker for one in action.tried if one.why is AttemptFailure.EMPTY}
     for pool, slots in model.pools_of(request) if key is not None else ():
         if pool in request.closed_pools or not slots:
             continue

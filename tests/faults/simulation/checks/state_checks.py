@@ -4,7 +4,7 @@ exceeded limits."""
 from collections import defaultdict
 
 from balancer.core import events as ev
-from balancer.core.events import Outcome
+from balancer.core.vocabulary import Outcome
 from tests.faults.simulation.checks.order_checks import share_of_suspects
 from tests.faults.simulation.checks.overflow_checks import check_overflowing
 from tests.faults.simulation.checks.overtime_checks import (

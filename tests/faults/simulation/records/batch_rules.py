@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from itertools import chain
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import Batching
+from balancer.core.vocabulary import Batching
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import NEVER, TINY_S, OpenRequest, State, Worker
 

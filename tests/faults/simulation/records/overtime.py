@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
-from balancer.core.events import AttemptFailure, FailedAttempt, Outcome, RequestId
+from balancer.core.vocabulary import AttemptFailure, FailedAttempt, Outcome, RequestId, WorkerId
 from tests.faults.simulation.records.records import Attempt, OpenRequest, Worker
 
 _HOUR_S = 3600.0
@@ -142,9 +142,7 @@ def _as_death(failed: FailedAttempt) -> FailedAttempt:
     return FailedAttempt(failed.worker, AttemptFailure.DIED, failed.took_s)
 
 
-def note_in_vain(
-    request: OpenRequest, worker: ev.WorkerId, pools: Set[str], outcome: Outcome
-) -> None:
+def note_in_vain(request: OpenRequest, worker: WorkerId, pools: Set[str], outcome: Outcome) -> None:
     """Note that the worker has no answer to the request. The next process of its slot would have
     none either. ``pools`` are the pools that run the worker's handler."""
     request.excluded_slots |= {worker.slot}

@@ -1,6 +1,7 @@
 """What a worker's reply means for each request that it held, and for its count of bad attempts."""
 
-from balancer.core.events import BatchReplied, Outcome, ReplyArrived, RequestId, WorkerReply
+from balancer.core.events import BatchReplied, ReplyArrived
+from balancer.core.vocabulary import Outcome, RequestId, WorkerReply
 from tests.faults.simulation.records.records import Attempt, Worker
 
 

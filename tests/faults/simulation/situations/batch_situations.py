@@ -2,7 +2,8 @@
 action."""
 
 from balancer.core import events as ev
-from balancer.core.events import AttemptFailure, Batching, Outcome, Reason
+from balancer.core.actions import Forward, ForwardBatch, Kill, Refuse
+from balancer.core.vocabulary import AttemptFailure, Batching, Outcome, Reason, RequestId
 from tests.faults.simulation.checks.end_predicates import last_in_hand, refused
 from tests.faults.simulation.records.batch_rules import fill_until, up_for
 from tests.faults.simulation.records.core_model import CoreModel, arrivals_of
@@ -25,29 +26,29 @@ def held_batch(model: CoreModel, item: ev.BatchReplied | ev.ReplyArrived | ev.Wo
 
 
 def goes_to(batching: Batching) -> Predicate:
-    def predicate(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
+    def predicate(model: CoreModel, now: float, action: ForwardBatch) -> bool:
         worker = worker_of(model, action)
         return worker is not None and worker.batching is batching
 
     return predicate
 
 
-def had_waited(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
+def had_waited(model: CoreModel, now: float, action: ForwardBatch) -> bool:
     """Whether the batch leaves because a request's wait for it to fill has run out."""
     requests = [model.open_requests[one.request] for one in action.forwards]
     until = [fill_until(model.limits, request) for request in requests]
     return model.event is None and any(0 < at <= now for at in until)
 
 
-def was_filled_up(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
+def was_filled_up(model: CoreModel, now: float, action: ForwardBatch) -> bool:
     return bool(arrivals_of(model.event)) and len(action.forwards) == model.limits.batch_max
 
 
-def some_were_declined(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
+def some_were_declined(model: CoreModel, now: float, action: ForwardBatch) -> bool:
     return any(model.open_requests[one.request].failed for one in action.forwards)
 
 
-def is_cut_short(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
+def is_cut_short(model: CoreModel, now: float, action: ForwardBatch) -> bool:
     """Whether the batch has room for more, while a queued request must go alone."""
     taken = {one.request for one in action.forwards}
     left = [request for request_id, request in model.queued.items() if request_id not in taken]
@@ -55,7 +56,7 @@ def is_cut_short(model: CoreModel, now: float, action: ev.ForwardBatch) -> bool:
     return not is_full and any(request.must_go_alone and not request.is_suspect for request in left)
 
 
-def waited_in_vain(model: CoreModel, now: float, action: ev.Forward) -> bool:
+def waited_in_vain(model: CoreModel, now: float, action: Forward) -> bool:
     request = model.open_requests[action.request]
     return (
         model.event is None
@@ -64,7 +65,7 @@ def waited_in_vain(model: CoreModel, now: float, action: ev.Forward) -> bool:
     )
 
 
-def overtakes_who_waits(model: CoreModel, now: float, action: ev.Forward) -> bool:
+def overtakes_who_waits(model: CoreModel, now: float, action: Forward) -> bool:
     request, worker = model.open_requests[action.request], worker_of(model, action)
     if worker is None or worker.batching is not Batching.WHOLE or not request.must_go_alone:
         return False
@@ -74,7 +75,7 @@ def overtakes_who_waits(model: CoreModel, now: float, action: ev.Forward) -> boo
     )
 
 
-def each_goes_alone(model: CoreModel, now: float, action: ev.Forward) -> bool:
+def each_goes_alone(model: CoreModel, now: float, action: Forward) -> bool:
     """Whether this request is the last of a dead worker's batch to get its next attempt, and all
     the others are still open."""
     request = model.open_requests[action.request]
@@ -149,7 +150,7 @@ def client_goes(model: CoreModel, now: float, event: ev.ClientGone) -> bool:
     )
 
 
-def _waits_for(model: CoreModel, attempt: Attempt, request_id: ev.RequestId) -> bool:
+def _waits_for(model: CoreModel, attempt: Attempt, request_id: RequestId) -> bool:
     request = model.open_requests.get(request_id)
     return request is not None and request.current_attempt is attempt
 
@@ -165,7 +166,7 @@ def was_poison_in_company(model: CoreModel, now: float, request: OpenRequest) ->
 
 
 BATCHES: dict[type, dict[str, Predicate]] = {
-    ev.ForwardBatch: {
+    ForwardBatch: {
         "a batch went to a worker that takes one after another": goes_to(Batching.EACH),
         "a batch went to a worker that takes it whole": goes_to(Batching.WHOLE),
         "a batch had waited to be filled": had_waited,
@@ -173,7 +174,7 @@ BATCHES: dict[type, dict[str, Predicate]] = {
         "a batch held one that others had declined": some_were_declined,
         "a batch ended before one that must go alone": is_cut_short,
     },
-    ev.Forward: {
+    Forward: {
         "a request waited for company in vain": waited_in_vain,
         "one that must go alone overtook those that waited for company": overtakes_who_waits,
         "a batch died and each went again alone": each_goes_alone,
@@ -194,7 +195,7 @@ BATCHES: dict[type, dict[str, Predicate]] = {
         "a batch died that some waited for no more": died_for_some,
     },
     ev.ClientGone: {"a client went while its request was in a batch": client_goes},
-    ev.Refuse: {
+    Refuse: {
         "a deadline passed within a batch": refused(Reason.DEADLINE, was_in_batch),
         "a drain ran out on a batch": refused(Reason.DRAINING, was_in_batch),
         "a failed batch found the queue full": refused(
@@ -202,7 +203,7 @@ BATCHES: dict[type, dict[str, Predicate]] = {
         ),
         "a request in company was poison": refused(Reason.POISONED, was_poison_in_company),
     },
-    ev.Kill: {
+    Kill: {
         "a worker was killed with a batch": lambda _, __, action: len(action.requests) > 1,
     },
 }

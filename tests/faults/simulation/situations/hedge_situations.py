@@ -1,8 +1,9 @@
 """Rare situations of requests that two workers have at the same time."""
 
 from balancer.core import events as ev
+from balancer.core.actions import AttemptFailed, Hedge
 from balancer.core.default_limits import HEDGE_P95
-from balancer.core.events import Outcome
+from balancer.core.vocabulary import Outcome
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import OpenRequest
 from tests.faults.simulation.situations.situation_predicates import Predicate, held_request
@@ -25,7 +26,7 @@ def answers(*, is_second: bool) -> Predicate:
 
 
 def fails(*, is_second: bool) -> Predicate:
-    def predicate(model: CoreModel, now: float, action: ev.AttemptFailed) -> bool:
+    def predicate(model: CoreModel, now: float, action: AttemptFailed) -> bool:
         beside = model.open_requests[action.request].hedge
         return beside is not None and (beside.worker == action.worker) is is_second
 
@@ -33,7 +34,7 @@ def fails(*, is_second: bool) -> Predicate:
 
 
 HEDGES: dict[type, dict[str, Predicate]] = {
-    ev.Hedge: {
+    Hedge: {
         "a slow request got a second worker": lambda _, __, ___: True,
         "a request was slow in comparison with others": lambda model, _, __: (
             model.limits.hedge_after == HEDGE_P95
@@ -46,7 +47,7 @@ HEDGES: dict[type, dict[str, Predicate]] = {
         "the first of two workers answered": answers(is_second=False),
         "the second of two workers answered": answers(is_second=True),
     },
-    ev.AttemptFailed: {
+    AttemptFailed: {
         "the first of two workers failed and the second went on": fails(is_second=False),
         "the second of two workers failed and the first went on": fails(is_second=True),
     },

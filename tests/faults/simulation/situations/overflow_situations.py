@@ -1,13 +1,13 @@
 """Rare situations of requests that leave a full pool."""
 
-from balancer.core import events as ev
+from balancer.core.actions import Forward
 from tests.faults.simulation.checks.overflow_checks import is_overflow
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.situations.situation_predicates import Predicate
 
 
 def overflows(*, has_waited: bool) -> Predicate:
-    def predicate(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    def predicate(model: CoreModel, now: float, action: Forward) -> bool:
         worker = model.worker_table.workers[action.worker.slot]
         is_queued = action.request in model.queued
         request = model.open_requests[action.request]
@@ -17,7 +17,7 @@ def overflows(*, has_waited: bool) -> Predicate:
 
 
 OVERFLOWS: dict[type, dict[str, Predicate]] = {
-    ev.Forward: {
+    Forward: {
         "a request went to another pool as its own was full": overflows(has_waited=False),
         "a request had waited for a full pool and went to another": overflows(has_waited=True),
     },

@@ -2,7 +2,8 @@
 model notes the event or action."""
 
 from balancer.core import events as ev
-from balancer.core.events import Outcome, Reason
+from balancer.core.actions import Answer, Forward, Kill, Refuse, Replace
+from balancer.core.vocabulary import Outcome, Reason
 from tests.faults.simulation.checks.end_predicates import refused
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.overtime import replace_at
@@ -33,7 +34,7 @@ def comes_late(outcome: Outcome, *, is_tried: bool) -> Predicate:
     return predicate
 
 
-def had_gone_on(model: CoreModel, now: float, action: ev.Kill) -> bool:
+def had_gone_on(model: CoreModel, now: float, action: Kill) -> bool:
     attempt = attempt_of(model, action)
     return attempt is not None and attempt.is_replaced
 
@@ -51,12 +52,12 @@ def dies_last(model: CoreModel, now: float, request: OpenRequest) -> bool:
     return request.arrived.request in model.queued
 
 
-def runs_in_next_pool(model: CoreModel, now: float, action: ev.Forward) -> bool:
+def runs_in_next_pool(model: CoreModel, now: float, action: Forward) -> bool:
     request = model.open_requests[action.request]
     return request.arrived.once and request.may_have_run
 
 
-def others_declined(model: CoreModel, now: float, action: ev.Answer) -> bool:
+def others_declined(model: CoreModel, now: float, action: Answer) -> bool:
     request = model.open_requests[action.request]
     return request.done_by == action.worker and request.attempts[-1].worker != action.worker
 
@@ -71,7 +72,7 @@ OVERTIME: dict[type, dict[str, Predicate]] = {
         "work was done while another copy did it again": comes_late(Outcome.DONE, is_tried=True),
     },
     ev.WorkerLost: {"a worker died whose late answer was waited for": is_awaited_late},
-    ev.Forward: {
+    Forward: {
         "a request had a second run beside the first": lambda model, _, action: bool(
             model.open_requests[action.request].overdue
         ),
@@ -88,12 +89,12 @@ OVERTIME: dict[type, dict[str, Predicate]] = {
         ),
         "a once request ran in a second pool": runs_in_next_pool,
     },
-    ev.Replace: {
+    Replace: {
         "the slot of an overdue worker was wanted back": lambda *_: True,
     },
-    ev.Kill: {
+    Kill: {
         "a worker was killed that had gone on beside its slot": had_gone_on,
     },
-    ev.Answer: {"work was done and the others declined": others_declined},
-    ev.Refuse: {"a late death was the last strike": refused(Reason.POISONED, dies_last)},
+    Answer: {"work was done and the others declined": others_declined},
+    Refuse: {"a late death was the last strike": refused(Reason.POISONED, dies_last)},
 }

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 from balancer.core import events as ev
-from balancer.core.events import Outcome
+from balancer.core.actions import Forward
+from balancer.core.vocabulary import Outcome
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import NEVER, Attempt, OpenRequest, State, Worker
 
@@ -166,17 +167,17 @@ def slot_holds(state: str) -> Predicate:
 # --- attempts ----------------------------------------------------------------------------------
 
 
-def last_resort(model: CoreModel, now: float, action: ev.Forward) -> bool:
+def last_resort(model: CoreModel, now: float, action: Forward) -> bool:
     worker = worker_of(model, action)
     return worker is not None and now < worker.ejected_until < NEVER
 
 
-def same_slot_again(model: CoreModel, now: float, action: ev.Forward) -> bool:
+def same_slot_again(model: CoreModel, now: float, action: Forward) -> bool:
     attempts = model.open_requests[action.request].attempts
     return any(attempt.worker.slot == action.worker.slot for attempt in attempts)
 
 
-def passes_over_a_pool(model: CoreModel, now: float, action: ev.Forward) -> bool:
+def passes_over_a_pool(model: CoreModel, now: float, action: Forward) -> bool:
     worker = worker_of(model, action)
     for pool, slots in model.worker_table.slots.items():
         if worker is None or pool == worker.pool:
@@ -187,7 +188,7 @@ def passes_over_a_pool(model: CoreModel, now: float, action: ev.Forward) -> bool
 
 
 def suspect_goes(in_time: bool) -> Predicate:
-    def predicate(model: CoreModel, now: float, action: ev.Forward) -> bool:
+    def predicate(model: CoreModel, now: float, action: Forward) -> bool:
         until = model.open_requests[action.request].gives_way_until
         is_waiting = action.request in model.queued
         return is_waiting and until is not None and (now < until) is in_time
@@ -195,6 +196,6 @@ def suspect_goes(in_time: bool) -> Predicate:
     return predicate
 
 
-def cut_by_deadline(model: CoreModel, now: float, action: ev.Forward) -> bool:
+def cut_by_deadline(model: CoreModel, now: float, action: Forward) -> bool:
     request = model.open_requests[action.request]
     return request.deadline < now + (request.arrived.try_timeout_s or model.limits.try_timeout_s)

@@ -6,7 +6,8 @@ A run that never reaches a situation has not tested it, so a long run must reach
 from collections.abc import Iterable, Set
 
 from balancer.core import events as ev
-from balancer.core.events import Reason
+from balancer.core.actions import Action, Answer, Ejected, Forward, Kill, Refuse
+from balancer.core.vocabulary import Reason
 from tests.faults.simulation.checks import end_predicates as end
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import State
@@ -99,7 +100,7 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
         "an overdue worker was retired": at.slot_holds(State.OVERDUE),
         "the last slot of a pool was retired while requests waited": at.pool_runs_empty,
     },
-    ev.Forward: {
+    Forward: {
         "an ejected worker was the last resort": at.last_resort,
         "a new process got the request that its predecessor died with": at.same_slot_again,
         "a pool with nobody up was passed over": at.passes_over_a_pool,
@@ -108,13 +109,13 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
         "an attempt began with less time than a whole one": at.cut_by_deadline,
         "a request went to a fifth worker": lambda _, __, action: action.attempt == 5,
     },
-    ev.Answer: {
+    Answer: {
         "an answer came after three kinds of failure": lambda _, __, action: end.causes(action) > 2,
         "an answer came in the last moment": lambda model, now, action: (
             model.open_requests[action.request].deadline <= now
         ),
     },
-    ev.Refuse: {
+    Refuse: {
         "exhausted for three kinds of failure": lambda _, __, action: (
             action.reason is Reason.EXHAUSTED and end.causes(action) > 2
         ),
@@ -145,14 +146,14 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
         "a queue timeout": end.refused(Reason.QUEUE_TIMEOUT, end.never_tried),
         "a duplicate was refused": lambda _, __, action: action.reason is Reason.DUPLICATE,
     },
-    ev.Kill: {
+    Kill: {
         "a worker that never got ready was killed": lambda _, __, action: not action.requests,
         "a worker was killed whose request was over": lambda model, _, action: any(
             request_id not in model.open_requests for request_id in action.requests
         ),
         "a retired worker was killed": at.holds(State.DRAINING),
     },
-    ev.Ejected: {
+    Ejected: {
         "half of a pool was ejected": end.half_is_out,
         "a worker was ejected once more without a good reply between": end.ejected_again,
     },
@@ -181,7 +182,7 @@ class Observer:
             for kind, pairs in _BY_KIND.items()
         }
 
-    def look(self, now: float, item: ev.Event | ev.Action | None) -> None:
+    def look(self, now: float, item: ev.Event | Action | None) -> None:
         """Note the situations that the event or action reaches. Call it before the model notes
         it."""
         left = self._left.get(type(item))

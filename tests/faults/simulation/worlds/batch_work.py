@@ -3,15 +3,9 @@
 from collections import deque
 from typing import TYPE_CHECKING
 
-from balancer.core.events import (
-    Batching,
-    BatchReplied,
-    Forward,
-    ForwardBatch,
-    Outcome,
-    ReplyArrived,
-    WorkerReply,
-)
+from balancer.core.actions import Forward, ForwardBatch
+from balancer.core.events import BatchReplied, ReplyArrived
+from balancer.core.vocabulary import Batching, Outcome, WorkerReply
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault
 from tests.faults.simulation.worlds.tasks import Reply, value_of
 from tests.faults.simulation.worlds.world import World

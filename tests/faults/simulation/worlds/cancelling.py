@@ -7,7 +7,8 @@ from functools import partial
 from random import Random
 
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Event, RequestCancelled, RequestId
+from balancer.core.events import Event, RequestCancelled
+from balancer.core.vocabulary import RequestId
 from tests.faults.simulation.checks.cancel_checks import check_stopped
 from tests.faults.simulation.simulator import Result, Simulation
 from tests.faults.simulation.situations.situations import names

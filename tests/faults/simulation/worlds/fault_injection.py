@@ -6,19 +6,15 @@ from dataclasses import replace
 from functools import partial
 
 from balancer.core.events import (
-    Batching,
     BatchReplied,
     Event,
-    Outcome,
     ReplyArrived,
-    RequestId,
     SlotAdded,
     WorkerConnected,
-    WorkerId,
     WorkerLost,
     WorkerReady,
-    WorkerReply,
 )
+from balancer.core.vocabulary import Batching, Outcome, RequestId, WorkerId, WorkerReply
 from tests.faults.simulation.worlds.launcher import Launcher
 from tests.faults.simulation.worlds.processes import Process
 from tests.faults.simulation.worlds.scenario import (

@@ -6,13 +6,15 @@ from enum import StrEnum
 from functools import partial
 
 from balancer.core import events as ev
+from balancer.core.actions import Action, Cancel, Forward, Kill, Released, Replace, WorkerFailing
+from balancer.core.vocabulary import Outcome, RequestId, WorkerId, WorkerReply
 from tests.faults.simulation.worlds.world import World
 
 POOL = "a"
 NOTICED_S = 2.0
 """The time after which the balancer notices a blocked loop or a silent host."""
-_ANSWER = ev.WorkerReply(ev.Outcome.ANSWER, 200, b"\x01")
-_CANCELLED = ev.WorkerReply(ev.Outcome.EXPIRED)
+_ANSWER = WorkerReply(Outcome.ANSWER, 200, b"\x01")
+_CANCELLED = WorkerReply(Outcome.EXPIRED)
 
 
 class Harm(StrEnum):
@@ -47,7 +49,7 @@ class WorkerKind:
 
 @dataclass(eq=False)
 class _Process:
-    runs: dict[ev.WorkerId, ev.Forward] = field(default_factory=dict)
+    runs: dict[WorkerId, Forward] = field(default_factory=dict)
     is_stuck: bool = False
 
 
@@ -55,10 +57,10 @@ class ItemCluster:
     """The processes of one run of a cluster. ``items`` has the item of each request."""
 
     def __init__(
-        self, world: World, kind: WorkerKind, slots: list[str], items: dict[ev.RequestId, Item]
+        self, world: World, kind: WorkerKind, slots: list[str], items: dict[RequestId, Item]
     ) -> None:
         self._world, self._kind, self._slots, self._items = world, kind, slots, items
-        self._processes: dict[ev.WorkerId, _Process] = {}
+        self._processes: dict[WorkerId, _Process] = {}
         self._starts = Counter[str]()
         self._loading: set[str] = set()
         self._is_out = False
@@ -71,17 +73,17 @@ class ItemCluster:
         if not self.has_ended:
             self._world.mail.append(event)
 
-    def perform(self, action: ev.Action) -> None:
+    def perform(self, action: Action) -> None:
         match action:
-            case ev.Forward():
+            case Forward():
                 self._begin(action)
-            case ev.Cancel(lane) if not self._kind.has_threads:
+            case Cancel(lane) if not self._kind.has_threads:
                 process = self._processes.get(lane._replace(lane=0))
                 if process is not None and lane in process.runs:
                     self._reply(process.runs[lane], _CANCELLED)
-            case ev.Kill(worker) | ev.Released(worker):
+            case Kill(worker) | Released(worker):
                 self._end(worker)
-            case ev.Replace(worker) | ev.WorkerFailing(worker) if not self._kind.is_remote:
+            case Replace(worker) | WorkerFailing(worker) if not self._kind.is_remote:
                 self.replace(worker.slot)
 
     # --- what happens to the cluster --------------------------------------------------------------
@@ -126,21 +128,21 @@ class ItemCluster:
 
     # --- the life of a process --------------------------------------------------------------------
 
-    def _newest(self, slot: str) -> ev.WorkerId:
-        return ev.WorkerId(slot, self._starts[slot])
+    def _newest(self, slot: str) -> WorkerId:
+        return WorkerId(slot, self._starts[slot])
 
     def _set_loading(self, slots: set[str]) -> None:
         self._loading = slots
         if self._kind.is_remote:
             self._tell(ev.EndpointsLoading({slot: slot in slots for slot in self._slots}))
 
-    def _start_after(self, older: ev.WorkerId) -> None:
+    def _start_after(self, older: WorkerId) -> None:
         if older == self._newest(older.slot) and not self._is_out:
             self._starts[older.slot] += 1
             self._set_loading(self._loading | {older.slot})
             self._world.later(self._kind.load_s, partial(self._come_up, self._newest(older.slot)))
 
-    def _come_up(self, worker: ev.WorkerId) -> None:
+    def _come_up(self, worker: WorkerId) -> None:
         if worker == self._newest(worker.slot):
             self._processes[worker] = _Process()
             is_remote = self._kind.is_remote
@@ -148,13 +150,13 @@ class ItemCluster:
             self._tell(ev.WorkerReady(worker, lanes=self._kind.lanes))
             self._set_loading(self._loading - {worker.slot})
 
-    def _crash(self, worker: ev.WorkerId) -> None:
+    def _crash(self, worker: WorkerId) -> None:
         if worker in self._processes:
             self._tell(ev.WorkerLost(worker))
             self._lose_runs(self._processes[worker])
             self._end(worker)
 
-    def _end(self, worker: ev.WorkerId) -> None:
+    def _end(self, worker: WorkerId) -> None:
         """End a process. A run that the cluster itself ends is not excused as a lost one."""
         process = self._processes.pop(worker, None)
         if process is not None and self._is_out:
@@ -169,7 +171,7 @@ class ItemCluster:
 
     # --- the run of an item -----------------------------------------------------------------------
 
-    def _begin(self, run: ev.Forward) -> None:
+    def _begin(self, run: Forward) -> None:
         item, process = self._items[run.request], self._processes.get(run.worker._replace(lane=0))
         item.runs += 1
         if process is None or process.is_stuck:
@@ -181,17 +183,17 @@ class ItemCluster:
         else:
             self._world.later(item.takes_s, partial(self._do_harm, run, item.harm))
 
-    def _process_that_runs(self, run: ev.Forward) -> _Process | None:
+    def _process_that_runs(self, run: Forward) -> _Process | None:
         process = self._processes.get(run.worker._replace(lane=0))
         is_running = process is not None and process.runs.get(run.worker) is run
         return process if is_running and not process.is_stuck else None
 
-    def _reply(self, run: ev.Forward, reply: ev.WorkerReply) -> None:
+    def _reply(self, run: Forward, reply: WorkerReply) -> None:
         if (process := self._process_that_runs(run)) is not None:
             del process.runs[run.worker]
             self._tell(ev.ReplyArrived(run.worker, reply))
 
-    def _do_harm(self, run: ev.Forward, harm: Harm) -> None:
+    def _do_harm(self, run: Forward, harm: Harm) -> None:
         worker, process = run.worker._replace(lane=0), self._process_that_runs(run)
         if process is None:
             return

@@ -13,9 +13,11 @@ from functools import partial
 from random import Random
 
 from balancer.core import events as ev
+from balancer.core.actions import Answer, Refuse
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.pool_settings import PoolSettings
+from balancer.core.vocabulary import ClientId, Reason, RequestId
 from tests.faults.simulation.checks.skipped_work import check_nothing_was_skipped
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.simulator import STEPS_MAX, Result
@@ -92,7 +94,7 @@ class ItemSimulation:
         limit_s = min(self._timeout_s, self._limits.try_timeout_s)
         self._batch = _draw_batch(self._world.track("batch"), limit_s)
         self._unsent = deque(self._batch)
-        self._sent: dict[ev.RequestId, Item] = {}
+        self._sent: dict[RequestId, Item] = {}
         self._in_flight = 0
         slots = tuple((slot, POOL) for slot in self._slots)
         scenario = replace(draw(Tape().track("scenario")), limits=self._limits, slots=slots)
@@ -160,11 +162,11 @@ class ItemSimulation:
 
     def _send(self) -> None:
         while self._unsent and self._in_flight < self._window and not self._dispatcher.is_draining:
-            number = ev.RequestId(len(self._sent) + 1)
+            number = RequestId(len(self._sent) + 1)
             self._sent[number] = self._unsent.popleft()
             self._in_flight += 1
             wishes = {"timeout_s": self._timeout_s, "once": self._once, "sender": self._sender}
-            arrival = ev.RequestArrived(number, ev.ClientId(b"client"), is_item=True, **wishes)
+            arrival = ev.RequestArrived(number, ClientId(b"client"), is_item=True, **wishes)
             self._world.mail.append(arrival)
 
     def _step(self, event: ev.Event | None) -> None:
@@ -173,26 +175,26 @@ class ItemSimulation:
         check_nothing_was_skipped(core, now)
         self.result.trace.append((now, event, actions))
         for action in actions:
-            if isinstance(action, ev.Answer | ev.Refuse):
+            if isinstance(action, Answer | Refuse):
                 self._on_reply(action)
             else:
                 self._cluster.perform(action)
 
-    def _on_reply(self, reply: ev.Answer | ev.Refuse) -> None:
+    def _on_reply(self, reply: Answer | Refuse) -> None:
         self._in_flight -= 1
         item = self._sent[reply.request]
-        reason = reply.reason if isinstance(reply, ev.Refuse) else None
+        reason = reply.reason if isinstance(reply, Refuse) else None
         self.result.outcomes[reason or "answer"] += 1
-        if reason is ev.Reason.DRAINING and not (self._once and reply.may_have_run):
+        if reason is Reason.DRAINING and not (self._once and reply.may_have_run):
             self._unsent.append(item)
         elif item.harm is None:
             self._judge(item, reason, f"request {reply.request}, {item}, {self._kind}")
 
-    def _judge(self, item: Item, reason: ev.Reason | None, details: str) -> None:
+    def _judge(self, item: Item, reason: Reason | None, details: str) -> None:
         if item.runs > (1 if self._once else 1 + item.losses):
             raise Violation("a healthy item runs again only after a loss", details)
         # The retry after the first loss never needs the budget.
-        is_over_budget = reason is ev.Reason.RETRY_BUDGET and item.losses > 1
-        is_struck_out = reason is ev.Reason.POISONED and item.losses >= self._limits.strikes
+        is_over_budget = reason is Reason.RETRY_BUDGET and item.losses > 1
+        is_struck_out = reason is Reason.POISONED and item.losses >= self._limits.strikes
         if reason and not (is_over_budget or is_struck_out or (self._once and item.losses)):
             raise Violation("a healthy item is answered", f"{reason}: {details}")

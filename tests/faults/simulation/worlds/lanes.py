@@ -4,17 +4,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 
+from balancer.core.actions import Cancel
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
-    CHUNK_STATUS,
-    Batching,
-    Cancel,
-    ChunkArrived,
-    Event,
-    WorkerConnected,
-    WorkerId,
-    WorkerReady,
-)
+from balancer.core.events import ChunkArrived, Event, WorkerConnected, WorkerReady
+from balancer.core.vocabulary import CHUNK_STATUS, Batching, WorkerId
 from tests.faults.simulation.checks.lane_checks import LaneCheckers, check_core_at_rest
 from tests.faults.simulation.simulator import Result
 from tests.faults.simulation.tape import Tape, Track

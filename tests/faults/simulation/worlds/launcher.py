@@ -3,24 +3,19 @@
 from collections.abc import Callable
 from functools import partial
 
+from balancer.core.actions import Action, Kill, Released, Replace, WorkerFailing
 from balancer.core.default_limits import Limits
 from balancer.core.events import (
-    Action,
-    Batching,
     Event,
-    Kill,
     Reconfigured,
-    Released,
-    Replace,
     SlotAdded,
     SlotRemoved,
     SlotRetired,
     WorkerConnected,
-    WorkerFailing,
-    WorkerId,
     WorkerLost,
     WorkerReady,
 )
+from balancer.core.vocabulary import Batching, WorkerId
 from tests.faults.simulation.worlds.processes import Process
 from tests.faults.simulation.worlds.scenario import LASTING, Behaviour, Fault, Scenario
 from tests.faults.simulation.worlds.slot_behaviour import draw_batching, draw_fixed_behaviour

@@ -3,16 +3,9 @@
 from collections.abc import Callable
 from functools import partial
 
-from balancer.core.events import (
-    Batching,
-    Forward,
-    ForwardBatch,
-    Outcome,
-    ReplyArrived,
-    RequestId,
-    WorkerId,
-    WorkerReply,
-)
+from balancer.core.actions import Forward, ForwardBatch
+from balancer.core.events import ReplyArrived
+from balancer.core.vocabulary import Batching, Outcome, RequestId, WorkerId, WorkerReply
 from tests.faults.simulation.records.records import Violation
 from tests.faults.simulation.worlds.batch_work import BatchWork
 from tests.faults.simulation.worlds.scenario import Behaviour, Fault, Scenario

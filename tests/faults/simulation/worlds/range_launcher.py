@@ -10,7 +10,9 @@ from enum import StrEnum
 from functools import partial
 
 from balancer.core import events as ev
+from balancer.core.actions import Action, AskIdle, Released, StartWorker, StopWorker
 from balancer.core.default_limits import Limits
+from balancer.core.vocabulary import WorkerId
 from tests.faults.simulation.worlds.launcher import Launcher
 from tests.faults.simulation.worlds.processes import Process
 from tests.faults.simulation.worlds.scenario import SCALE_DOWN_AFTER_S, Fault, Scenario, number_of
@@ -64,15 +66,15 @@ class RangeLauncher(Launcher):
         for _ in self._dice.repeat(1, 4) if RangeFault.RESCALED in self._faults else ():
             self._world.later(self._dice.duration_s(0.0, self._scenario.period_s), self._rescale)
 
-    def perform(self, action: ev.Action) -> None:
+    def perform(self, action: Action) -> None:
         match action:
-            case ev.StartWorker(slot):
+            case StartWorker(slot):
                 self._receive(partial(self._start_on_demand, slot))
-            case ev.StopWorker(worker):
+            case StopWorker(worker):
                 self._receive(partial(self._stop, worker.slot))
-            case ev.AskIdle(worker):
+            case AskIdle(worker):
                 self._ask(self.processes[worker], worker)
-            case ev.Released(worker):
+            case Released(worker):
                 self._receive(partial(self._let_exit, worker))
             case _:
                 super().perform(action)
@@ -130,7 +132,7 @@ class RangeLauncher(Launcher):
             return self._dice.duration_s(0.5, 3.0)
         return super()._start_delay_s(slot)
 
-    def report_ready(self, process: Process, worker: ev.WorkerId) -> None:
+    def report_ready(self, process: Process, worker: WorkerId) -> None:
         if process.hears(worker):
             self._unproven.pop(worker.slot, None)
         super().report_ready(process, worker)
@@ -142,7 +144,7 @@ class RangeLauncher(Launcher):
 
     # --- shrinking ----------------------------------------------------------------------------
 
-    def _ask(self, process: Process, worker: ev.WorkerId) -> None:
+    def _ask(self, process: Process, worker: WorkerId) -> None:
         if not process.hears(worker):
             if not self.is_drawn(Fault.LOST_TASK, worker.slot, 0.5):
                 self.tell(ev.WorkerLost(worker, "gone", undelivered=True))
@@ -153,7 +155,7 @@ class RangeLauncher(Launcher):
             process.freeze(self._dice.choice((0.5, 2.0, 8.0)))
         self._world.later(self._dice.steps_s(0, 2), partial(self._answer, process, worker))
 
-    def _answer(self, process: Process, worker: ev.WorkerId) -> None:
+    def _answer(self, process: Process, worker: WorkerId) -> None:
         again = partial(self._answer, process, worker)
         if process.hears(worker) and not process.waits_for_thaw(again):
             is_at_work = self._happens(RangeFault.BACKGROUND_WORK, 0.5)
@@ -191,7 +193,7 @@ class RangeLauncher(Launcher):
             self._world.later(_EXITS_WITHIN_S, process.die)
         self._free_if_ended(slot)
 
-    def _let_exit(self, worker: ev.WorkerId) -> None:
+    def _let_exit(self, worker: WorkerId) -> None:
         process = self.processes[worker]
         if process.worker == worker and process not in self._exiting.get(worker.slot, ()):
             self.release(worker)

@@ -9,8 +9,8 @@ from enum import StrEnum
 from typing import Any, TypeVar
 
 from balancer.core.default_limits import HEDGE_P95, Limits
-from balancer.core.events import Batching
 from balancer.core.pool_settings import Policy, PoolSettings, WorkerRange
+from balancer.core.vocabulary import Batching
 from tests.faults.simulation.tape import Tape, Track
 
 ROUTES = ("img", "text", "none")

@@ -10,30 +10,34 @@ from dataclasses import dataclass
 from functools import partial
 from random import Random
 
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
-    CHUNK_STATUS,
-    END_STATUS,
+from balancer.core.actions import (
     Action,
     Answer,
-    BatchReplied,
-    ChunkArrived,
-    ChunkAsked,
-    ClientId,
     CloseStream,
     Continue,
-    Event,
     Forget,
     Forward,
     ForwardBatch,
     Hedge,
-    Outcome,
     Refuse,
+)
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.events import (
+    BatchReplied,
+    ChunkArrived,
+    ChunkAsked,
+    Event,
     ReplyArrived,
     RequestArrived,
-    RequestId,
     RequestUnreadable,
     StreamClosed,
+)
+from balancer.core.vocabulary import (
+    CHUNK_STATUS,
+    END_STATUS,
+    ClientId,
+    Outcome,
+    RequestId,
     WorkerId,
     WorkerReply,
 )

@@ -2,15 +2,9 @@
 
 from collections.abc import Sequence
 
-from balancer.core.events import (
-    BatchReplied,
-    Forward,
-    ForwardBatch,
-    ReplyArrived,
-    RequestId,
-    WorkerId,
-    WorkerReply,
-)
+from balancer.core.actions import Forward, ForwardBatch
+from balancer.core.events import BatchReplied, ReplyArrived
+from balancer.core.vocabulary import RequestId, WorkerId, WorkerReply
 
 Task = Forward | ForwardBatch
 Reply = ReplyArrived | BatchReplied

@@ -11,9 +11,11 @@ from math import inf
 from random import Random
 
 from balancer.core import events as ev
+from balancer.core.actions import Answer, AttemptFailed, Forget, Forward, Refuse
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.pool_settings import APP_ROUTE, PoolSettings
+from balancer.core.vocabulary import ClientId, Outcome, RequestId, WorkerId, WorkerReply
 from tests.faults.simulation.checks.skipped_work import check_nothing_was_skipped
 from tests.faults.simulation.records.records import TINY_S, Violation
 from tests.faults.simulation.simulator import Result
@@ -26,7 +28,7 @@ _DEFAULT_S = Limits().try_timeout_s
 _MODEL = Limits(try_timeout_s=40.0, deadline_s=1000.0, deadline_max_s=1000.0)
 _VIEWS_MAX = 3
 _CALLS_MAX = 3
-_ANSWER = ev.WorkerReply(ev.Outcome.ANSWER, 200, b"\x01")
+_ANSWER = WorkerReply(Outcome.ANSWER, 200, b"\x01")
 
 
 class CallEnd(StrEnum):
@@ -45,10 +47,10 @@ class _View:
 
     rounds_left: int
     hangs: bool
-    run: ev.Forward | None = None
+    run: Forward | None = None
     due_at: float = inf
     """When the request must go to a second worker."""
-    calls: set[ev.RequestId] = field(default_factory=set)
+    calls: set[RequestId] = field(default_factory=set)
     is_over: bool = False
 
 
@@ -77,15 +79,15 @@ class ViewSimulation:
         self._core = core(_MODEL, list(settings), settings)
         self._add_workers("app", 2 * _VIEWS_MAX, track.choice((1, 4)))
         self._add_workers("model", 4 * _VIEWS_MAX * _CALLS_MAX, 1)
-        self._views: dict[ev.RequestId, _View] = {}
-        self._calls: dict[ev.RequestId, tuple[_View, CallEnd, float]] = {}
+        self._views: dict[RequestId, _View] = {}
+        self._calls: dict[RequestId, tuple[_View, CallEnd, float]] = {}
         self._sent = 0
         scenario = replace(draw(Tape().track("scenario")), limits=_MODEL)
         self.result = Result(scenario, faults=self._world.faults)
 
     def _add_workers(self, pool: str, count: int, lanes: int) -> None:
         for number in range(count):
-            worker = ev.WorkerId(f"{pool}{number}", 1)
+            worker = WorkerId(f"{pool}{number}", 1)
             self._world.mail += ev.SlotAdded(worker.slot, pool), ev.WorkerConnected(worker)
             self._world.mail.append(ev.WorkerReady(worker, lanes=lanes))
 
@@ -106,10 +108,8 @@ class ViewSimulation:
         world, track = self._world, self._track
         for _ in track.repeat(1, _VIEWS_MAX):
             self._sent += 1
-            self._views[number := ev.RequestId(self._sent)] = _View(
-                track.below(4), track.chance(0.5)
-            )
-            arrival = ev.RequestArrived(number, ev.ClientId(b"gateway"), route=APP_ROUTE)
+            self._views[number := RequestId(self._sent)] = _View(track.below(4), track.chance(0.5))
+            arrival = ev.RequestArrived(number, ClientId(b"gateway"), route=APP_ROUTE)
             world.later(track.duration_s(0.0, 30.0), partial(world.mail.append, arrival))
         while open_views := [view for view in self._views.values() if not view.is_over]:
             due = [at for at in (world.next_at(), self._core.next_deadline()) if at]
@@ -128,21 +128,21 @@ class ViewSimulation:
         self.result.trace.append((now, event, actions))
         for action in actions:
             match action:
-                case ev.Forward(request=request, attempt=1) if request in self._views:
+                case Forward(request=request, attempt=1) if request in self._views:
                     self._begin_view(self._views[request], action)
-                case ev.Forward(request=request) if request in self._views:
+                case Forward(request=request) if request in self._views:
                     # A second run answers at once. If it hung, it would use up further workers.
                     self._world.mail.append(ev.ReplyArrived(action.worker, _ANSWER))
-                case ev.Forward(request=request) if request in self._calls:
+                case Forward(request=request) if request in self._calls:
                     self._run_call(action)
-                case ev.AttemptFailed(request=request) if request in self._views:
+                case AttemptFailed(request=request) if request in self._views:
                     self._judge_timeout(self._views[request])
-                case ev.Answer() | ev.Refuse() | ev.Forget() if action.request in self._calls:
+                case Answer() | Refuse() | Forget() if action.request in self._calls:
                     self._on_call_ended(action.request)
 
     # --- a view -----------------------------------------------------------------------------------
 
-    def _begin_view(self, view: _View, run: ev.Forward) -> None:
+    def _begin_view(self, view: _View, run: Forward) -> None:
         view.run, view.due_at = run, self._world.now + (self._own_s or _DEFAULT_S)
         self._compute(view)
 
@@ -171,27 +171,27 @@ class ViewSimulation:
     def _call(self, view: _View) -> None:
         end, takes_s = self._track.choice(list(CallEnd)), self._track.duration_s(_GRID_S, 25.0)
         self._sent += 1
-        number = ev.RequestId(self._sent)
+        number = RequestId(self._sent)
         self._calls[number] = view, end, takes_s
         view.calls.add(number)
         view.due_at = view.due_at if self._own_s else inf
         timeout_s = takes_s if end is CallEnd.DEADLINE else None
         options = {"timeout_s": timeout_s, "once": True, "outer": view.run.request}
-        self._world.mail.append(ev.RequestArrived(number, ev.ClientId(b"%d" % number), **options))
+        self._world.mail.append(ev.RequestArrived(number, ClientId(b"%d" % number), **options))
 
-    def _run_call(self, run: ev.Forward) -> None:
+    def _run_call(self, run: Forward) -> None:
         _, end, takes_s = self._calls[run.request]
         self._world.faults[end] += 1
         events = {
             CallEnd.ANSWER: ev.ReplyArrived(run.worker, _ANSWER),
             CallEnd.DEATH: ev.WorkerLost(run.worker),
             CallEnd.CANCEL: ev.RequestCancelled(run.request),
-            CallEnd.CLIENT_GONE: ev.ClientGone(ev.ClientId(b"%d" % run.request)),
+            CallEnd.CLIENT_GONE: ev.ClientGone(ClientId(b"%d" % run.request)),
         }
         if end in events:
             self._world.later(takes_s, partial(self._world.mail.append, events[end]))
 
-    def _on_call_ended(self, call: ev.RequestId) -> None:
+    def _on_call_ended(self, call: RequestId) -> None:
         view, _, _ = self._calls.pop(call)
         view.calls.remove(call)
         if not view.calls:

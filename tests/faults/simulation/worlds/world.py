@@ -4,7 +4,8 @@ from collections import Counter, deque
 from collections.abc import Callable
 from heapq import heappop, heappush
 
-from balancer.core.events import Event, RequestId
+from balancer.core.events import Event
+from balancer.core.vocabulary import RequestId
 from tests.faults.simulation.tape import Tape, Track
 
 START_AT = 1_000.0

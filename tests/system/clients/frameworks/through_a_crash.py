@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 import pytest
 from celery import Celery
 
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -25,7 +25,9 @@ LATER_CALLS = 24
 @pytest.fixture(autouse=True, params=["", "yes"], ids=["unused at import", "called at import"])
 def _cluster(request, monkeypatch):
     """Start a cluster, and set the variables that the applications read."""
-    with Cluster("tests.support.handlers.jobs:work", "-w", str(WORKERS), *LONG_TIMEOUTS) as cluster:
+    with LaunchedCluster(
+        "tests.support.handlers.jobs:work", "-w", str(WORKERS), *LONG_TIMEOUTS
+    ) as cluster:
         cluster.wait_for_workers(WORKERS)
         monkeypatch.setenv("JOBS_ADDRESS", cluster.address)
         monkeypatch.setenv("CALLS_AT_IMPORT", request.param)

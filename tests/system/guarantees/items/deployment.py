@@ -7,7 +7,7 @@ from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
 from balancer.net.keys.curve import new_secret
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, run_cluster_command
 from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_address
 from tests.support.processes import is_alive, process_tree, running
@@ -51,7 +51,7 @@ class Deployment(ExitStack):
         return "--config", str(config), "--key", self._key
 
     def start_cluster(self):
-        cluster = Cluster(*self._arguments, env=self._env, bind=f"ipc://{self._folder}/s")
+        cluster = LaunchedCluster(*self._arguments, env=self._env, bind=f"ipc://{self._folder}/s")
         self.cluster = self.enter_context(cluster)
         cluster.wait_for_workers(self._workers)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.machines.remote_worker import Worker, wait_for_links
 
 
@@ -16,7 +16,7 @@ def test_only_another_handler_is_named(tmp_path, handler, concurrency, warnings)
         config.write_text(
             f'[[pool]]\nhandler = "math:floor"\nworkers = 1\nendpoints = ["{worker.address}"]\n'
         )
-        with Cluster("--config", str(config)) as cluster:
+        with LaunchedCluster("--config", str(config)) as cluster:
             wait_for_links(cluster, 1)
             warning = f"floor-r1 runs {handler}, but its pool runs math:floor"
             assert cluster.log().count(warning) == warnings

@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from balancer import Client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.fixtures.keyed_cluster import LONG_LIMITS, keyed_cluster
 from tests.support.machines.remote_worker import Worker, cluster_for, wait_for_links
 from tests.support.ports import free_address
@@ -50,7 +50,7 @@ def test_a_worker_and_a_client_connect_over_a_round_trip_of_600_ms_and_stay(tmp_
         config = f'[[pool]]\nname = "far"\nroutes = ["echo"]\nendpoints = ["{to_worker.address}"]\n'
         (tmp_path / "far.toml").write_text(config)
         options = ("--config", str(tmp_path / "far.toml"), "--key", str(worker.key), *LONG_LIMITS)
-        with Cluster(*options, bind=address) as cluster, Proxy(address) as to_cluster:
+        with LaunchedCluster(*options, bind=address) as cluster, Proxy(address) as to_cluster:
             to_cluster.latency_s = 0.3
             with Client(to_cluster.address, key=worker.key, timeout=PATIENCE_S) as client:
                 wait_for_links(cluster, 1)

@@ -8,7 +8,7 @@ import pytest
 
 from balancer.launcher.console import EVENTS_MAX
 from tests.support.clients import asker
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, command_here
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here
 from tests.support.fakes.fake_cluster import FakeCluster, event, worker
 from tests.support.ports import free_port
 from tests.support.waiting import wait_until
@@ -86,7 +86,7 @@ def test_a_real_death_outlasts_declined_requests_and_a_restart_of_the_dashboard(
     host = f"127.0.0.1:{free_port()}"
     options = ("--dashboard", host, *LONG_TIMEOUTS)
     with (
-        Cluster("workers.demo:server1", "workers.demo:server2", *options) as cluster,
+        LaunchedCluster("workers.demo:server1", "workers.demo:server2", *options) as cluster,
         asker(cluster.address) as client,
     ):
 

@@ -10,7 +10,7 @@ import pytest
 import balancer
 from balancer import Client
 from balancer.control import queries
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, python_path
@@ -33,7 +33,7 @@ def service(http, tmp_path):
     def cluster(*options):
         app = "--app", APP, "--http", f"127.0.0.1:{http.port}", "--concurrency", "8"
         env = {"PYTHONPATH": python_path(PROJECT)}
-        return Cluster(*app, *LONG_TIMEOUTS, *options, cwd=tmp_path, env=env)
+        return LaunchedCluster(*app, *LONG_TIMEOUTS, *options, cwd=tmp_path, env=env)
 
     return cluster
 

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from balancer.control import queries
-from tests.support.cluster import LONG_TIMEOUTS, Cluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -74,7 +74,7 @@ def test_a_failed_deploy_and_its_repair_fail_no_request(command, options, tmp_pa
     http = HttpClient(free_port())
     app = "--app", "web:app", "--http", f"127.0.0.1:{http.port}", "-w", "1"
     install(tmp_path, 1)
-    with Cluster("model:Model", *app, *LONG_TIMEOUTS, *options, cwd=tmp_path) as cluster:
+    with LaunchedCluster("model:Model", *app, *LONG_TIMEOUTS, *options, cwd=tmp_path) as cluster:
         cluster.wait_for_workers(2)
         with steady_callers(send, 2) as outcomes:
             install(tmp_path, 22, can_start=False)

@@ -12,7 +12,7 @@ from balancer.cli.top.state_and_keystrokes import Model
 from balancer.client.command_line import _other_addresses
 from balancer.control import queries
 from balancer.control.status_text import render
-from tests.support.cluster import LONG_TIMEOUTS, Cluster, run_cluster_command
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, run_cluster_command
 from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, python_path, running
@@ -24,7 +24,7 @@ APP, MODEL = f"{__package__}.fastapi_site:app", f"{__package__}.model:shout"
 def service(http, directory, *options):
     app = "--app", APP, "--http", f"127.0.0.1:{http.port}", "--concurrency", "8", "-w", "1"
     env = {"PYTHONPATH": python_path(PROJECT)}
-    return Cluster(MODEL, *app, *LONG_TIMEOUTS, *options, cwd=directory, env=env)
+    return LaunchedCluster(MODEL, *app, *LONG_TIMEOUTS, *options, cwd=directory, env=env)
 
 
 @contextmanager

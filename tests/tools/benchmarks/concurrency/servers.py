@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.http import HttpClient
 from tests.support.measured_processes import cpu_s_of
 from tests.support.processes import process_tree
@@ -74,7 +74,7 @@ def _our_server(
 ) -> Iterator[Server]:
     options = ["--concurrency", str(concurrency)] if concurrency > 1 else []
     if code == FUNCTION:
-        with Cluster(code, "-w", str(workers), *options, env=dict(env)) as running:
+        with LaunchedCluster(code, "-w", str(workers), *options, env=dict(env)) as running:
             running.wait_for_workers(workers)
             yield Server(running.launcher.pid, env["RUNS_FILE"], address=running.address)
     else:

@@ -6,7 +6,7 @@ import time
 import msgpack
 import zmq
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.measured_processes import PeerFailed, pss_bytes
 from tests.support.waiting import PATIENCE_S
 from tests.tools.benchmarks.contestants import ECHO, Running, Setting, options_of
@@ -22,7 +22,7 @@ MIB = 2**20
 def measure_start(turn: Turn) -> Sections:
     """From the launcher's start to the first answer, and to the first with all workers up."""
     workers = str(turn.setting.workers)
-    cluster = Cluster(ECHO, "-w", workers, *options_of(turn.contestant), env=_USUAL)
+    cluster = LaunchedCluster(ECHO, "-w", workers, *options_of(turn.contestant), env=_USUAL)
     cluster.start()
     try:
         first_s = _wait_for_answer(cluster)
@@ -38,7 +38,7 @@ def measure_start(turn: Turn) -> Sections:
     }
 
 
-def _wait_for_answer(cluster: Cluster) -> float:
+def _wait_for_answer(cluster: LaunchedCluster) -> float:
     """Ask until there is an answer; how long that was from the cluster's start."""
     with zmq.Context() as context, context.socket(zmq.DEALER) as client:
         client.linger = 0

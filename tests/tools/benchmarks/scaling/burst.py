@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from statistics import median
 
 from balancer.client import Client
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.statistics_of_rounds import median_of_ratios
 from tests.support.waiting import wait_until
 from tests.tools.benchmarks.scaling.clusters import (
@@ -64,13 +64,13 @@ def _first_answer(rounds: int, import_s: float) -> Figure:
     return Figure("first answer, as a share of the import's time", share, IMPORT_SHARE_MAX)
 
 
-def _wait_for_rest(cluster: Cluster, workers: int) -> None:
+def _wait_for_rest(cluster: LaunchedCluster, workers: int) -> None:
     find = worker_finder(cluster)
     wait_until(lambda: len(find()) == workers, what=f"{workers} worker processes")
     time.sleep(REST_S)
 
 
-def _time_s(cluster: Cluster, jobs_s: Sequence[float]) -> float:
+def _time_s(cluster: LaunchedCluster, jobs_s: Sequence[float]) -> float:
     """Connect, send all jobs at once, and return the time until the last answer."""
     began_at = time.monotonic()
     with Client(cluster.address) as client:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import all_children_of, children_of, templates_of
 
 JOB_S = 0.2
@@ -30,21 +30,21 @@ class Figure:
         return f"{self.name}: {round(self.value, 3):g} ({side} {self.bound:g}: {verdict})"
 
 
-def fixed_cluster(import_s: float) -> Cluster:
+def fixed_cluster(import_s: float) -> LaunchedCluster:
     return _cluster(import_s, "-w", str(WORKERS_MAX))
 
 
-def range_cluster(import_s: float, workers_min: int, scale_down_after_s: float) -> Cluster:
+def range_cluster(import_s: float, workers_min: int, scale_down_after_s: float) -> LaunchedCluster:
     workers = f"{workers_min}..{WORKERS_MAX}"
     return _cluster(import_s, "-w", workers, "--scale-down-after", f"{scale_down_after_s}s")
 
 
-def _cluster(import_s: float, *options: str) -> Cluster:
+def _cluster(import_s: float, *options: str) -> LaunchedCluster:
     handler = "tests.tools.benchmarks.scaling.slow_import:sleep"
-    return Cluster(handler, "--preload", *options, env={"IMPORT_S": str(import_s)})
+    return LaunchedCluster(handler, "--preload", *options, env={"IMPORT_S": str(import_s)})
 
 
-def worker_finder(cluster: Cluster) -> Callable[[], set[int]]:
+def worker_finder(cluster: LaunchedCluster) -> Callable[[], set[int]]:
     """Return a cheap function that finds the worker processes, also those that start or exit."""
     launcher = cluster.launcher.pid
     others = {*children_of(launcher, "balancer.server"), *templates_of(launcher)}

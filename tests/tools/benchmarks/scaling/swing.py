@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from balancer.client import AsyncClient
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.statistics_of_rounds import percentile
 from tests.tools.benchmarks.scaling import loads, picture
 from tests.tools.benchmarks.scaling.clusters import (
@@ -66,7 +66,7 @@ def measure(
 
 
 def _wave(
-    clusters: Sequence[Cluster], seconds: float, seed: int | None, picture_file: Path | None
+    clusters: Sequence[LaunchedCluster], seconds: float, seed: int | None, picture_file: Path | None
 ) -> list[Figure]:
     arrivals_s = loads.arrivals_s(loads.swinging, seconds, seed)
     print(
@@ -87,7 +87,7 @@ def _wave(
     ]
 
 
-def _steady(clusters: Sequence[Cluster], wave_s: float, seed: int | None) -> list[Figure]:
+def _steady(clusters: Sequence[LaunchedCluster], wave_s: float, seed: int | None) -> list[Figure]:
     settled_s = wave_s * SETTLING_SHARE
     seconds = settled_s + wave_s * STEADY_SHARE
     arrivals_s = loads.arrivals_s(loads.steady, seconds, seed)
@@ -118,7 +118,7 @@ def _print_rows(fixed: Seen, growing: Seen, seconds: float) -> None:
 
 
 async def _offer(
-    clusters: Sequence[Cluster], arrivals_s: Sequence[float], seconds: float
+    clusters: Sequence[LaunchedCluster], arrivals_s: Sequence[float], seconds: float
 ) -> list[Seen]:
     """Send each request to every cluster when it is due, whatever became of the earlier ones."""
     seens = [Seen() for _ in clusters]
@@ -143,7 +143,9 @@ async def _ask(client: AsyncClient, seen: Seen, due_at: float) -> None:
         seen.failures += 1
 
 
-async def _watch(cluster: Cluster, lifetimes: Lifetimes, began_at: float, seconds: float) -> None:
+async def _watch(
+    cluster: LaunchedCluster, lifetimes: Lifetimes, began_at: float, seconds: float
+) -> None:
     find = worker_finder(cluster)
     lifetimes.note(0.0, find())
     while (at_s := time.monotonic() - began_at) < seconds:

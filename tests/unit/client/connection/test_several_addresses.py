@@ -14,9 +14,9 @@ from balancer.client import AsyncClient, Client
 from balancer.client.call import PackedRequest
 from balancer.client.connection import several_addresses
 from balancer.client.connection.addresses import Target
-from balancer.core.events import Reason
+from balancer.core.vocabulary import Reason
 from balancer.net.keys.curve import new_secret
-from tests.support.cluster import Cluster, run_cluster_command
+from tests.support.cluster import LaunchedCluster, run_cluster_command
 from tests.support.fakes.fake_balancer import answered, balancing, held, refused
 from tests.support.machines.key_files import write_keys
 from tests.support.ports import free_address, free_port
@@ -165,7 +165,7 @@ def test_a_name_reaches_a_cluster_on_ipv6_with_a_key_file_that_is_gone(names, tm
     names["jobs.test"], port = ["127.0.0.1", "::1"], free_port()
     key = write_keys(tmp_path / "cluster.key", new_secret())
     with (
-        Cluster("workers.demo:echo", "-w", "1", "--key", key, bind=f"tcp://[::1]:{port}"),
+        LaunchedCluster("workers.demo:echo", "-w", "1", "--key", key, bind=f"tcp://[::1]:{port}"),
         client_of(f"tcp://jobs.test:{port}", key=shutil.copy(key, tmp_path / "copy")) as client,
     ):
         (tmp_path / "copy").unlink()

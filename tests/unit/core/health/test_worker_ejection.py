@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from balancer.core.events import Ejected, Event, SlotAdded
+from balancer.core.actions import Ejected
+from balancer.core.events import Event, SlotAdded
 from tests.support.core.story import (
     Story,
     answer,

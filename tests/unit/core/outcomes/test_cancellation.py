@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.core.events import Batching, Outcome, RequestCancelled, RequestId
+from balancer.core.events import RequestCancelled
+from balancer.core.vocabulary import Batching, Outcome, RequestId
 from tests.support.core.story import (
     Story,
     answer,

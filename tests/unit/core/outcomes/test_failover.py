@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.core.events import AttemptFailure, Event, WorkerId
+from balancer.core.events import Event
+from balancer.core.vocabulary import AttemptFailure, WorkerId
 from tests.support.core.story import (
     Story,
     answer,

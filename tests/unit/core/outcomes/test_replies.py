@@ -2,16 +2,9 @@
 
 import pytest
 
-from balancer.core.events import (
-    ClientId,
-    DrainStarted,
-    Event,
-    Forget,
-    Refuse,
-    ReplyDropped,
-    RequestId,
-    RequestUnreadable,
-)
+from balancer.core.actions import Forget, Refuse, ReplyDropped
+from balancer.core.events import DrainStarted, Event, RequestUnreadable
+from balancer.core.vocabulary import ClientId, RequestId
 from tests.support.core.story import Story, answer, leaves, request
 
 

@@ -2,7 +2,8 @@
 
 from dataclasses import replace
 
-from balancer.core.events import ChunkArrived, SlotRetired, StreamKept, WorkerId
+from balancer.core.events import ChunkArrived, SlotRetired, StreamKept
+from balancer.core.vocabulary import WorkerId
 from tests.support.core.story import Story, request
 from tests.unit.core.worker_replies import ENDS_STREAM, ID, asks, begins, chunk, end
 

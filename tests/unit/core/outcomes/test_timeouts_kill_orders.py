@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.core.events import RequestCancelled, RequestId, SlotAdded, WorkerConnected
+from balancer.core.events import RequestCancelled, SlotAdded, WorkerConnected
+from balancer.core.vocabulary import RequestId
 from tests.support.core.story import POOL, Story, answer, ready, request, worker_id
 
 START = 1000.0

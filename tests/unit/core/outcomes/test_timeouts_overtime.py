@@ -4,8 +4,9 @@ from typing import Any
 
 import pytest
 
-from balancer.core.events import Batching, SlotAdded, WorkerLost
+from balancer.core.events import SlotAdded, WorkerLost
 from balancer.core.time_limits import LONG_MEMORY_S
+from balancer.core.vocabulary import Batching
 from tests.support.core.story import (
     POOL,
     Story,

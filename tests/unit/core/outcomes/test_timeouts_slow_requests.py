@@ -4,18 +4,10 @@ from typing import Any
 
 import pytest
 
+from balancer.core.actions import CloseStream
 from balancer.core.default_limits import Limits
-from balancer.core.events import (
-    END_STATUS,
-    ChunkArrived,
-    CloseStream,
-    Outcome,
-    Reconfigured,
-    SlotAdded,
-    WorkerConnected,
-    WorkerLost,
-    WorkerReply,
-)
+from balancer.core.events import ChunkArrived, Reconfigured, SlotAdded, WorkerConnected, WorkerLost
+from balancer.core.vocabulary import END_STATUS, Outcome, WorkerReply
 from tests.support.core.story import (
     POOL,
     Story,

@@ -3,23 +3,19 @@ has answered it."""
 
 import pytest
 
+from balancer.core.actions import Kill
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import (
     ClientGone,
-    ClientId,
-    Kill,
-    Outcome,
     ReplyArrived,
     RequestArrived,
     RequestCancelled,
-    RequestId,
     SlotAdded,
     WorkerConnected,
-    WorkerId,
     WorkerReady,
-    WorkerReply,
 )
+from balancer.core.vocabulary import ClientId, Outcome, RequestId, WorkerId, WorkerReply
 
 
 def core_with_request(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.core.events import Reason
+from balancer.core.vocabulary import Reason
 from tests.support.core.story import START, Story, answer, request
 
 

@@ -8,7 +8,7 @@ import pytest
 from balancer.core.default_limits import Limits
 from balancer.core.events import Reconfigured, SlotAdded, SlotRetired
 from balancer.core.pool_settings import PoolSettings
-from balancer.core.pools.pool import Pools
+from balancer.core.pools.all_pools import Pools
 from balancer.core.pools.routes import ROUTES_KEPT_MAX, Routes
 from balancer.core.pools.session_affinity import Affinity
 from tests.support.core.story import Story, answer, comes_up, dies, empty, request

@@ -5,7 +5,7 @@ import pytest
 from balancer.core.default_limits import Limits
 from balancer.core.events import Reconfigured
 from balancer.core.pool_settings import PoolSettings
-from balancer.core.pools.pool import Pools
+from balancer.core.pools.all_pools import Pools
 from balancer.core.pools.routes import Routes
 from tests.support.core.story import Story, request
 

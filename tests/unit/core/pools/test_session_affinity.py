@@ -5,9 +5,10 @@ from collections import Counter
 import pytest
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import Batching, Reconfigured, Sticky
+from balancer.core.events import Reconfigured
 from balancer.core.pool_settings import PoolSettings
 from balancer.core.pools.session_affinity import Affinity, own_order
+from balancer.core.vocabulary import Batching, Sticky
 from tests.support.core.story import Story, answer, comes_up, dies, empty, garbled, leaves, request
 
 KEYS = [Affinity(f"user-{number}", may_wait=True).key_hash for number in range(10_000)]

@@ -2,15 +2,9 @@
 
 import pytest
 
-from balancer.core.events import (
-    DrainStarted,
-    Outcome,
-    ReplyArrived,
-    RequestsArrived,
-    RetryLater,
-    WorkerLost,
-)
+from balancer.core.events import DrainStarted, ReplyArrived, RequestsArrived, WorkerLost
 from balancer.core.pool_settings import PoolSettings, WorkerRange
+from balancer.core.vocabulary import Outcome, RetryLater
 from tests.support.core.failure_sequences import MODES
 from tests.support.core.story import (
     POOL,

@@ -1,6 +1,7 @@
 """Workers are told how many earlier attempts did no work, so that tasks can limit the others."""
 
-from balancer.core.events import Batching, Forward, ForwardBatch, Outcome
+from balancer.core.actions import Forward, ForwardBatch
+from balancer.core.vocabulary import Batching, Outcome
 from tests.support.core.story import (
     Story,
     answer,

@@ -5,8 +5,9 @@ from collections import Counter
 
 import pytest
 
-from balancer.core.events import Batching, Event, RequestsArrived
+from balancer.core.events import Event, RequestsArrived
 from balancer.core.requests.fair_order import SHARE
+from balancer.core.vocabulary import Batching
 from tests.support.core.story import Story, answer, comes_up, leaves, replies, request
 
 

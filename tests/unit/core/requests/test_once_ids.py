@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.core.events import NotEntered, OnceIdsRestored, Outcome, ReplyArrived, WorkerReply
+from balancer.core.events import OnceIdsRestored, ReplyArrived
+from balancer.core.vocabulary import NotEntered, Outcome, WorkerReply
 from tests.support.core.story import Story, answer, leaves, request, worker_id
 
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from balancer.core.events import AttemptFailure, RequestId, WorkerId
 from balancer.core.requests.failed_attempts import record_failure
 from balancer.core.requests.request_lifecycle import TRANSITIONS, Phase, Request, Step
+from balancer.core.vocabulary import AttemptFailure, RequestId, WorkerId
 from tests.support.core.story import request
 
 # --- the table ---------------------------------------------------------------------------------

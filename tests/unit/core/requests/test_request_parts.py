@@ -1,7 +1,7 @@
 """Which workers may get a request, and which of them run it."""
 
-from balancer.core.events import WorkerId
 from balancer.core.requests.request_parts import Placement, RunningAttempt, Runs
+from balancer.core.vocabulary import WorkerId
 from tests.unit.core.steps import pools_of, up
 
 A, B, C = (WorkerId(slot, 1) for slot in "abc")

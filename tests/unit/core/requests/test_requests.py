@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.core.events import DrainStarted, Reason, RequestId, RequestUnreadable
+from balancer.core.events import DrainStarted, RequestUnreadable
+from balancer.core.vocabulary import Reason, RequestId
 from tests.support.core.story import Story, answer, empty, request
 
 

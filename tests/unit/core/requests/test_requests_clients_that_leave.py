@@ -2,11 +2,8 @@
 
 import sys
 
-from balancer.core.events import (
-    ClientId,
-    RequestArrived,
-    RequestId,
-)
+from balancer.core.events import RequestArrived
+from balancer.core.vocabulary import ClientId, RequestId
 from tests.support.core.story import (
     Story,
     answer,

@@ -2,9 +2,9 @@
 
 from balancer.core.core_state import CoreState
 from balancer.core.default_limits import Limits
-from balancer.core.events import Batching, Outcome
-from balancer.core.pools.pool import Pools
+from balancer.core.pools.all_pools import Pools
 from balancer.core.requests.retry_budget import RetryBudget
+from balancer.core.vocabulary import Batching, Outcome
 from tests.support.core.story import (
     Story,
     answer,

@@ -4,7 +4,8 @@ from typing import Any
 
 import pytest
 
-from balancer.core.events import Batching, Outcome, RequestsArrived
+from balancer.core.events import RequestsArrived
+from balancer.core.vocabulary import Batching, Outcome
 from tests.support.core.story import START, Story, answer, dies, garbled, replies, request
 
 FAST_S = 0.0001

@@ -1,6 +1,7 @@
 """An attempt starts on a free worker, which is told its time, and has a timer of its own."""
 
-from balancer.core.events import Forward, RequestId, WorkerId
+from balancer.core.actions import Forward
+from balancer.core.vocabulary import RequestId, WorkerId
 from tests.support.core.story import Story, answer, request
 
 

@@ -4,15 +4,9 @@ from typing import Any
 
 import pytest
 
-from balancer.core.events import (
-    Batching,
-    Event,
-    Forward,
-    ForwardBatch,
-    Outcome,
-    Reason,
-    RequestsArrived,
-)
+from balancer.core.actions import Forward, ForwardBatch
+from balancer.core.events import Event, RequestsArrived
+from balancer.core.vocabulary import Batching, Outcome, Reason
 from tests.support.core.story import (
     START,
     Story,

@@ -6,7 +6,9 @@ from typing import Any
 import pytest
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import Batching, Event, HedgeDue, Reconfigured
+from balancer.core.events import Event, Reconfigured
+from balancer.core.timer_events import HedgeDue
+from balancer.core.vocabulary import Batching
 from tests.support.core.story import (
     POOL,
     Story,

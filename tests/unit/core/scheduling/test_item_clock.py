@@ -3,21 +3,18 @@
 import pytest
 
 from balancer.core.events import (
-    Batching,
     DrainStarted,
     EndpointsLoading,
-    Outcome,
     ReplyArrived,
     RequestsArrived,
-    RetryLater,
     SlotAdded,
     SlotRemoved,
     SlotRetired,
     SlotSpare,
     WorkerLost,
-    WorkerReply,
 )
 from balancer.core.pool_settings import PoolSettings, WorkerRange
+from balancer.core.vocabulary import Batching, Outcome, RetryLater, WorkerReply
 from tests.support.core.story import (
     POOL,
     START,

@@ -3,14 +3,9 @@
 from typing import Any
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import (
-    Batching,
-    Reconfigured,
-    RequestArrived,
-    RequestsArrived,
-    SlotAdded,
-)
+from balancer.core.events import Reconfigured, RequestArrived, RequestsArrived, SlotAdded
 from balancer.core.pool_settings import PoolSettings
+from balancer.core.vocabulary import Batching
 from tests.support.core.story import START, Story, answer, comes_up, dies, empty, request
 
 INTO_BIG = {

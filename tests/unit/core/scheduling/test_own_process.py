@@ -2,10 +2,7 @@
 
 import pytest
 
-from balancer.core.events import (
-    ChunkArrived,
-    StreamClosed,
-)
+from balancer.core.events import ChunkArrived, StreamClosed
 from tests.support.core.faulty_traffic import Call, FaultyTraffic, Kind, Setup
 from tests.support.core.story import (
     Story,

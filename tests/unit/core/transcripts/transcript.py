@@ -11,18 +11,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from balancer.core.events import (
-    Batching,
-    DrainStarted,
-    Event,
-    Forward,
-    IdleAnswered,
-    Outcome,
-    SlotSpare,
-    WorkerBlocked,
-    WorkerId,
-)
+from balancer.core.actions import Forward
+from balancer.core.events import DrainStarted, Event, IdleAnswered, SlotSpare, WorkerBlocked
 from balancer.core.pool_settings import PoolSettings, WorkerRange
+from balancer.core.vocabulary import Batching, Outcome, WorkerId
 from tests.support.core import story
 from tests.support.core.story import START, Story
 

@@ -14,7 +14,7 @@ from balancer.net.listener import Listener
 from balancer.process.event_loop import Loop
 from balancer.remote.curve_gateway.gateway import Gateway
 from balancer.remote.curve_gateway.tunnel import GatewayContext
-from tests.support.cluster import Cluster
+from tests.support.cluster import LaunchedCluster
 from tests.support.fixtures.keyed_cluster import LONG_LIMITS
 from tests.support.handlers.curve_gateway_jobs import send
 from tests.support.machines.key_files import write_keys
@@ -29,7 +29,7 @@ MESSAGE_BYTES_MAX = 4000
 def balancer_path():
     with (
         TemporaryDirectory(dir="/tmp") as folder,
-        Cluster(
+        LaunchedCluster(
             "tests.support.handlers.curve_gateway_jobs:work",
             "-w",
             "1",

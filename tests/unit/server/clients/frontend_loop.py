@@ -7,8 +7,10 @@ from typing import Any
 import msgpack
 import zmq
 
+from balancer.core.actions import Answer
 from balancer.core.default_limits import Limits
-from balancer.core.events import Answer, Event, Outcome, RequestArrived, WorkerId, WorkerReply
+from balancer.core.events import Event, RequestArrived
+from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from balancer.net.listener import Acceptor
 from balancer.server.clients.frontend import Frontend
 from balancer.server.selector import PrioritySelector

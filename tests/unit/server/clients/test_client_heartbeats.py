@@ -6,9 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from balancer.core.events import (
-    ClientGone,
-)
+from balancer.core.events import ClientGone
 from balancer.server.clients import client_heartbeats
 from balancer.wire.zmtp.zmtp_frames import encode_command
 from tests.support.fakes.zmtp_dealer import GREETING, READY

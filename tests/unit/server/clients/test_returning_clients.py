@@ -12,8 +12,10 @@ import msgpack
 import pytest
 import zmq
 
+from balancer.core.actions import Refuse
 from balancer.core.default_limits import Limits
-from balancer.core.events import ClientGone, Reason, Refuse, RequestArrived
+from balancer.core.events import ClientGone, RequestArrived
+from balancer.core.vocabulary import Reason
 from balancer.server.clients import returning_clients
 from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, Decoder, encode_command
 from tests.support.fakes.zmtp_dealer import GREETING

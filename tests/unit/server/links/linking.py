@@ -4,15 +4,8 @@ from collections.abc import Callable
 
 import msgpack
 
-from balancer.core.events import (
-    Outcome,
-    ReplyArrived,
-    WorkerConnected,
-    WorkerId,
-    WorkerLost,
-    WorkerReady,
-    WorkerReply,
-)
+from balancer.core.events import ReplyArrived, WorkerConnected, WorkerLost, WorkerReady
+from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from balancer.net.own_sockets import OwnRep
 from balancer.server.links.link import Link
 from balancer.server.links.local_link import LocalLink

@@ -3,18 +3,9 @@
 import select
 import time
 
-from balancer.core.events import (
-    Event,
-    Forward,
-    Outcome,
-    Released,
-    ReplyArrived,
-    WorkerConnected,
-    WorkerId,
-    WorkerLost,
-    WorkerReady,
-    WorkerReply,
-)
+from balancer.core.actions import Forward, Released
+from balancer.core.events import Event, ReplyArrived, WorkerConnected, WorkerLost, WorkerReady
+from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from balancer.server.links.all_links import EXIT_GRACE_S
 from balancer.server.links.worker_socket import Target
 from tests.support.fakes.worker_peers import Peer

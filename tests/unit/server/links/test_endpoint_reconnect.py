@@ -3,7 +3,8 @@
 from itertools import count, pairwise
 from pathlib import Path
 
-from balancer.core.events import WorkerConnected, WorkerId, WorkerLost, WorkerReady
+from balancer.core.events import WorkerConnected, WorkerLost, WorkerReady
+from balancer.core.vocabulary import WorkerId
 from balancer.wire import worker_messages
 from tests.support.fakes.worker_peers import Peer
 from tests.support.ports import free_address

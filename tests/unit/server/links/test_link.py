@@ -12,14 +12,8 @@ import msgpack
 import pytest
 import zmq
 
-from balancer.core.events import (
-    Outcome,
-    ReplyArrived,
-    WorkerConnected,
-    WorkerLost,
-    WorkerReady,
-    WorkerReply,
-)
+from balancer.core.events import ReplyArrived, WorkerConnected, WorkerLost, WorkerReady
+from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.server.links import worker_socket
 from balancer.server.links.local_link import LocalLink
 from balancer.server.links.worker_socket import Target

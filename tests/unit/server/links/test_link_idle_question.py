@@ -11,10 +11,10 @@ from balancer.core.events import (
     IdleAnswered,
     WorkerClosing,
     WorkerConnected,
-    WorkerId,
     WorkerLost,
     WorkerReady,
 )
+from balancer.core.vocabulary import WorkerId
 from balancer.server.links.lane_link import LaneLink
 from balancer.server.links.link import Link
 from balancer.server.links.worker_socket import Target

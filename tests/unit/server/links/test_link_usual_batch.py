@@ -2,7 +2,7 @@
 
 from random import Random
 
-from balancer.core.events import Forward
+from balancer.core.actions import Forward
 from balancer.server.clients.open_requests import ClientRequest
 from balancer.wire.client_request import Header
 from balancer.wire.worker_messages import decode_batch, encode_batch

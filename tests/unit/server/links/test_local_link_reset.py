@@ -5,7 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from balancer.core.events import Continue, Forward, Outcome, ReplyArrived, WorkerLost, WorkerReply
+from balancer.core.actions import Continue, Forward
+from balancer.core.events import ReplyArrived, WorkerLost
+from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.server.links import all_links
 from tests.support.waiting import NEVER_S
 from tests.unit.server.links.linking import ANSWER

@@ -5,8 +5,9 @@ from contextlib import closing
 import numpy
 import pytest
 
+from balancer.core.actions import Forward, ForwardBatch
 from balancer.core.default_limits import Limits
-from balancer.core.events import Forward, ForwardBatch, Outcome
+from balancer.core.vocabulary import Outcome
 from balancer.server.clients.open_requests import ClientRequest
 from balancer.values.payloads import pack_value
 from balancer.wire.client_request import NO_HEADER

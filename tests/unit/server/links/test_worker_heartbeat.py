@@ -5,10 +5,7 @@ import time
 
 import pytest
 
-from balancer.core.events import (
-    WorkerLost,
-    WorkerReady,
-)
+from balancer.core.events import WorkerLost, WorkerReady
 from balancer.net import tcp_liveness
 from balancer.server.links import worker_heartbeat
 from balancer.server.links.worker_heartbeat import SILENCE_MAX_S

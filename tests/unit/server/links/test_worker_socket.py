@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 import zmq
 
-from balancer.core.events import WorkerId
+from balancer.core.vocabulary import WorkerId
 from balancer.server.links.worker_socket import Target, connect
 
 

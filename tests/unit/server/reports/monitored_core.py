@@ -6,20 +6,23 @@ from typing import Any
 
 from balancer.config.cluster import Config
 from balancer.core import events as ev
-from balancer.core.default_limits import Limits
-from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
+from balancer.core.actions import (
     Action,
     Answer,
     AttemptFailed,
-    ClientId,
-    Event,
-    FailedAttempt,
     Forget,
     Forward,
     ForwardBatch,
-    Outcome,
     Refuse,
+    ReplyDropped,
+)
+from balancer.core.default_limits import Limits
+from balancer.core.dispatcher import Dispatcher
+from balancer.core.events import Event
+from balancer.core.vocabulary import (
+    ClientId,
+    FailedAttempt,
+    Outcome,
     RequestId,
     WorkerId,
     WorkerReply,
@@ -63,7 +66,7 @@ class DatingObserver:
                 return replace(action, arrived_at=arrived_at, started_at=started_at)
             case Refuse(arrived_at=0.0) | Forget(arrived_at=0.0) | AttemptFailed(arrived_at=0.0):
                 return replace(action, arrived_at=self._arrived_at[action.request])
-            case ev.ReplyDropped(started_at=0.0):
+            case ReplyDropped(started_at=0.0):
                 return replace(action, started_at=self._started_at[action.worker])
         return action
 

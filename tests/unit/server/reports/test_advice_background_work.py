@@ -1,7 +1,8 @@
 """What the log and the status say about the background work of an idle worker."""
 
 from balancer.core.default_limits import Limits
-from balancer.core.events import IdleAnswered, WorkerId
+from balancer.core.events import IdleAnswered
+from balancer.core.vocabulary import WorkerId
 from balancer.server.reports.monitoring import Monitoring
 from tests.support.top.screen import NOW
 from tests.unit.server.reports.watched_core import FIRST, watched_with_range

@@ -3,7 +3,8 @@
 import pytest
 
 from balancer.config.cluster import Config
-from balancer.core.events import Cancel, WorkerBlocked
+from balancer.core.actions import Cancel
+from balancer.core.events import WorkerBlocked
 from balancer.server.reports import concurrency_messages
 from balancer.server.reports.log_messages import LogMessage
 from tests.unit.server.reports.monitored_core import A, R

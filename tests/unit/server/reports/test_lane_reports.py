@@ -6,7 +6,7 @@ import pytest
 
 from balancer.core import events as ev
 from balancer.core.default_limits import Limits
-from balancer.core.events import Outcome, RequestId, WorkerId, WorkerReply
+from balancer.core.vocabulary import END_STATUS, Outcome, RequestId, WorkerId, WorkerReply
 from tests.unit.server.reports.watched_core import CLIENT, FIRST, Watched
 
 SECOND = WorkerId("a-2", 1)
@@ -142,7 +142,7 @@ def test_young_streams_and_other_requests_get_no_advice() -> None:
     pool.ask()
     assert pool.advice() == []
     pool.tell(ev.StreamClosed(CLIENT, "2"))
-    pool.tell(ev.ChunkArrived(pool.holders[2], WorkerReply(Outcome.ANSWER, ev.END_STATUS)))
+    pool.tell(ev.ChunkArrived(pool.holders[2], WorkerReply(Outcome.ANSWER, END_STATUS)))
     pool.ask()
     pool.wait_until(5)
     assert pool.status()["queue"]["length"] == 1

@@ -5,17 +5,13 @@ import json
 import pytest
 
 from balancer.core import events as ev
-from balancer.core.events import (
-    Action,
-    Answer,
-    AttemptFailed,
+from balancer.core.actions import Action, Answer, AttemptFailed, Ejected, Forget, Readmitted, Refuse
+from balancer.core.vocabulary import (
     AttemptFailure,
     ClientId,
     FailedAttempt,
-    Forget,
     Outcome,
     Reason,
-    Refuse,
     RequestId,
     WorkerId,
     WorkerReply,
@@ -140,7 +136,7 @@ def test_an_empty_reply_is_not_logged(story: Story) -> None:
 
 
 @pytest.mark.parametrize(
-    "news", [forward(B, 1, OTHER), Refuse(OTHER, Reason.NO_WORKERS), ev.Ejected(A, 5.0)]
+    "news", [forward(B, 1, OTHER), Refuse(OTHER, Reason.NO_WORKERS), Ejected(A, 5.0)]
 )
 def test_actions_for_other_requests_are_not_logged_as_the_next_step(
     story: Story, news: Action
@@ -212,7 +208,7 @@ def test_many_events_for_watchers_do_not_use_up_the_limit_of_the_log(story: Stor
 
 
 def test_an_ejection_and_its_end_are_a_line_each(story: Story) -> None:
-    told = story.at(NOW, None, ev.Ejected(A, 5.0), ev.Readmitted(A))
+    told = story.at(NOW, None, Ejected(A, 5.0), Readmitted(A))
     assert [(line.fields["event"], line.fields["worker"]) for line in told] == [
         ("ejected", "a-1"),
         ("readmitted", "a-1"),

@@ -3,7 +3,8 @@
 import msgpack
 import pytest
 
-from balancer.core.events import AttemptFailed, AttemptFailure, Reason, Refuse, WorkerId
+from balancer.core.actions import AttemptFailed, Refuse
+from balancer.core.vocabulary import AttemptFailure, Reason, WorkerId
 from balancer.server.clients.open_requests import ClientRequest
 from balancer.server.reports.lost_attempts import WAITING_MAX, LostAttempts
 from balancer.wire.client_request import Header

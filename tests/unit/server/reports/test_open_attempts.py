@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.core.events import AttemptFailed, AttemptFailure
+from balancer.core.actions import AttemptFailed
+from balancer.core.vocabulary import AttemptFailure
 from balancer.server.reports.open_attempts import OpenAttempts, count_neighbours
 from tests.unit.server.reports.monitored_core import A, B
 

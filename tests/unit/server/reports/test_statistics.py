@@ -1,6 +1,6 @@
 """What is counted of many good answers at once is what each of them by itself would count."""
 
-from balancer.core.events import RequestId, WorkerId
+from balancer.core.vocabulary import RequestId, WorkerId
 from balancer.server.reports.statistics import Answered, Counters
 
 A, B = WorkerId("a", 1), WorkerId("b", 1)

@@ -3,8 +3,9 @@
 from typing import Any
 
 from balancer.config.cluster import Config
+from balancer.core.actions import Action
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import Action, ChunkAsked, Event
+from balancer.core.events import ChunkAsked, Event
 from balancer.server.reports.monitoring import Monitoring
 from tests.faults.simulation.worlds.streaming import play_streaming
 

@@ -4,19 +4,16 @@ import pytest
 
 from balancer.cli.events_and_trace import format_trace
 from balancer.core import events as ev
+from balancer.core.actions import Answer, AttemptFailed, Forget, Refuse
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
-    Answer,
-    AttemptFailed,
+from balancer.core.events import Event
+from balancer.core.vocabulary import (
     AttemptFailure,
     ClientId,
-    Event,
     FailedAttempt,
-    Forget,
     Outcome,
     Reason,
-    Refuse,
     RequestId,
     WorkerId,
     WorkerReply,

@@ -2,7 +2,8 @@
 
 import pytest
 
-from balancer.core.events import Ejected, Reason, Refuse, RequestId
+from balancer.core.actions import Ejected, Refuse
+from balancer.core.vocabulary import Reason, RequestId
 from balancer.server.reports.log_messages import LINES_BURST, LINES_PER_SECOND, LogMessage, Throttle
 from tests.unit.server.reports.monitored_core import NOW, A, B, R, Story, arrived, forward
 

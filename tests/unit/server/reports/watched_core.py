@@ -5,18 +5,19 @@ from itertools import count
 from typing import Any
 
 from balancer.core import events as ev
+from balancer.core.actions import Action, Forward
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import (
+from balancer.core.events import Reconfigured, SlotSpare
+from balancer.core.pool_settings import PoolSettings, WorkerRange
+from balancer.core.vocabulary import (
+    CHUNK_STATUS,
     ClientId,
     Outcome,
-    Reconfigured,
     RequestId,
-    SlotSpare,
     WorkerId,
     WorkerReply,
 )
-from balancer.core.pool_settings import PoolSettings, WorkerRange
 from balancer.server.reports.monitoring import Monitoring
 
 CLIENT = ClientId(b"client")
@@ -50,8 +51,8 @@ class Watched:
             self._record(None, self.core.expire(due_at))
         self.now = instant
 
-    def _record(self, event: ev.Event | None, actions: list[ev.Action]) -> None:
-        self.holders |= {a.request: a.worker for a in actions if isinstance(a, ev.Forward)}
+    def _record(self, event: ev.Event | None, actions: list[Action]) -> None:
+        self.holders |= {a.request: a.worker for a in actions if isinstance(a, Forward)}
         messages = self.monitoring.record(self.now, event, actions)
         self.lines += [message.text for message in messages if message.is_logged]
 
@@ -67,7 +68,7 @@ class Watched:
         """Open a stream whose id is that of its request. It then waits for its client."""
         arrival = self.arrival()
         self.tell(replace(arrival, stream=str(arrival.request)))
-        chunk = WorkerReply(Outcome.ANSWER, ev.CHUNK_STATUS)
+        chunk = WorkerReply(Outcome.ANSWER, CHUNK_STATUS)
         self.tell(ev.ChunkArrived(self.holders[arrival.request], chunk))
         return arrival.request
 
