@@ -1,4 +1,4 @@
-"""Phrases that a client or the HTTP gateway looks for in the error message of a reply.
+"""Phrases that a client, the HTTP gateway or the balancer looks for in the error of a reply.
 
 They are part of the wire format: peers of other versions write and read them, so they must not be
 reworded. They are not in ``wire/``, because ``core/`` writes some of them and must not import from
@@ -23,3 +23,13 @@ NOT_FOR_BATCH = "chunksize is not for a handler with batch(): leave it out, and 
 NOT_FOR_GENERATORS = "chunksize is not for a handler that yields: leave it out, or use stream"
 """If either message is the whole error, the worker has refused a request of ``map(chunksize=…)``
 without calling its handler, so none of the payloads has run."""
+WORKER_STOPS = "the worker stops"
+KEY_REMOVED = "the key was removed from the key file"
+"""If either message is the whole error of a remote worker's reply, the worker has not called its
+handler. The balancer then closes the connection, and sends the request elsewhere."""
+NOT_MSGPACK = (
+    "not msgpack: a payload is one msgpack value, not bare text, JSON or pickle; "
+    "in Python, write socket.send(msgpack.packb(value))"
+)
+"""If this message is the whole error of a worker's reply, the balancer also logs it, because such a
+client may not be able to read the reply."""

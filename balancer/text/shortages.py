@@ -8,12 +8,17 @@ LAST_LINE_PREFIX = "a system limit is reached: "
 """The beginning of the line that a child process prints when a shortage ends it."""
 
 
+def is_refused_thread(error: BaseException) -> bool:
+    """Return True if the error says that the system has refused to start a thread."""
+    return isinstance(error, RuntimeError) and str(error) == "can't start new thread"
+
+
 def describe_shortage(error: BaseException) -> str:
     """Return the cause and the fix if the error is a shortage, or else ""."""
     # libzmq's errors have an errno, too, but are no OSError.
     if getattr(error, "errno", None) in (errno.EMFILE, errno.ENFILE):
         return "Too many open files: raise `ulimit -n`"
-    if isinstance(error, RuntimeError) and str(error) == "can't start new thread":
+    if is_refused_thread(error):
         return f"{error}: {MORE_PROCESSES}"
     return ""
 

@@ -1,0 +1,27 @@
+"""The texts that processes of different versions compare keep their wording."""
+
+from balancer.text import error_words
+
+
+def test_each_text_is_as_released():
+    texts = {name: text for name, text in vars(error_words).items() if name.isupper()}
+    assert texts == {
+        "NO_WORKER_IS_UP": "no worker is up",
+        "IN_THE_QUEUE": "in the queue",
+        "STARTING_OR_DOWN": "starting or down",
+        "DRAIN_TIMEOUT": "drain_timeout",
+        "MAX_BODY": "max_body",
+        "TRY_TIMEOUT": "try_timeout",
+        "NOT_FOR_BATCH": (
+            "chunksize is not for a handler with batch(): leave it out, and raise window"
+        ),
+        "NOT_FOR_GENERATORS": (
+            "chunksize is not for a handler that yields: leave it out, or use stream"
+        ),
+        "WORKER_STOPS": "the worker stops",
+        "KEY_REMOVED": "the key was removed from the key file",
+        "NOT_MSGPACK": (
+            "not msgpack: a payload is one msgpack value, not bare text, JSON or pickle; "
+            "in Python, write socket.send(msgpack.packb(value))"
+        ),
+    }
