@@ -33,5 +33,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
-      - name: Run the README's test line
+      - name: Run the README's test line, with the slow tests
+        env:
+          PYTEST_ADDOPTS: --slow
         run: python3 -m venv .venv && .venv/bin/pip install -q -e '.[test]' && .venv/bin/python -m pytest
