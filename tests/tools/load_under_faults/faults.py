@@ -14,6 +14,8 @@ from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.cluster_processes import children_of, held, templates_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
+CRASH_AFTER_S = 0.005
+
 
 class Injector:
     """Injects faults into one cluster, and remembers what it has done."""
@@ -48,7 +50,7 @@ class Injector:
             _send(self._frozen_workers.pop(), signal.SIGCONT)
 
     def send_crashing_request(self) -> None:
-        self._send_bad_request(do="crash", sleep_s=0.005)
+        self._send_bad_request(do="crash", sleep_s=CRASH_AFTER_S)
 
     def send_hanging_request(self) -> None:
         self._send_bad_request(sleep_s=1_000_000.0)

@@ -4,10 +4,14 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from tests.support.waiting import PATIENCE_S
-from tests.tools.load_under_faults.faults import Fault, Injector
+from tests.tools.load_under_faults.faults import CRASH_AFTER_S, Fault, Injector
+from tests.tools.load_under_faults.queueing import queueing_limit_s
 from tests.tools.load_under_faults.traffic import Traffic, http, own_client
 
 WORKERS = 4
+TRY_TIMEOUT_S = 1.0
+HUNG_WORKER_KILLED_AFTER_S = 1.2 * TRY_TIMEOUT_S
+"""By default, ``hang_kill_after`` adds a fifth to ``try_timeout``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,7 +20,7 @@ class Row:
     description: str
     faults: list[Fault] = field(default_factory=list)
     traffic: Traffic = field(default_factory=Traffic)
-    options: tuple[str, ...] = ("--try-timeout", "1s")
+    options: tuple[str, ...] = ("--try-timeout", f"{TRY_TIMEOUT_S:g}s")
     """Options of the cluster."""
     p99_max_s: float | None = None
     latency_max_s: float | None = None
@@ -30,6 +34,7 @@ class Row:
 
 # The faults of these rows must be hard to notice for a client.
 _unnoticed = partial(Row, p99_max_s=0.04, latency_max_s=0.1)
+_limit_without_two_workers_s = partial(queueing_limit_s, Traffic(), workers_left=WORKERS - 2)
 
 _ONE_KIND_OF_FAULT = [
     _unnoticed("calm", "no fault"),
@@ -50,14 +55,14 @@ _ONE_KIND_OF_FAULT = [
         "poison",
         "every second a request that crashes its workers",
         [Fault(Injector.send_crashing_request, 0.5 + number) for number in range(11)],
-        p99_max_s=0.05,
+        p99_max_s=_limit_without_two_workers_s(held_s=CRASH_AFTER_S),
         latency_max_s=0.15,
     ),
     Row(
         "hang",
         "two requests that never end",
         [Fault(Injector.send_hanging_request, 3), Fault(Injector.send_hanging_request, 4)],
-        p99_max_s=0.06,
+        p99_max_s=_limit_without_two_workers_s(held_s=HUNG_WORKER_KILLED_AFTER_S),
         latency_max_s=0.2,
     ),
     Row(
@@ -69,7 +74,7 @@ _ONE_KIND_OF_FAULT = [
     ),
 ]
 
-_preloaded = partial(_unnoticed, options=("--try-timeout", "1s", "--preload"))
+_preloaded = partial(_unnoticed, options=("--try-timeout", f"{TRY_TIMEOUT_S:g}s", "--preload"))
 
 _FAULTS_OF_THE_TEMPLATE = [
     _preloaded("kill-template", "SIGKILL to the template", [Fault(Injector.kill_template, 3)]),
