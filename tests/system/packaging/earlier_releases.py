@@ -29,6 +29,7 @@ RELEASES = {
     "0.32.0": "5982e1ed",
     "0.36.0": "efc9825b",
     "0.41.0": "e300ad86",
+    "0.46.0": "511f5701",
 }
 RELEASES_WHOSE_EXECUTORS_MIX = [*RELEASES][[*RELEASES].index("0.36.0") :]
 """The releases whose running Executor must work with today's workers, and the reverse. The page
