@@ -16,7 +16,7 @@ from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.real_limits  # a reader has no others
 
-PROGRAMS = {"balancer/docs/guides/bad-code.md": ("ffmpeg", "chromedriver")}
+PROGRAMS = {"balancer/docs/guides/bad-code.md": ("ffmpeg",)}
 """The programs that a page asks its reader to install."""
 
 
