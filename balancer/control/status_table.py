@@ -31,7 +31,8 @@ def shortened(text: str, characters_max: int) -> str:
 def _with_long_texts_below(rows: _Rows, texts: Set[int], width: int) -> list[str]:
     """Return the lines of a table that is too wide although no further column may be dropped. A
     text that does not fit into the last column is shortened there, and repeated in full below the
-    table."""
+    table. Rows wrap only if the fixed columns alone are too wide, as with very long worker
+    names."""
     title = rows[0][-1]
     gap = "  " if len(_aligned(rows, texts)[0]) <= width else " "
     room = len(title) + max(0, width - len(_aligned(rows, texts, gap)[0]))

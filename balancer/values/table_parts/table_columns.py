@@ -3,8 +3,8 @@
 A *form* is the dict in which a column is sent. It has ``dtype`` and ``values``, in which a *gap* (a
 missing value) is None. Between Python peers, a long column is *packed* instead: its form has only
 NumPy arrays of numbers, which are sent as raw memory. The manual describes the forms in
-``docs/reference/values.md``. A received form is untrusted data from a peer, so its ``dtype`` only
-selects among the types that are named here.
+``docs/reference/values.md`` and ``docs/reference/wire-format.md``. A received form is untrusted
+data from a peer, so its ``dtype`` only selects among the types that are named here.
 """
 
 import math
