@@ -14,7 +14,7 @@ def read_address(text: str) -> str:
     if not separator or scheme not in ("tcp", "ipc") or not text.isprintable():
         fix = "write tcp://127.0.0.1:5555 or ipc:///path/to/socket"
         is_for_http = re.fullmatch(r"[\w.]*:\d+|unix:.*", text)
-        fix += "; the address for HTTP is --http (in a Cluster, http=)" if is_for_http else ""
+        fix += "; for an HTTP address, use --http (in a Cluster, http=)" if is_for_http else ""
         raise ValueError(f"{text!r} is not an address; {fix}")
     if scheme == "ipc":
         _check_ipc_path(text, rest)
@@ -45,7 +45,7 @@ def read_endpoint(text: str, ports_max: int) -> list[str]:
         return [_read_single_endpoint(text)]
     ports = range(int(found[2]), int(found[3]) + 1)
     if not 1 <= len(ports) <= ports_max:
-        fix = f"write the first and the last of at most {ports_max}, like 6001-6008"
+        fix = f"write FIRST-LAST, with at most {ports_max} ports, like 6001-6008"
         raise ValueError(f"{text!r} has no valid range of ports; {fix}")
     return [_read_single_endpoint(f"{found[1]}:{port}") for port in ports]
 
@@ -63,7 +63,10 @@ def read_engine(text: str) -> str:
     """Return the text if it is the address of a Dask scheduler, else raise ValueError."""
     found = re.fullmatch(r"dask(?:\+tls)?://(?:[\w.-]+|\[[\w:.]+\]):([0-9]{1,5})", text, re.ASCII)
     if not found or not _is_port(found[1]):
-        raise ValueError(f"{text!r} is not an engine; write dask://HOST:8786, dask+tls://HOST:8786")
+        raise ValueError(
+            f"{text!r} is not the address of a Dask scheduler; write dask://HOST:8786 or "
+            "dask+tls://HOST:8786"
+        )
     return text
 
 
@@ -78,7 +81,7 @@ def _check_length(kind: str, path: str) -> None:
     if size_bytes > IPC_PATH_BYTES_MAX:
         raise ValueError(
             f"the {kind} path is {size_bytes} bytes long; the system's limit is "
-            f"{IPC_PATH_BYTES_MAX}, choose a shorter path"
+            f"{IPC_PATH_BYTES_MAX} bytes, so choose a shorter path"
         )
 
 
@@ -130,7 +133,10 @@ def read_http_address(text: str) -> str:
 def read_web_address(text: str) -> str:
     """Return the text if it is a valid HOST:PORT, else raise ValueError."""
     if text.startswith("unix:"):
-        raise ValueError("only http can listen on a Unix socket; write it like 127.0.0.1:8080")
+        raise ValueError(
+            "only the option 'http' accepts a Unix socket; write a host and a port, like "
+            "127.0.0.1:8080"
+        )
     host, _, port = text.rpartition(":")
     if not _is_port(port):
         raise ValueError(f"{text!r} is not an address; write it like 127.0.0.1:8080")

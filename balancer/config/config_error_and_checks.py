@@ -20,10 +20,12 @@ def read_value(kind: ValueType, value: object, source: str) -> Any:
     invalid. ``source`` begins the message, and says where the value was written."""
     if isinstance(value, bool):
         if kind is not SWITCH:
-            raise ConfigError(f"{source}: write a value, not {str(value).lower()}")
+            raise ConfigError(
+                f"{source}: this option is not a switch; write a value, not {str(value).lower()}"
+            )
         return value
     if not isinstance(value, str | int | float):
-        raise ConfigError(f"{source}: write a text or a number")
+        raise ConfigError(f"{source}: write a string or a number")
     try:
         return kind.read(str(value))
     except ValueError as error:
@@ -33,7 +35,7 @@ def read_value(kind: ValueType, value: object, source: str) -> Any:
 
 def read_all(kind: ValueType, values: object, source: str) -> tuple[Any, ...]:
     if not isinstance(values, list | tuple) or not all(isinstance(value, str) for value in values):
-        raise ConfigError(f'{source}: write a list of texts, like ["…", "…"]')
+        raise ConfigError(f'{source}: write a list of strings, like ["…", "…"]')
     return tuple(read_value(kind, value, source) for value in values)
 
 
@@ -41,5 +43,5 @@ def check_keys(source: str, table: Mapping[str, Any], known: Sequence[str]) -> N
     for key in table:
         if key not in known:
             nearest = intended_name(key, known)
-            hint = f"the nearest is {nearest!r}" if nearest else f"write one of {', '.join(known)}"
+            hint = f"did you mean {nearest!r}?" if nearest else f"write one of {', '.join(known)}"
             raise ConfigError(f"{source}: unknown option {quoted(key)}; {hint}")

@@ -31,7 +31,9 @@ def main() -> int:
 
 
 def _refuse_reload() -> Config:
-    raise ConfigError("this cluster belongs to a Python program and has no configuration file")
+    raise ConfigError(
+        "this cluster was started by a Python program, and has no configuration file to reload"
+    )
 
 
 if __name__ == "__main__":

@@ -9,9 +9,10 @@ import math
 
 DOUBLED_WITHIN_S = 0.5
 DOUBLED_ADVICE = (
-    f"a second signal came within {DOUBLED_WITHIN_S:g} s and hurries the stop. If you sent only "
-    "one, a parent such as `uv run` may have repeated a signal to the process group: start the "
-    "command directly, or under systemd set KillMode=mixed"
+    f"a second signal came within {DOUBLED_WITHIN_S:g} s, so open requests get less time to "
+    "finish. If you sent only one, a parent process such as `uv run` may have forwarded a signal "
+    "that the whole process group had already received: start the command directly, or under "
+    "systemd set KillMode=mixed"
 )
 
 

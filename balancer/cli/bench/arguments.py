@@ -71,16 +71,20 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
         help="send this many requests per second instead, without waiting for replies; "
         "latencies count from the scheduled time",
     )
-    load.add_argument("--duration", metavar="DURATION", help="how long (default: 10s)")
+    load.add_argument(
+        "--duration", metavar="DURATION", help="how long to send requests (default: 10s)"
+    )
     load.add_argument("--timeout", metavar="DURATION", help="timeout of each request (default: 5s)")
     load.add_argument(
-        "--request", metavar="JSON", help='the value to send, as 0.005 (default: "hello")'
+        "--request", metavar="JSON", help='the value to send, such as 0.005 (default: "hello")'
     )
     load.add_argument(
         "--payload",
         metavar="SIZE|FILE",
-        help="send this many bytes instead, as 10KiB, or the contents of a file: "
-        "the value in a .json file, the bytes of any other",
+        help=(
+            "send this many bytes instead, such as 10KiB, or the contents of a file: the value in "
+            "a .json file, the bytes of any other"
+        ),
     )
     load.add_argument(
         "--kill-every",
@@ -89,7 +93,9 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     )
     where = parser.add_argument_group("where")
     where.add_argument(
-        "--connect", metavar="ADDRESS", help="address to load (default: the cluster's)"
+        "--connect",
+        metavar="ADDRESS",
+        help="the address to send requests to (default: the cluster's)",
     )
     where.add_argument("--key", metavar="FILE", help="the key file of the cluster, if it has one")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
@@ -122,7 +128,7 @@ def _from_json(text: str) -> bytes:
     try:
         value = json.loads(text)
     except (ValueError, RecursionError) as error:
-        fix = f"a text is written '{excerpt(json.dumps(text))}'"
+        fix = f"to send a string, write '{excerpt(json.dumps(text))}'"
         raise ValueError(f"{quoted(text)} is not JSON ({error}); {fix}") from error
     return _packed(value, text)
 
@@ -152,7 +158,7 @@ def _read(path: str) -> bytes:
         content = file.read(-1 if os.path.isfile(path) else PIPE_BYTES_MAX)
         if file.read(1):
             limit = format_size_bytes(PIPE_BYTES_MAX)
-            raise ValueError(f"the input is above {limit}; use a regular file")
+            raise ValueError(f"the input is larger than {limit}; use a regular file")
     return content
 
 
@@ -168,4 +174,4 @@ def _packed(value: Any, text: str) -> bytes:
     try:
         return encode_payload(value)
     except (TypeError, ValueError, OverflowError) as error:
-        raise ValueError(f"msgpack cannot carry {quoted(text)}: {error}") from error
+        raise ValueError(f"msgpack cannot encode {quoted(text)}: {error}") from error

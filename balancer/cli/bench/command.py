@@ -61,7 +61,8 @@ def _find(arguments: BenchArguments, name: str) -> tuple[str, str | None]:
     if arguments.address not in (None, bind):
         raise ConfigError(
             f"cluster {name!r} listens on {bind}, not on {arguments.address}: --kill-every would "
-            "kill workers of another cluster than the one under load; say which with --name"
+            "kill the workers of a cluster that is not under load; select the right cluster with "
+            "--name"
         )
     return bind, name
 

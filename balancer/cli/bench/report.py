@@ -26,8 +26,10 @@ _SHARES = {"p50": "p50", "p90": "p90", "p99": "p99", "p99_9": "p99.9", "max": "m
 _HINTS = {
     "client_limit": "each client has a limit of open requests; lower --concurrency or --rate, "
     "or start the cluster with a higher --client-limit",
-    "handler_error": "if the handler does not know this request, give it another: --request JSON",
-    "exhausted": "if no handler knows this request, give it another: --request JSON",
+    "handler_error": (
+        "if the handler cannot process this request, send another one with --request JSON"
+    ),
+    "exhausted": "if no handler can process this request, send another one with --request JSON",
 }
 
 
@@ -110,7 +112,7 @@ def _schedule_text(schedule: Mapping[str, Any]) -> str:
     late += f"{duration(LATE_S * 1000)} late, at most {behind}"
     if schedule["unsent"]:
         late += f", {number(schedule['unsent'])} not at all"
-    return f"NOT KEPT: {late}; latencies count from the schedule"
+    return f"NOT KEPT: {late}; latencies count from the scheduled times"
 
 
 def _latencies(result: Result) -> list[str]:
@@ -238,7 +240,10 @@ def _conclusion(result: Result) -> list[str]:
             f"by it, {number(result['failed'])} failed"
         )
         missed = kills["missed"].items()
-        texts += [printable_line(f"{number(n)} x not killed: {why}") for why, n in missed]
+        texts += [
+            printable_line(f"{number(n)} of the planned kills did not happen: {why}")
+            for why, n in missed
+        ]
     elif result["failed"]:
         texts.append(f"{number(result['failed'])} of {number(result['sent'])} requests failed")
     return [_wrapped(text, 0) for text in texts]

@@ -16,7 +16,7 @@ from balancer.control.readiness import IN_ROTATION
 
 NO_CLUSTER = "the cluster's launcher did not answer"
 NO_WORKER = "no worker was in rotation"
-NO_PROCESS = "the worker was gone before"
+NO_PROCESS = "the worker had already exited"
 ANSWER_TIMEOUT_S = 2.0
 
 Worker = Mapping[str, Any]

@@ -26,7 +26,7 @@ def top(argv: Sequence[str], environ: Mapping[str, str]) -> int:
         if error.name != "rich":
             raise
         fix = ways_to_install("rich")
-        raise ConfigError(f"top needs the extra ui: {fix}") from None
+        raise ConfigError(f"top needs the optional dependencies of the extra 'ui': {fix}") from None
     return run(name, interval_s)
 
 
@@ -48,7 +48,7 @@ def _interval_s(text: str) -> float:
 
 def _refuse_without_terminal(environ: Mapping[str, str]) -> None:
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
-        raise ConfigError(f"top needs a terminal; elsewhere use: {TO_TYPE} status")
+        raise ConfigError(f"top needs a terminal; without one, use: {TO_TYPE} status")
     kind = environ.get("TERM", "")
     if kind in _PLAIN_TERMINALS:
         raise ConfigError(f"a terminal of the kind '{kind}' cannot show top; use: {TO_TYPE} status")

@@ -96,7 +96,7 @@ def _keys(width: int, known: Sequence[tuple[str, str]]) -> Text:
 _HELP_KEYS = (
     ("↑ ↓  j k", "select a worker; also page up, page down, home, end"),
     ("d", "drain it: finish its current request, then stop it"),
-    ("r", "restart it: the new process is ready before it stops"),
+    ("r", "restart it: start a new process, then stop the old one"),
     ("x  K", "kill it with SIGKILL; another worker gets its request"),
     ("u", "start it again after it was drained or has failed"),
     ("q", "quit; the cluster keeps running"),
@@ -104,11 +104,11 @@ _HELP_KEYS = (
 _HELP_STATES = (
     ("idle busy", "in rotation"),
     ("starting connecting", "starting, not in rotation yet"),
-    ("stopping", "was idle, and its pool's range does without it"),
+    ("stopping", "was idle, so autoscaling stops it"),
     ("overdue", "still busy with a request that has timed out"),
     ("ejected", "out of rotation for a while after repeated failures"),
     ("draining drained", "taken out of rotation by an operator"),
-    ("down failed", "no process; failed: not restarted, see u"),
+    ("down failed", "no process; if it has failed, press u to start it"),
     ("unknown", "the balancer does not answer"),
 )
 _HELP_WIDTH = 22

@@ -15,7 +15,7 @@ from balancer.launcher.worker_starter import WorkerStarter
 from balancer.text.number_format import plural
 from balancer.text.printable_text import quoted
 
-_NO_DRAIN = "workers on an engine cannot be drained: use scale or restart"
+_NO_DRAIN = "workers on Dask cannot be drained: use the command 'scale' or 'restart'"
 
 
 class DaskOperations(Operations):
@@ -51,7 +51,7 @@ class DaskOperations(Operations):
         if is_pool:
             return CommandResult(f"the workers of pool {worker} are {IN_TURN}")
         if worker is not None:
-            return CommandResult(f"{worker} is replaced once its successor is ready")
+            return CommandResult(f"{worker} will be replaced once its new process is ready")
         number = sum(
             max(1, sum(not self._dask.is_spare(slot) for slot in pool.slots))
             for pool in self._context.config.pools
@@ -85,5 +85,5 @@ class DaskOperations(Operations):
         known = [slot for pool in self._context.config.pools for slot in pool.slots]
         if worker is not None and worker not in known:
             raise CommandRefused(
-                f"there is no worker {quoted(worker)} here, but {', '.join(known)}"
+                f"there is no worker {quoted(worker)}; the workers are: {', '.join(known)}"
             )

@@ -45,7 +45,11 @@ class DnsProcess(SupervisedProcess[Message, Message]):
         shown = f"{name}:{ports[0]}" if len(ports) == 1 else name
         if error := message.get("error") or self._refusal(message["addresses"], ports[0]):
             kept = plural(len(self._lists.found.get(name, ())), "address", "addresses")
-            self._log(f"cannot look up {shown} ({error}); it keeps its {kept}", "warning")
+            self._log(
+                f"cannot look up {shown} ({error}); the cluster keeps the {kept} that it had for "
+                "this name",
+                "warning",
+            )
             return
         self._log(f"{shown} has {plural(len(message['addresses']), 'address', 'addresses')}")
         self._lists.set_found(name, message["addresses"])

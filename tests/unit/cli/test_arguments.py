@@ -38,7 +38,7 @@ def test_the_last_of_two_switches_counts(capsys: pytest.CaptureFixture[str]) -> 
         (["atop"], "(module:attribute), for example"),
         (["a:b", "status"], f"'status' must be the first word: {TO_TYPE} status [options]"),
         (["a:"], "HANDLER: 'a:' is not a handler"),
-        (["a:b,a:c"], "HANDLER: 'a:b,a:c' is not a handler; give each as an argument"),
+        (["a:b,a:c"], "HANDLER: 'a:b,a:c' is not a handler; give each handler as a separate"),
         (["--try-timout", "3s"], "unknown option '--try-timout'; did you mean '--try-timeout'?"),
         (["--try-timout=3s"], "unknown option '--try-timout'; did you mean '--try-timeout'?"),
         (["--port", "80"], "unknown option '--port'; write --bind tcp://HOST:PORT"),
@@ -48,7 +48,7 @@ def test_the_last_of_two_switches_counts(capsys: pytest.CaptureFixture[str]) -> 
         (["--verbose", "a:b"], "unknown option '--verbose'; --access-log adds"),
         (["--debug"], "unknown option '--debug'; --access-log adds"),
         (["--dead", "3s"], "unknown option '--dead'"),
-        (["--weight=3"], "weight belongs to one pool; write it below a line [[pool]] in a file"),
+        (["--weight=3"], "'weight' is an option of a single pool; write it in a [[pool]] table"),
         (["--worker", "2"], "unknown option '--worker'; did you mean '--workers'?"),
         (["--deadline"], f"argument --deadline: expected one argument (see {TO_TYPE} --help)"),
         (["--deadline", "soon"], "--deadline: 'soon' is not a duration"),
@@ -60,7 +60,7 @@ def test_the_last_of_two_switches_counts(capsys: pytest.CaptureFixture[str]) -> 
         (["--config", "no\n.toml"], "cannot read no\\n.toml: No such file or directory"),
         (["status", "--jsn"], "unrecognized arguments: --jsn"),
         (["stop", "now"], "unrecognized arguments: now"),
-        (["stop", "--name", "../x"], "--name: '../x' is not a name"),
+        (["stop", "--name", "../x"], "--name: '../x' is not a valid name"),
     ],
 )
 def test_bad_arguments_are_refused_in_one_line(

@@ -115,7 +115,7 @@ def test_a_trace_shows_each_attempt_and_escapes_control_characters() -> None:
     assert lines[2].endswith("died after 312 ms")
     assert lines[3].endswith("attempt 2: b-1 raised an error after 312 ms")
     sticky = list(format_trace({**story, "sticky": "moved"}))
-    assert sticky[2].strip().startswith("answered by another worker than that of its key")
+    assert sticky[2].strip().startswith("answered by another worker, because the worker of its")
     assert [*sticky[:2], *sticky[3:]] == lines
 
 

@@ -80,7 +80,7 @@ def test_a_missing_extra_is_named(
 ) -> None:
     monkeypatch.setitem(sys.modules, module, None)
     reason = refusal(capsys, *arguments)
-    assert f"needs the extra {extra}; start without {arguments[0]}," in reason
+    assert f"of the extra {extra!r}; start without {arguments[0]}," in reason
     assert f" '{module}>=" in reason
 
 
@@ -90,7 +90,7 @@ def test_a_python_without_our_packages_is_told_what_to_do(tmp_path: Path) -> Non
     errors = done.stderr
     assert (done.returncode, done.stdout) == (2, "")
     assert errors.count("\n") == 1
-    assert "has no pyzmq and no msgpack: python3 -m venv .venv && .venv/bin/pip install" in errors
+    assert "msgpack installed: python3 -m venv .venv && .venv/bin/pip install" in errors
 
 
 # --- imports -----------------------------------------------------------------------------------

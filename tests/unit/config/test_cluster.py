@@ -102,11 +102,12 @@ def test_a_wait_for_batches_that_cannot_be_is_refused() -> None:
         "hedge_after (10s) must be shorter than try_timeout (10s): lower --hedge-after"
     )
     assert refusal(hedge_after="p95", strikes="1") == (
-        "hedge_after may cost a request two workers at once: give --strikes 2 or more"
+        "hedge_after runs a request on two workers, and both may die, "
+        "which counts as two strikes: give --strikes 2 or more"
     )
     assert configure(JOB, hedge_after="p95").limits.hedge_after == "p95"
     assert refusal(batch_wait="5ms") == (
-        "batch_wait is of no use while batch_max is 1: give --batch-max, too"
+        "batch_wait has no effect while batch_max is 1: set --batch-max to 2 or more"
     )
     assert refusal(batch_wait="30s", batch_max="2") == (
         "batch_wait (30s) must be shorter than deadline (30s): lower --batch-wait"
@@ -117,7 +118,7 @@ def test_a_wait_for_batches_that_cannot_be_is_refused() -> None:
 def test_a_wait_for_the_worker_of_a_key_beyond_the_deadline_is_refused() -> None:
     assert refusal(sticky_wait="50") == (
         "sticky_wait (50s) must not be longer than deadline (30s): "
-        "lower --sticky-wait, or give 'forever'"
+        "lower --sticky-wait, or set it to 'forever'"
     )
     assert configure(JOB, sticky_wait="50", deadline="50").limits.sticky_wait_s == 50.0
     assert configure(JOB, deadline="10ms").limits.sticky_wait_s == 0.05
@@ -148,5 +149,5 @@ def test_a_path_to_a_handler_is_refused_with_the_way_to_write_it(word: str) -> N
 @pytest.mark.parametrize("name", ["", "a b", "../x", "x" * 33, "é", "a\n"])
 def test_a_name_outside_the_pattern_is_refused(name: str) -> None:
     assert refusal(name=name) == (
-        f"--name: {name!r} is not a name; write 1 to 32 of the characters A-Z a-z 0-9 _ -"
+        f"--name: {name!r} is not a valid name; write 1 to 32 of the characters A-Z a-z 0-9 _ -"
     )

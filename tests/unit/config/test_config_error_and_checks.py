@@ -14,10 +14,10 @@ def test_a_value_may_be_a_text_or_a_value_of_toml():
 @pytest.mark.parametrize(
     ("read", "value", "text"),
     [
-        (read_value, True, "write a value, not true"),
-        (read_value, ["a"], "write a text or a number"),
-        (read_value, "../a", "'../a' is not a name"),
-        (read_all, "a", "write a list of texts"),
+        (read_value, True, "this option is not a switch; write a value, not true"),
+        (read_value, ["a"], "write a string or a number"),
+        (read_value, "../a", "'../a' is not a valid name"),
+        (read_all, "a", "write a list of strings"),
     ],
 )
 def test_a_wrong_value_is_refused_with_its_source(read, value, text):
@@ -27,7 +27,7 @@ def test_a_wrong_value_is_refused_with_its_source(read, value, text):
 
 @pytest.mark.parametrize(
     ("key", "hint"),
-    [("workres", "the nearest is 'workers'"), ("zzz", "write one of workers, bind")],
+    [("workres", r"did you mean 'workers'\?"), ("zzz", "write one of workers, bind")],
 )
 def test_an_unknown_option_gets_the_nearest_name_or_all_names(key, hint):
     with pytest.raises(ConfigError, match=f"^here: unknown option '{key}'; {hint}$"):

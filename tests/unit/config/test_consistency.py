@@ -14,7 +14,7 @@ from balancer.config.cluster import Config
         ({"try_timeout": 9, "deadline": 5}, "raise Cluster(deadline=...) or lower Cluster(try_"),
         ({"deadline": 90, "deadline_max": 60}, "raise Cluster(deadline_max=...)"),
         ({"hedge_after": 1, "strikes": 1}, "give Cluster(strikes=2) or more"),
-        ({"batch_wait": "5ms"}, "give Cluster(batch_max=...), too"),
+        ({"batch_wait": "5ms"}, "set Cluster(batch_max=...) to 2 or more"),
         ({"tls_cert": "cert.pem"}, "Cluster(tls_cert=...) and Cluster(tls_key=...)"),
         ({"tls_cert": "none.pem", "tls_key": "none.pem"}, "give Cluster(tls_cert=...) the path"),
         ({"token": "none.token"}, "give Cluster(token=...) the path of a file"),

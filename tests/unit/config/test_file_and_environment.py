@@ -63,7 +63,7 @@ def test_an_empty_variable_is_ignored() -> None:
     [("CLUSTER_TRY_TIMEUOT", "CLUSTER_TRY_TIMEOUT"), ("CLUSTER_WORKER", "CLUSTER_WORKERS")],
 )
 def test_a_misspelt_variable_is_refused_with_the_right_one(variable: str, nearest: str) -> None:
-    with pytest.raises(ConfigError, match=f"{variable} is no option; write {nearest}, or unset"):
+    with pytest.raises(ConfigError, match=f"{variable} is not an option; rename it to {nearest},"):
         load({}, (), {variable: "5"})
 
 
@@ -103,32 +103,35 @@ def test_a_command_finds_the_name_where_the_cluster_found_it(tmp_path: Path) -> 
     [
         (
             "try_timout = 3",
-            "cluster.toml: unknown option 'try_timout'; the nearest is 'try_timeout'",
+            "cluster.toml: unknown option 'try_timout'; did you mean 'try_timeout'?",
         ),
         ("config = 'x'", "cluster.toml: unknown option 'config'; write one of name, runtime_dir,"),
         (
             "[[pool]]\nhandlr = 'a:b'",
-            "[[pool]] 1: unknown option 'handlr'; the nearest is 'handler'",
+            "[[pool]] 1: unknown option 'handlr'; did you mean 'handler'?",
         ),
         (
             "[[pool]]\nhandler = 'a:b'\ndeadline = '5s'",
-            "[[pool]] 1: deadline holds for all pools; write it above the first [[pool]]",
+            "[[pool]] 1: 'deadline' applies to all pools; write it above the first [[pool]]",
         ),
-        ("deadline = true", "cluster.toml: deadline: write a value, not true"),
-        ("deadline = [1]", "cluster.toml: deadline: write a text or a number"),
+        ("deadline = true", "cluster.toml: deadline: this option is not a switch; write a value"),
+        ("deadline = [1]", "cluster.toml: deadline: write a string or a number"),
         ("deadline = inf", "cluster.toml: deadline: 'inf' is not a duration"),
         ("queue_limit = 1.0", "cluster.toml: queue_limit: '1.0' is out of range"),
-        ("restart = 5", "cluster.toml: restart: '5' is not a choice"),
-        ("on_empty = 'stop'", "on_empty: 'stop' is not a choice; write next_worker or"),
-        ("handlers = 'a:b'", "cluster.toml: handlers: write a list of texts"),
+        ("restart = 5", "cluster.toml: restart: '5' is not a valid choice"),
+        ("on_empty = 'stop'", "on_empty: 'stop' is not a valid choice; write next_worker or"),
+        ("handlers = 'a:b'", "cluster.toml: handlers: write a list of strings"),
         ("handlers = ['x']", "cluster.toml: handlers: 'x' is not a handler"),
-        ("pool = 3", "cluster.toml: pool must be tables"),
+        ("pool = 3", "cluster.toml: 'pool' must be an array of tables"),
         ("handlers = ['a:b']\n[[pool]]\nhandler = 'a:b'", "write either handlers or [[pool]]"),
-        ("[[pool]]", "[[pool]] 1: write a handler, a list of endpoints, or both"),
-        ("[[pool]]\nprobe = true", "[[pool]] 1: write a handler, a list of endpoints, or both"),
-        ("[[pool]]\nendpoints = 'ipc:///x'", "[[pool]] 1: endpoints: write a list of texts"),
-        ("[[pool]]\nhandler = 'a:b'\nprobe = true", "probe goes with endpoints; remove it"),
-        ("[[pool]]\nendpoints = ['ipc:///x']\nworkers = 1", "workers goes with handler; remove it"),
+        ("[[pool]]", "[[pool]] 1: a pool needs 'handler', 'endpoints', or both"),
+        ("[[pool]]\nprobe = true", "[[pool]] 1: a pool needs 'handler', 'endpoints', or both"),
+        ("[[pool]]\nendpoints = 'ipc:///x'", "[[pool]] 1: endpoints: write a list of strings"),
+        ("[[pool]]\nhandler = 'a:b'\nprobe = true", "'probe' is only for a pool with endpoints"),
+        (
+            "[[pool]]\nendpoints = ['ipc:///x']\nworkers = 1",
+            "'workers' is only for a pool with a handler",
+        ),
         ("[[pool]]\nendpoints = ['ipc:///x', 'ipc:///x']", "ipc:///x is named twice"),
         ("bind = 'ipc:///x'\n[[pool]]\nendpoints = ['ipc:///x']", "is the cluster's own"),
         (
@@ -137,11 +140,11 @@ def test_a_command_finds_the_name_where_the_cluster_found_it(tmp_path: Path) -> 
         ),
         (
             "[[pool]]\nhandler = 'a:b'\noverflow = 'c'\n[[pool]]\nhandler = 'a:d'",
-            "b: overflow: 'c' is no other pool; write d",
+            "b: overflow: 'c' is not the name of another pool; write d",
         ),
         (
             "[[pool]]\nhandler = 'a:b'\noverflow = 'b'",
-            "b: overflow: 'b' is no other pool; remove it",
+            "b: overflow: 'b' is not the name of another pool; remove it",
         ),
         ('on = "head:8786"', "write dask://HOST:8786"),
         ('on = "dask://head:8786"\nrestart = false', "always restarted"),

@@ -42,8 +42,8 @@ def test_threads_are_counted_for_the_upper_bound(monkeypatch):
     ("text", "fix"),
     [
         ("8..1", "write the smaller number first"),
-        ("0..0", "end it with a number from 1 to 4096"),
-        ("1..5000", "end it with a number from 1 to 4096"),
+        ("0..0", "the upper bound must be a number from 1 to 4096"),
+        ("1..5000", "the upper bound must be a number from 1 to 4096"),
         *[(one, "write it like 1..8") for one in ("..8", "1..", "1...8", "-1..2", "1-8", "1:8")],
         ("0", "a whole number from 1 to 4096"),
     ],
@@ -56,7 +56,11 @@ def test_a_range_without_sense_is_refused(text, fix):
 @pytest.mark.parametrize(
     ("pools", "options", "fix"),
     [
-        ([{"endpoints": ["ipc:///a"], "workers": "1..2"}], {}, "workers goes with handler"),
+        (
+            [{"endpoints": ["ipc:///a"], "workers": "1..2"}],
+            {},
+            "'workers' is only for a pool with a handler",
+        ),
         ([{"endpoints": ["ipc:///a"]}], {"workers": "1..2"}, "needs a handler"),
         ([{"name": "a", "handler": "a:b", "workers": "1..2"}] * 2, {}, "with the range"),
     ],

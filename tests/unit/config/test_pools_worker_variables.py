@@ -35,7 +35,7 @@ def test_tables_with_one_name_are_one_pool():
 
 
 def test_tables_with_one_name_must_agree():
-    with pytest.raises(ConfigError, match="differ in routes; write it once"):
+    with pytest.raises(ConfigError, match="differ in 'routes'; set that option only once"):
         configured({"name": "m", "routes": ["a"]}, {"name": "m", "routes": ["b"]})
 
 
@@ -58,7 +58,7 @@ def test_variables_survive_json_and_the_printed_file(tmp_path):
     ("table", "fix"),
     [
         ({"env": ["A=1"]}, "write a table"),
-        ({"env": {"A=": "1"}}, "is not a name"),
+        ({"env": {"A=": "1"}}, "is not a valid name"),
         ({"env": {"A": True}}, "in quotes"),
         ({"env": {"A": 3.10}}, "in quotes"),
         ({"env": {"A": [0, 1]}}, "pool.worker"),
@@ -75,5 +75,5 @@ def test_a_wrong_variable_is_refused_with_the_fix(table, fix):
 
 
 def test_endpoints_have_no_variables():
-    with pytest.raises(ConfigError, match="env goes with handler"):
+    with pytest.raises(ConfigError, match="'env' is only for a pool with a handler"):
         from_options([{"endpoints": ["ipc:///tmp/w"], "env": {}}], {})

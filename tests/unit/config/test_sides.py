@@ -47,7 +47,7 @@ def test_the_printed_configuration_gives_each_pool_the_same_options(tmp_path, op
 
 
 def test_an_overflow_must_stay_on_its_side():
-    with pytest.raises(ConfigError, match="only one of the two serves the app; write spare"):
+    with pytest.raises(ConfigError, match="serves the web application; write spare"):
         configured(MODEL | {"overflow": "app"}, {"handler": "model:spare"})
     assert configured(MODEL | {"overflow": "spare"}, {"handler": "model:spare"}).pools[1].overflow
 

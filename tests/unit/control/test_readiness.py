@@ -27,7 +27,7 @@ from tests.support.fakes.fake_cluster import (
 )
 def test_a_pool_that_starts_workers_on_demand_is_ready(workers, spare, is_ready):
     trouble = why_not_ready(status_with_range(*workers, spare=spare))
-    assert trouble == ("" if is_ready else "0 in rotation")
+    assert trouble == ("" if is_ready else "no worker is in rotation")
 
 
 def test_a_start_on_demand_is_not_enough_without_a_balancer():
@@ -40,7 +40,7 @@ def test_a_start_on_demand_is_not_enough_without_a_balancer():
     [
         ({}, ""),
         ({"draining": True}, "the cluster is stopping"),
-        ({"starting_pools": ["b"]}, "no worker has been ready yet in: b"),
+        ({"starting_pools": ["b"]}, "no worker has been ready yet in these pools: b"),
     ],
 )
 def test_one_worker_in_rotation_is_enough_between_the_start_and_the_stop(cluster, trouble):

@@ -154,7 +154,7 @@ def test_a_link_or_file_in_place_of_the_directory_is_refused(
         path.symlink_to(tmp_path)
     else:
         path.touch()
-    with pytest.raises(PermissionError, match="is not our own directory: remove it"):
+    with pytest.raises(PermissionError, match="another user, or is not a directory: remove it"):
         RuntimeDirectory(name)
     path.unlink()
     assert list(tmp_path.iterdir()) == []
@@ -183,7 +183,7 @@ def test_without_tmp_a_variable_says_where_it_is(
 @pytest.mark.parametrize(
     ("folder", "message"),
     [
-        ("", "give --runtime-dir a directory that is"),
+        ("", "give --runtime-dir a writable directory"),
         ("long" * 20, "a directory with a shorter path"),
     ],
     ids=["none", "too long"],

@@ -131,7 +131,9 @@ def test_an_unread_log_drops_and_counts_lines_instead_of_blocking(
         console.write("a", line)
 
     def dropped(text: str) -> int:
-        return sum(map(int, re.findall(r"cluster     (\d+) lines dropped: the buffer was", text)))
+        return sum(
+            map(int, re.findall(r"cluster     (\d+) lines dropped: the log's buffer was", text))
+        )
 
     assert dropped(terminal.wait_until(lambda text: text.count(line) + dropped(text) == number))
     console.write("a", "afterwards")
@@ -152,7 +154,8 @@ def test_a_flood_of_output_drops_only_lines_of_its_own_worker(
         "a-1         | flood",
         "a-2         | Fatal Python error",
         "a-1         killed by SIGKILL",
-        "cluster     7 lines dropped: the buffer was full; print less, or read the log faster",
+        "cluster     7 lines dropped: the log's buffer was full; "
+        "print less, or read the log faster",
     ]
     console.write("a-1", "| room again", output=True)
     assert terminal.wait_until(lambda text: "room again" in text).count("dropped") == 1

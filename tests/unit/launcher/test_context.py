@@ -41,6 +41,9 @@ def test_a_removed_runtime_directory_is_restored_or_no_process_starts():
     context = new_context()
     context.directory.restore.side_effect = [True, OSError("read-only")]
     context.restore_directories()
-    assert context.console.write.call_args.args[1] == "/run/blue was removed, and is created again"
+    assert (
+        context.console.write.call_args.args[1]
+        == "/run/blue was removed, and has been created again"
+    )
     with pytest.raises(NoProcess, match="cannot be restored: read-only"):
         context.restore_directories()

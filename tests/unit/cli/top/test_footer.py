@@ -42,7 +42,8 @@ def test_a_stack_is_one_line_that_says_how_long_it_is() -> None:
 
 def test_a_long_answer_is_shown_in_full() -> None:
     model = model_of(*five_workers())
-    text = "there is no worker 'slow-9' here, but " + ", ".join(f"slow-{n}" for n in range(1, 9))
+    names = ", ".join(f"slow-{n}" for n in range(1, 9))
+    text = f"there is no worker 'slow-9'; the workers are: {names}"
     model.on_message(NOW, {"op": "kill", "error": text})
     assert " ".join(shown(model).split()).endswith(text)
 

@@ -57,7 +57,7 @@ def test_a_slot_that_is_given_up_or_never_died_shows_its_own_text() -> None:
 
 
 def test_an_ejection_says_how_long_it_lasts() -> None:
-    text = "failed one request after another: ejected for another 3.2 s"
+    text = "failed several requests in a row: ejected for another 3.2 s"
     assert why_not(slot(), "ejected", {"back_in_s": 3.2}, NOW) == text
     assert why_not_endpoint({"state": "ejected", "back_in_s": 3.2}) == text
 

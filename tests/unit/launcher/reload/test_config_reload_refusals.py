@@ -58,4 +58,4 @@ def test_an_option_that_cannot_be_reloaded_is_refused_with_the_fix(
     with pytest.raises(ConfigError) as raised:
         refuse_what_cannot_change(OLD, new)
     assert complaint in str(raised.value)
-    assert "stop it and start it again" in str(raised.value) or "another name" in str(raised.value)
+    assert "and start it again" in str(raised.value) or "another name" in str(raised.value)

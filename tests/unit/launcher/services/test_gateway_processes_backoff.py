@@ -24,6 +24,6 @@ def test_a_web_server_is_never_given_up(monkeypatch):
     delays_s = [call.args[0] for call in context.loop.after.call_args_list]
     assert (len(delays_s), delays_s[-1]) == (20, DELAY_MAX_S)
     first, _, _, _, last = (call.args[1] for call in context.console.write.call_args_list)
-    assert first == "no memory; restarting in 0.1 s, the cluster goes on"
-    assert last.endswith("(5 failed starts in a row; the log has one a minute)")
+    assert first == "no memory; restarting in 0.1 s, the cluster keeps running"
+    assert last.endswith("(5 failed starts in a row; further failures are logged once a minute)")
     context.fail.assert_not_called()

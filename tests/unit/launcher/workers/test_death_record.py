@@ -68,11 +68,11 @@ def test_a_failure_to_spawn_counts_as_a_failed_start() -> None:
     assert ended(record, held_request="7f-1") == 0.0
     delays_s = []
     for _ in range(FAILED_STARTS_MAX):
-        record.record_start_error("no process for it (Cannot allocate memory)")
+        record.record_start_error("no process could be created (Cannot allocate memory)")
         delays_s.append(record.delay_s())
     assert delays_s[0] == OF_A_QUICK_DEATH_S
     assert record.policy.failed_starts == FAILED_STARTS_MAX
-    assert record.last_death == "no process for it (Cannot allocate memory)"
+    assert record.last_death == "no process could be created (Cannot allocate memory)"
     assert record.restart_cause is RestartCause.STARTUP
 
 

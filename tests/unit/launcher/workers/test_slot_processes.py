@@ -18,7 +18,7 @@ def test_the_current_process_gets_no_link_while_its_successor_has_one():
         successor.exit(1)
         cluster.balancer.request(job_s=0.1)
         cluster.wait(1)
-        assert lines_with(cluster, f"linked again (pid {current.pid})")
+        assert lines_with(cluster, f"reconnected to the balancer (pid {current.pid})")
         assert [type(one) for one in cluster.ended_requests] == [Answer]
 
 
@@ -55,7 +55,11 @@ def test_a_new_balancer_gets_only_the_processes_that_have_booted_and_stay():
         cluster.transcript.clear()
         cluster.kill_balancer()
         cluster.wait(5)
-        assert len(lines_with(cluster, "-> dial")) == len(lines_with(cluster, "linked again")) == 1
+        assert (
+            len(lines_with(cluster, "-> dial"))
+            == len(lines_with(cluster, "reconnected to the balancer"))
+            == 1
+        )
         assert cluster.versions() == [("a-1", 1), ("a-2", 2)]
 
 

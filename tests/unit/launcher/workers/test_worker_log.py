@@ -44,8 +44,8 @@ def test_a_ready_process_is_told_from_a_restarted_and_a_replacing_one(log, monke
     assert log.lines == [
         "ready after 250 ms (pid 7)",
         "back after 1250 ms (pid 7)",
-        "linked again (pid 7)",
-        "replaced after 250 ms (pid 7 for 6): asked for",
+        "reconnected to the balancer (pid 7)",
+        "replaced after 250 ms (pid 7, old pid 6): asked for",
     ]
 
 
