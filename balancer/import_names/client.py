@@ -8,8 +8,8 @@ import sys
 import balancer
 
 _EXPLANATION = (
-    f"{next(iter(balancer.__path__))} hides the package 'balancer' of failover-cluster: "
-    "rename that folder, or start the program in another one"
+    f"{next(iter(balancer.__path__))} hides the package 'balancer' of failover-cluster: rename "
+    "that folder, or start your program in another directory"
 )
 
 if __name__ == "__main__":

@@ -9,4 +9,4 @@ def missing_api() -> str:
 
     if find_spec("opentelemetry") and find_spec("opentelemetry.trace"):
         return ""
-    return f"otel needs the extra otel: {how_to_install('opentelemetry-api')}"
+    return f"the option 'otel' needs the extra 'otel': {how_to_install('opentelemetry-api')}"

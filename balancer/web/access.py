@@ -24,10 +24,13 @@ UNIX_PEER = "the Unix socket"
 """The text that the log shows in place of a client's host if the client has connected over a Unix
 socket, and so has no address."""
 
-_HOW = "send a token of the token file as 'Authorization: Bearer TOKEN', or as the password"
+_HOW = (
+    "send a token from the token file as 'Authorization: Bearer TOKEN', or as the password of HTTP "
+    "Basic authentication"
+)
 MISSING = f"the token is missing: {_HOW}"
 WRONG = f"the token is wrong: {_HOW}"
-OLD = f"the token is old: {_HOW}"
+OLD = f"the token is old, and no longer in the token file: {_HOW}"
 
 
 class WarningLog:

@@ -96,14 +96,17 @@ def parse_address(text: str, *, is_protected: bool = False) -> Address:
     """
     found = re.fullmatch(r"(?:\[([0-9a-fA-F:.]+)\]|([^:\[\]]+)):(\d{1,5})", text)
     if found is None or int(found[3]) > 65535:
-        raise CannotBind(f"{text!r} is not a valid address: write 127.0.0.1:8080")
+        raise CannotBind(
+            f"{text!r} is not a valid address: write HOST:PORT, such as 127.0.0.1:8080"
+        )
     host = found[1] or found[2]
     if host == "localhost":
         host = "127.0.0.1"
     if not is_protected and not _is_loopback(host):
         raise CannotBind(
-            f"cannot listen on {text}, loopback only: write 127.0.0.1:{found[3]}, "
-            "or add --tls-cert, --tls-key and --token for access from other machines"
+            f"cannot listen on {text}, because only loopback addresses are allowed without TLS and "
+            f"a token: write 127.0.0.1:{found[3]}, or add --tls-cert, --tls-key and --token for "
+            "access from other machines"
         )
     return Address(host, int(found[3]))
 
@@ -167,10 +170,10 @@ def _is_loopback(host: str) -> bool:
 def _advice_for_path(error: OSError, path: str, flag: str) -> str:
     directory = os.path.dirname(os.path.abspath(path))
     reasons: dict[int | None, str] = {
-        errno.EADDRINUSE: "another process or user has this socket; stop that server",
-        errno.ENOTSOCK: "a file that is no socket is there; remove it",
+        errno.EADDRINUSE: "this socket belongs to another process or user; stop that server",
+        errno.ENOTSOCK: "a file that is not a socket exists at this path; remove it",
         errno.ENOENT: f"the directory {directory} does not exist; create it",
-        errno.EACCES: f"this user may not write to {directory}; allow that",
+        errno.EACCES: f"this user may not write to {directory}; change the directory's permissions",
     }
     if error.errno in reasons:
         return f"{reasons[error.errno]}, or choose another path with {flag}"
@@ -181,5 +184,8 @@ def _advice(error: OSError, flag: str) -> str:
     if error.errno == errno.EADDRINUSE:
         return f"another process uses this port; stop it, or choose another port with {flag}"
     if error.errno == errno.EACCES:
-        return f"a low port needs root or CAP_NET_BIND_SERVICE; choose one from 1024 with {flag}"
+        return (
+            "a port below 1024 needs root or CAP_NET_BIND_SERVICE; choose a higher port with "
+            f"{flag}"
+        )
     return f"{error.strerror}; choose another address with {flag}"

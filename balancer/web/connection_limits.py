@@ -271,7 +271,10 @@ class LimitedProtocol(HttpProtocol):
     def _timeout_text(self) -> str:
         limit = f"{self.request_timeout_s:g} s"
         if self._parser.is_in_head:
-            return f"the request's head was not complete after {limit}: send it at once"
+            return (
+                f"the request line and headers were not complete after {limit}: send them without "
+                "pauses"
+            )
         return f"less than 1 KiB of the body arrived in {limit}: send it without long pauses"
 
     def _check_reader(self, now: float) -> bool:

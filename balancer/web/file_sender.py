@@ -99,5 +99,5 @@ class FileSender:
 
 def _read(file: int, start: int, size_bytes: int) -> bytes:
     if not (data := os.pread(file, size_bytes, start)):
-        raise OSError("the file has become shorter")
+        raise OSError("the file has become shorter while it was being sent")
     return data

@@ -10,7 +10,9 @@ import httptools
 from balancer.wire.http_messages import HttpRequest
 
 HEAD_BYTES_MAX = 64 * 1024
-_INVALID_URL = "the target must be a path or an HTTP URL, with special characters percent-encoded"
+_INVALID_URL = (
+    "the request target must be a path or an HTTP URL, with special characters percent-encoded"
+)
 _FRAMING = (b"content-length", b"transfer-encoding")
 _LENGTH_DIGITS_MAX = 20
 _ASCII = bytes(range(128))
@@ -103,7 +105,7 @@ class RequestParser:
         return b"POST / HTTP/1.1\r\n%b\r\n" % b"".join(lines)
 
     def _too_large(self) -> InvalidHttp:
-        limit = f"a request's URL and headers may have {HEAD_BYTES_MAX // 1024} KiB"
+        limit = f"a request's URL and headers may have at most {HEAD_BYTES_MAX // 1024} KiB"
         if self.is_in_head and len(self._target) > HEAD_BYTES_MAX // 2:
             return InvalidHttp(414, f"the URL is too long: {limit}; send the data in the body")
         return InvalidHttp(431, f"the headers are too large: {limit}; send fewer or shorter ones")
@@ -139,7 +141,7 @@ class RequestParser:
         if len(headers) < len(self._headers):
             headers = _with_repeated(self._headers)
         if len(headers.get(b"content-length", b"")) > _LENGTH_DIGITS_MAX:
-            raise InvalidHttp(400, f"Content-Length may have {_LENGTH_DIGITS_MAX} digits")
+            raise InvalidHttp(400, f"Content-Length may have at most {_LENGTH_DIGITS_MAX} digits")
         if not target.isascii():
             raise InvalidHttp(400, _INVALID_URL)  # older versions of httptools accept such a URL
         if target[:1] != b"/" and method != "CONNECT":

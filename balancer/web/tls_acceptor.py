@@ -27,8 +27,11 @@ clients, the later ones only wait and none is disconnected."""
 PAUSE_S = 0.02
 
 TOO_SLOW = f"it did not complete its TLS handshake within {HANDSHAKE_TIMEOUT_S:g} s"
-TOO_MANY = "too many TLS handshakes are open, most of them from its host"
-FAILED = "its TLS handshake failed: it must trust the certificate, and use TLS 1.2 or later"
+TOO_MANY = "too many TLS handshakes are open, and this client's host has the most"
+FAILED = (
+    "its TLS handshake failed: the client must trust the server's certificate, and use TLS 1.2 or "
+    "later"
+)
 NO_TLS = "this address needs TLS: write https://"
 _NO_TLS_RESPONSE = (
     "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n"

@@ -98,13 +98,17 @@ def prove_protection(context: zmq.SyncContext, authenticator: Authenticator, sec
     """Test with real handshakes that encrypted ZeroMQ sockets accept the right secret and refuse
     another. Raise Unprotected if they do not."""
     if not zmq.has("curve"):
-        raise Unprotected(f"this libzmq has no CURVE; {_FIX}")
+        raise Unprotected(f"this libzmq has no CURVE encryption; {_FIX}")
     # Without file descriptors, libzmq aborts, or a handshake times out as if libzmq were faulty.
     check_spare(OF_SELF_TEST)
     if _shake_hands(context, authenticator, secret, new_secret()) != _REFUSED:
-        raise Unprotected(f"a test with a wrong key was not refused; {_FIX}")
+        raise Unprotected(
+            f"in the self-test of libzmq's encryption, a wrong key was not refused; {_FIX}"
+        )
     if _shake_hands(context, authenticator, secret, secret) != _ACCEPTED:
-        raise Unprotected(f"a test with the right key was not accepted; {_FIX}")
+        raise Unprotected(
+            f"in the self-test of libzmq's encryption, the right key was not accepted; {_FIX}"
+        )
 
 
 def _shake_hands(

@@ -22,7 +22,10 @@ FORMAT = "curve1"
 SECRETS_MAX = 2
 FILE_BYTES_MAX = 4096
 KEY_COMMAND = f"{TO_TYPE} key > cluster.key"
-_FIX = f"copy the cluster's key file there; if it has none yet, create one with '{KEY_COMMAND}'"
+_FIX = (
+    "copy the cluster's key file to this path; if the cluster has none yet, create one with "
+    f"'{KEY_COMMAND}'"
+)
 _CHECK_INTERVAL_S = 0.5
 _CHECKS_PER_LOG = 120
 _Z85 = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"

@@ -43,5 +43,5 @@ def _read(path: str, where: WhereToSet) -> bytes:
         # instead of a path.
         raise ValueError(
             f"cannot read the token file ({error.strerror}): give {where('token')} the path of a "
-            f"file, and create that with '{TOKEN_COMMAND}'"
+            f"file, and create the file with '{TOKEN_COMMAND}'"
         ) from None

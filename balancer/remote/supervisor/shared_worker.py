@@ -32,7 +32,8 @@ def warning_about(peers: Collection[Peer]) -> str:
         together_since = max(first.connected_at, second.connected_at)
         if min(first.heard_at, second.heard_at) >= together_since + TOGETHER_S:
             return (
-                f"two clusters use this worker, from {first.host} and {second.host}: each takes "
-                "it for idle, and kills it while it works for the other; give each its own workers"
+                f"two clusters use this worker, from {first.host} and {second.host}: each may "
+                "consider the worker idle, and kill it while it works for the other; give each "
+                "cluster its own workers"
             )
     return ""

@@ -111,7 +111,10 @@ class Application:
 
 def _page_needs(access: Access) -> str:
     certificate, key, token = map(access.where_to_set, ("tls_cert", "tls_key", "token"))
-    return f"beyond loopback, the page needs {certificate}, {key} and {token}"
+    return (
+        f"on an address other than loopback, the dashboard's page needs {certificate}, {key} and "
+        f"{token}"
+    )
 
 
 def _page_routes() -> Sequence[Route]:

@@ -37,7 +37,7 @@ def log_if_too_large(warnings: WarningLog, status: int, limits: BodyLimits) -> N
 
 def _too_large_text(limits: BodyLimits) -> str:
     limit, option = format_size_bytes(limits.max_body_bytes), limits.where_to_set("max_body")
-    return f"the body is above {limit}: send less, or start the cluster with {option}"
+    return f"the body is above {limit}: send less, or start the cluster with a higher {option}"
 
 
 class BodyMemory:
@@ -78,7 +78,10 @@ class BodyMemory:
         if self.used_bytes > own_bytes and self.used_bytes + more_bytes > limit_bytes:
             limit = format_size_bytes(limit_bytes)
             option = self._limits.where_to_set("queue_limit_bytes")
-            error = f"open requests fill {limit}: try again, or raise {option}"
+            error = (
+                f"the bodies of open requests have reached their total limit of {limit}: try "
+                f"again, or raise {option}"
+            )
             raise Refusal(503, error, "queue_full", headers=RETRY_SOON)
         self.used_bytes += more_bytes
         self._reserved_bytes[exchange] = own_bytes + more_bytes

@@ -56,7 +56,7 @@ class Lifespan:
             # Do not log a shutdown failure that the application has reported. The exception from
             # ``announce`` ends the process, and is logged then.
             if has_lifespan and not (is_reported and self._event == "shutdown"):
-                what = "the application's lifespan raised"
+                what = "the application's lifespan raised an exception"
                 log_error(what, error, is_printed_elsewhere=is_reported)
         finally:
             self._results.put_nowait({"type": "ended"})

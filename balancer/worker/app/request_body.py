@@ -67,7 +67,10 @@ def ask_for_file(request: HttpRequest, response_bytes: int) -> tuple[int, int]:
     """
     answer, rights = _ask(request, response_bytes, [])
     if not rights or not rights[0][2]:
-        raise OSError("the worker cannot open a body: raise its limit of open files")
+        raise OSError(
+            "the worker cannot open the temporary file of an HTTP body: raise the worker's limit "
+            "of open files"
+        )
     descriptor = int.from_bytes(rights[0][2], sys.byteorder)
     os.set_inheritable(descriptor, False)
     return descriptor, FILE_ANSWER.unpack(answer)[0]

@@ -32,7 +32,12 @@ def span_of(exchange: Exchange) -> AbstractContextManager[Callable[[], None]]:
         return _in_span(spans.start_http(exchange.task, exchange.request), exchange)
     except Exception as error:
         # Starting a span runs the user's sampler and propagators, which may raise anything.
-        log_error(f"request {exchange.task.id!r} has no span", error, exchange.task.id)
+        log_error(
+            f"request {exchange.task.id!r} has no span, because starting the OpenTelemetry span "
+            "failed",
+            error,
+            exchange.task.id,
+        )
         return _NO_SPAN
 
 

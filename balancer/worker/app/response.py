@@ -59,7 +59,9 @@ class AppResponse:
         """Append a part to the body. Drop bytes beyond the Content-Length, and all bytes of a
         response that must have no body, such as the response to HEAD."""
         if not self.status:
-            raise RuntimeError("the application has not begun a response")
+            raise RuntimeError(
+                "the application has not begun a response by sending its status and headers"
+            )
         if type(part) is not bytes:
             # Copy the part, because the application may reuse its buffer.
             part = bytes(memoryview(part))
@@ -87,9 +89,14 @@ class AppResponse:
         """Note the end of the body. Raise RuntimeError if the body is shorter than its
         Content-Length, unless a header such as X-Sendfile tells a proxy to supply the body."""
         if not self.status:
-            raise RuntimeError("the application has not begun a response")
+            raise RuntimeError(
+                "the application has not begun a response by sending its status and headers"
+            )
         if self._missing_bytes and not _BODY_BY_PROXY & {name.lower() for name, _ in self.headers}:
-            raise RuntimeError(f"the body lacks {self._missing_bytes} bytes of its Content-Length")
+            raise RuntimeError(
+                f"the response's body is {self._missing_bytes} bytes shorter than its "
+                "Content-Length"
+            )
         self.is_complete = True
 
     def take(self, size_bytes: int) -> list[bytes | memoryview]:

@@ -47,5 +47,6 @@ def _check_fields(model: Any, *, reads_names: bool) -> None:
         if next((key for key in keys if key in dumped.values()), None) != dumped[name]:
             raise BadRequest(
                 f"{model.__name__}.{name} is sent as {dumped[name]!r}, but read from {alias!r}: "
-                "give it one alias for both, and set serialize_by_alias=True in model_config"
+                "give the field the same alias for serialization and validation, and set "
+                "serialize_by_alias=True in model_config"
             )

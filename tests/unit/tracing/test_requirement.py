@@ -27,5 +27,5 @@ def run_without_opentelemetry(code):
 def test_a_missing_package_is_named(code):
     done = run_without_opentelemetry(code)
     assert done.returncode
-    assert "the extra otel" in done.stderr.splitlines()[-1]
+    assert "the extra 'otel'" in done.stderr.splitlines()[-1]
     assert "install 'opentelemetry-api>=" in done.stderr.splitlines()[-1]

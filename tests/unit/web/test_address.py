@@ -20,7 +20,11 @@ def test_a_taken_address_names_the_fix() -> None:
 )
 def test_an_address_beyond_loopback_is_refused_with_the_fix(address: str) -> None:
     with pytest.raises(
-        CannotBind, match=r"loopback only: .* add --tls-cert, --tls-key and --token"
+        CannotBind,
+        match=(
+            r"only loopback addresses are allowed without TLS and a token: .* add --tls-cert, "
+            r"--tls-key and --token"
+        ),
     ):
         parse_address(address)
 
@@ -29,7 +33,7 @@ def test_an_address_beyond_loopback_is_refused_with_the_fix(address: str) -> Non
     "address", ["", "8080", "localhost", "127.0.0.1:", "127.0.0.1:99999", "::1:8"]
 )
 def test_an_invalid_address_is_refused_with_an_example(address: str) -> None:
-    with pytest.raises(CannotBind, match=r"write 127\.0\.0\.1:8080"):
+    with pytest.raises(CannotBind, match=r"write HOST:PORT, such as 127\.0\.0\.1:8080"):
         parse_address(address)
 
 

@@ -52,7 +52,7 @@ def test_a_standalone_worker_without_a_key_refuses_an_address_that_is_not_local(
     with pytest.raises(SystemExit, match="2"):
         main()
     error = capsys.readouterr().err
-    assert "workers listen locally" in error
+    assert "accepts only local connections" in error
     assert "a copy of the cluster's key file" in error
 
 

@@ -45,7 +45,7 @@ def test_exit_calls_in_a_handler_give_errors_and_the_worker_serves_on() -> None:
             "KeyboardInterrupt": "KeyboardInterrupt",
             "GeneratorExit": "GeneratorExit",
             "CancelledError": "CancelledError",
-            "AwkwardExit": "AwkwardExit: (it has no readable message)",
+            "AwkwardExit": "AwkwardExit: (the exception has no readable message)",
         }.items():
             reply = ask(req, request)
             assert (reply.status, reply.error) == (500, answer)

@@ -26,7 +26,7 @@ def test_each_attempt_has_one_directory_until_it_ends(monkeypatch, tmp_path):
     (first.make_temp_dir() / "file").touch()
     first.remove_temp_dir()
     assert [*tmp_path.iterdir()] == [second.make_temp_dir()]
-    with pytest.raises(RuntimeError, match="until its attempt has ended"):
+    with pytest.raises(RuntimeError, match="this attempt at the request has ended"):
         first.make_temp_dir()
 
 

@@ -46,7 +46,7 @@ def converted(name: str, values: list[Any], field: Schema, text_type: str) -> li
     """Return the converted values of one field. Raise Refusal if they do not fit."""
     is_strict = TEXT_TYPES[text_type][1] is not None
     if is_strict and len(values) > 1 and not any(map(is_list, choices_of(field))):
-        raise Refusal(400, f"{name}: it takes one value, but got {len(values)}")
+        raise Refusal(400, f"{name}: this parameter takes one value, but got {len(values)}")
     return [_converted(name, one, text_type) for one in values]
 
 

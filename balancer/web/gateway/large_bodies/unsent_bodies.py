@@ -117,5 +117,7 @@ class UnsentBodies:
                 self._without_room.add(body)
                 self._log.warn("responses wait in memory", f"their clients are slow, and {error}")
                 return
-            self._log.warn("a download was ended", f"the memory is full, too, and {error}")
+            self._log.warn(
+                "a download was ended", f"the memory for unsent responses is full, and {error}"
+            )
         body.data = b""

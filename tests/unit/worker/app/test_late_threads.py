@@ -72,7 +72,7 @@ def test_the_limit_counts_from_the_end_of_the_request(worker, end):
         assert worker.look_at(601) == ["a"]
 
     worker.play(story, timeout_s=100)
-    assert worker.recycled == ["a thread has passed background_timeout (100s)"]
+    assert worker.recycled == ["a thread has run for longer than background_timeout (100s)"]
 
 
 def test_without_the_option_each_job_is_logged_once_and_at_most_one_a_minute(worker):

@@ -35,7 +35,9 @@ def test_an_object_that_is_neither_asgi_nor_wsgi_is_refused(spec):
 
 
 def test_a_module_without_the_usual_name_is_told_to_give_one():
-    with pytest.raises(UnknownHandler, match="write its name, like os:app"):
+    with pytest.raises(
+        UnknownHandler, match=("add the name of your application object, like os:app")
+    ):
         import_app("os:application")
 
 

@@ -30,7 +30,7 @@ def test_the_parts_of_a_body_are_taken_in_order_up_to_a_size():
 def test_a_body_must_reach_its_content_length_and_is_cut_there():
     response = begun(headers=[(b"Content-Length", b"4")])
     response.add(b"abc")
-    with pytest.raises(RuntimeError, match="lacks 1 bytes"):
+    with pytest.raises(RuntimeError, match="1 bytes shorter"):
         response.end()
     response.add(b"def")
     assert (b"".join(response.take(100)), response.is_complete) == (b"abcd", True)

@@ -51,13 +51,15 @@ def define(monkeypatch):
 )
 def test_an_unserved_method_is_named_and_the_advice_serves_it(define, decorator, capsys):
     predict = decorator(upper_for(decorator))
-    with pytest.raises(UnknownHandler, match=r"Model\.predict serves no route: write @task"):
+    with pytest.raises(UnknownHandler, match=r"Model\.predict serves no route: to serve a"):
         load(define(predict=predict))
     with Cluster(define(predict=predict, clean=clean), workers=0) as cluster:
         assert cluster.call("a") == "helper"
         assert cluster.send("a", route="predict").body != "A"
     note = capsys.readouterr().err
-    assert "Model.predict serves no route: write @task as a method's top decorator" in note
+    assert (
+        "Model.predict serves no route: to serve a method, write @task as its top decorator"
+    ) in note
     assert "Model.clean answers instead" in note
 
     spec = define(predict=task(retries=0)(predict), _clean=clean)

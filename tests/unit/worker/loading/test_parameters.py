@@ -226,7 +226,9 @@ def test_the_first_worker_names_the_option_where_it_may_be_missing(capsys, monke
         for name in ("optional", "whole", "named_whole", "unpacked", "pair"):
             load(f"{__name__}:{name}")
     (line,) = capsys.readouterr().err.splitlines()
-    assert line.startswith("optional gets the whole request as 'a', except from client.function")
+    assert line.startswith(
+        "optional gets the whole request as 'a', unless it is called through client.function"
+    )
     assert "@task(unpack=True, validate=True)" in line
 
 

@@ -140,7 +140,7 @@ def test_the_error_without_pydantic_says_how_to_install_it():
         "def double(number: int): return 2 * number\n"
         "load('__main__:double')"
     )
-    assert "needs the extra validate: " in done.stderr
+    assert "needs the extra 'validate': " in done.stderr
     assert "install 'pydantic>=" in done.stderr
 
 

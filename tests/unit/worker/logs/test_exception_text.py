@@ -16,7 +16,7 @@ from tests.unit.worker.request_info import about
 def test_an_error_is_its_type_and_its_message() -> None:
     assert describe(ValueError("no good")) == "ValueError: no good"
     assert describe(ValueError()) == "ValueError"
-    assert describe(jobs.Awkward()) == "Awkward: (it has no readable message)"
+    assert describe(jobs.Awkward()) == "Awkward: (the exception has no readable message)"
     assert describe(ValueError("\ud800")) == "ValueError: ?"
     name_chars = len("ValueError: ")
     longest = "x" * (ERROR_CHARS_MAX - name_chars)

@@ -13,9 +13,13 @@ STABLE = "code: int, public: bool, copies: int = 1"
     ("canary", "expected", "doubt"),
     [
         ("code: int, public: bool, copies: int = 2", [7, False, 5], ""),
-        (f"{STABLE}, language='en'", [7, False, 5], "differ in language,"),
-        ("code: int, public: bool", [7, False, 1], "differ in copies,"),
-        ("code: int, public: str, copies: int = 1", [7, "false", 5], "differ in public,"),
+        (f"{STABLE}, language='en'", [7, False, 5], "differ in the parameters language,"),
+        ("code: int, public: bool", [7, False, 1], "differ in the parameters copies,"),
+        (
+            "code: int, public: str, copies: int = 1",
+            [7, "false", 5],
+            "differ in the parameters public,",
+        ),
         ("code: str, public: bool, copies: int = 1", ["007", "false", 1], "different signatures"),
         ("code: int, owner: str", ["007", "false", 1], "different signatures"),
     ],

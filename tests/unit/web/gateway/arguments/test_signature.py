@@ -35,7 +35,7 @@ def check(answer, expected):
         ("job, size: int = 1", "", [("size", "5")], [{"size": "5"}, 1]),
         ("a: int | str, b", "", [("a", "07"), ("b", "1")], ["07", "1"]),
         ("a: int, b: bool", "", [("a", b"7"), ("b", b"false")], [7, False]),
-        ("a: int", UNPACK, [("a", "1"), ("a", "2")], "a: it takes one value"),
+        ("a: int", UNPACK, [("a", "1"), ("a", "2")], "a: this parameter takes one value"),
         ("a: int", UNPACK, [("a", "9" * 30)], "a: '999"),
     ],
 )
