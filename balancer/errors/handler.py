@@ -56,6 +56,8 @@ class Retry(Exception):
         delay is 0.1 seconds at first, and doubles with each further ``Retry`` for the same request,
         up to 5 seconds."""
         if not 0 <= after <= RETRY_AFTER_MAX_S:
-            raise ValueError(f"after must be a number of seconds from 0 to {RETRY_AFTER_MAX_S}")
+            raise ValueError(
+                f"the argument 'after' must be a number of seconds from 0 to {RETRY_AFTER_MAX_S}"
+            )
         super().__init__(text)
         self.after = after

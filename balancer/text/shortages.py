@@ -3,6 +3,7 @@
 import errno
 
 MORE_PROCESSES = "raise `ulimit -u`, or the container's limit of pids"
+MORE_FILES = "raise `ulimit -n`"
 DISK_FULL = "No space left on device: delete files on that disk"
 LAST_LINE_PREFIX = "a system limit is reached: "
 """The beginning of the line that a child process prints when a shortage ends it."""
@@ -17,7 +18,7 @@ def describe_shortage(error: BaseException) -> str:
     """Return the cause and the fix if the error is a shortage, or else ""."""
     # libzmq's errors have an errno, too, but are no OSError.
     if getattr(error, "errno", None) in (errno.EMFILE, errno.ENFILE):
-        return "Too many open files: raise `ulimit -n`"
+        return f"Too many open files: {MORE_FILES}"
     if is_refused_thread(error):
         return f"{error}: {MORE_PROCESSES}"
     return ""

@@ -39,8 +39,8 @@ def read_lines(chunks: Iterable[bytes], encoding: str = "utf-8") -> Iterator[str
         number, characters = number + len(ends), len(rest) + (0 if ends else characters)
         if characters > LINE_CHARACTERS_MAX:
             raise ValueError(
-                f"line {number} is above {LINE_CHARACTERS_MAX >> 20}MiB; write one request on each "
-                "line, or send it with balancer.Client"
+                f"line {number} is longer than {LINE_CHARACTERS_MAX >> 20}MiB; write one request "
+                "on each line, or send so large a request with balancer.Client"
             )
     if last := "".join(unfinished).lstrip(_BYTE_ORDER_MARK).removesuffix(_DOS_END_OF_FILE):
         yield last
@@ -68,7 +68,10 @@ def lookalike_hint(character: str) -> str:
     if character.isascii() or character.isalnum():
         return ""
     name = unicodedata.name(character, "control character").lower()
-    return f"; that is U+{ord(character):04X} ({name}): remove it, or type its plain ASCII form"
+    return (
+        f"; that character is U+{ord(character):04X} ({name}): remove it, or type its plain ASCII "
+        "form"
+    )
 
 
 def _decode(chunks: Iterator[bytes], encoding: str) -> Iterator[str]:

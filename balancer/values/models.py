@@ -86,7 +86,7 @@ class _Parts:
         if json is _NO_JSON:
             json = [_NO_JSON] * len(items)
         if not isinstance(json, list):
-            raise TypeError("the JSON form is no list")
+            raise TypeError("the JSON form is not a list")
         indexes = range(len(items)) if len(json) == len(items) else unsent
         for index, part in zip(indexes, json, strict=True):
             if index in unsent:

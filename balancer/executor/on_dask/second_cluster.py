@@ -16,8 +16,8 @@ from typing import Any
 
 _MODULE = "distributed.deploy.cluster"
 REFUSAL = (
-    "{} makes a Dask cluster when it is imported, so each worker would make one: make the cluster "
-    "in your script, under  if __name__ == '__main__':"
+    "{} creates a Dask cluster when it is imported, so each worker would create another: create "
+    "the cluster in your script, under  if __name__ == '__main__':"
 )
 
 

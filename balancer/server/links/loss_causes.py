@@ -24,7 +24,7 @@ class LossCause(StrEnum):
 
     # The connection was opened, but the ZeroMQ handshake did not succeed.
     HANDSHAKE_FAILED = "the handshake failed"
-    NOT_ZMTP = "it does not speak ZMTP"
+    NOT_ZMTP = "it does not speak ZMTP, ZeroMQ's protocol"
     REFUSED = "it refused the connection"
     WRONG_KEY = curve_handshake.WRONG_KEY
     NO_HANDSHAKE = (
@@ -37,7 +37,7 @@ class LossCause(StrEnum):
     STOPPED = "it was told to stop"
     ALREADY_DISCONNECTED = "it had already disconnected"
     SILENT = "it answers no heartbeats: it is frozen or cannot be reached"
-    OVER_MEMORY = "it has passed its memory limit, and was killed"
+    OVER_MEMORY = "it has exceeded its memory limit, and was killed"
     EXITED = "its process has ended"
     """The launcher, the parent process of local workers, has reported that the worker's process has
     ended. The WorkerLost event then carries the launcher's description of how the process ended,

@@ -66,7 +66,9 @@ class Activities:
             activity["state"] = "draining"
             activity["why"] = "ends after its current requests"
         elif lanes.is_reserved:
-            activity["why"] = "is kept for requests that may have killed workers; each runs alone"
+            activity["why"] = (
+                "is reserved for requests that may have killed workers, and runs them one at a time"
+            )
         return activity
 
     def _names_in(self, holders: Sequence[Worker]) -> str | None:

@@ -255,7 +255,7 @@ def as_index(array: Any, name: Any) -> Any:
 
 def _cells(values: Any) -> Any:
     if type(values) is not list:
-        raise TypeError("the values are no list")
+        raise TypeError("a column's values are not a list")
     return numpy.fromiter(values, object, len(values))
 
 
@@ -264,7 +264,7 @@ def _numbers(values: Any, dtype: str) -> Any:
     if type(values) is list and {*map(type, values)} <= {bool, int, float, type(None)}:
         return numpy.fromiter(values, dtype, len(values))
     if not isinstance(values, numpy.ndarray) or values.ndim != 1 or values.dtype != dtype:
-        raise TypeError(f"the values are no flat array of {dtype}")
+        raise TypeError(f"a column's values are not a flat array of {dtype}")
     return values
 
 

@@ -139,9 +139,9 @@ class Receiver:
         decoder = self.decoder
         messages = decoder.take(FRAMES_MAX)
         if decoder.commands:
-            raise WireError("a command after the handshake")
+            raise WireError("it sent an unexpected ZMTP command after the handshake")
         if decoder.is_skipping or decoder.has_more:
-            raise WireError("an invalid or oversized message")
+            raise WireError("it sent an invalid or oversized message")
         self.is_between_messages = decoder.is_empty
         if not messages:
             return None
@@ -149,5 +149,5 @@ class Receiver:
             raise WireError("unexpected data after the end of a message")
         delimiter, *frames = messages[0][0]
         if delimiter or not 1 <= len(frames) <= FRAMES_MAX:
-            raise WireError("not a message of REQ or REP")
+            raise WireError("its message does not have the frames that a REQ or REP socket sends")
         return frames

@@ -123,11 +123,11 @@ CYCLE.append(CYCLE)
     [
         ({"rows": [1, Array()]}, TypeError, r"at rows\[1\]: .* Array; send toarray\(\)"),
         ([{"a b": range(2)}], TypeError, r"at \[0\]\['a b'\]: .* range; send list\(\)"),
-        ({"a": (0, 2**64)}, OverflowError, r"at a\[1\]: an int of more than 64 bits; send str"),
+        ({"a": (0, 2**64)}, OverflowError, r"at a\[1\]: an int of more than 64 bits; send it as"),
         ({"a": "\ud800"}, ValueError, "at a: a str with a surrogate.*; send bytes"),
         ({"a": {(1, ...): 1}}, TypeError, r"at a: the key \(1, Ellipsis\): at \[1\]: an object"),
         (object(), TypeError, "an object of type object; .*register_type"),
-        (CYCLE, ValueError, "it is nested too deeply, or contains itself"),
+        (CYCLE, ValueError, "the value is nested too deeply, or contains itself"),
     ],
 )
 def test_the_error_names_the_place_of_what_msgpack_cannot_carry(
@@ -207,7 +207,7 @@ def test_a_socket_that_this_user_must_not_open_is_named(
     monkeypatch.setattr(os, "access", lambda path, mode: False)  # root may open everything
     with (
         Client(f"ipc://{tmp_path}/socket") as client,
-        pytest.raises(Unavailable, match="permission denied: see its option ipc_access"),
+        pytest.raises(Unavailable, match="permission denied: see the cluster's option ipc_access"),
     ):
         client.call(1, timeout=0.1)
 

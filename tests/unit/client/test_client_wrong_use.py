@@ -29,7 +29,7 @@ def test_a_misspelt_option_of_a_call_is_named(address: str, kind: type, name: st
             if asyncio.iscoroutine(closing):
                 await closing
 
-    with pytest.raises(TypeError, match=r"^unknown option 'timout'; a call has timeout, once, id,"):
+    with pytest.raises(TypeError, match=r"^unknown option 'timout'; .* are: timeout, once, id,"):
         asyncio.run(use_wrongly())
 
 
@@ -85,7 +85,7 @@ def test_a_handler_method_used_on_the_cluster_object_gets_a_hint(capsys):
 
 
 def test_an_executor_names_its_arguments():
-    with pytest.raises(TypeError, match="'workers'; it takes max_workers"):
+    with pytest.raises(TypeError, match="'workers'; it takes the arguments of"):
         Executor(workers=1)
 
 

@@ -78,7 +78,7 @@ def test_control_characters_in_answers_are_escaped() -> None:
     with balancing(lambda asked: answered(ANSWERS[int(asked.payload)][0])) as up:
         plain = [text for _, text, _ in ANSWERS]
         shown = run("--connect", up.address, *map(str, range(len(ANSWERS))))
-        note = "0 is sent as text; --json sends it as a value\n"
+        note = "0 is sent as text; --json sends it as a JSON value\n"
         assert shown == (0, "\n".join([*plain, ""]), note)
         as_json = {number: text for number, (*_, text) in enumerate(ANSWERS) if text}
         shown = run("--connect", up.address, "--json", *map(str, as_json))

@@ -30,7 +30,9 @@ def test_each_task_is_called_by_its_name() -> None:
         assert asyncio.run(ask(cluster.address)) == [4, 4]
         with Client(cluster.address) as client:
             assert client.call.half(8) == 4
-        with pytest.raises(NoRoute, match="its route is 'halve'; the pools have half, echo, sleep"):
+        with pytest.raises(
+            NoRoute, match="route is 'halve'; the pools serve the routes half, echo, sleep"
+        ):
             cluster.call.halve(8)
 
 
@@ -66,7 +68,7 @@ def test_client_call_keeps_the_signature_name_and_docstring_of_a_method() -> Non
 def test_a_cluster_without_names_does_not_give_the_call_to_its_first_handler() -> None:
     with Cluster(jobs.double, workers=0) as cluster:
         assert cluster.call(3) == 6
-        with pytest.raises(AttributeError, match="write @task above 'half'"):
+        with pytest.raises(AttributeError, match=r"no function 'half' .* with @task"):
             cluster.call.half(3)
 
 

@@ -33,5 +33,5 @@ def test_retry_asks_for_a_later_attempt():
 
 @pytest.mark.parametrize("after", [-1, RETRY_AFTER_MAX_S + 1, nan])
 def test_retry_refuses_a_delay_outside_its_range(after):
-    with pytest.raises(ValueError, match="after must be a number of seconds"):
+    with pytest.raises(ValueError, match="'after' must be a number of seconds"):
         Retry(after=after)

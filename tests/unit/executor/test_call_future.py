@@ -54,7 +54,7 @@ def test_a_killed_call_is_not_retried_and_costs_no_other(tmp_path: Path) -> None
         assert not running.cancel()
         assert waiting[0].kill()
         assert running.kill()
-        assert "the program killed the call" in str(running.exception(PATIENCE_S))
+        assert "your program has killed the call" in str(running.exception(PATIENCE_S))
         assert [future.result(PATIENCE_S) for future in waiting[1:]] == [*range(2, 18, 2)]
         assert waiting[0].cancelled()
         assert not waiting[1].kill()

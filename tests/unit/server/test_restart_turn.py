@@ -30,7 +30,7 @@ ROWS = [
 
 
 def turn_in(step):
-    return Turn(OLD, "restart asked for", 100.0, step=step, step_began_at=100.0)
+    return Turn(OLD, "a restart was requested", 100.0, step=step, step_began_at=100.0)
 
 
 @pytest.mark.parametrize(("step", "seen", "now", "expected", "trouble"), ROWS)

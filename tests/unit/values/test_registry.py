@@ -9,7 +9,7 @@ from tests.unit.values.sending import Unregistered, sent
 
 
 def test_a_registration_that_cannot_work_is_refused():
-    with pytest.raises(TypeError, match="pass both functions"):
+    with pytest.raises(TypeError, match="pass both an encode and a decode function"):
         register_type(range)
     register_type(slice, lambda part: part.stop, slice, name="taken")
     try:

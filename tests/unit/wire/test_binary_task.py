@@ -30,7 +30,7 @@ def test_a_fixed_header_may_have_an_empty_id_or_one_that_is_not_utf_8() -> None:
 
 def test_a_truncated_fixed_header_is_a_wire_error() -> None:
     for end in range(1, len(FIXED_HEADER)):
-        with pytest.raises(WireError, match=f"fixed header of {end} bytes"):
+        with pytest.raises(WireError, match=f"too short: it has only {end} bytes"):
             worker_messages.decode_task([FIXED_HEADER[:end], PAYLOAD])
 
 

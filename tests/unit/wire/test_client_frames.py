@@ -16,7 +16,9 @@ def test_an_envelope_may_be_as_long_as_proxies_make_it(count: int) -> None:
 
 def test_an_envelope_with_too_many_frames_is_refused() -> None:
     envelope = [b"e"] * (client_request.ENVELOPE_FRAMES_MAX + 1)
-    assert refused(PAYLOAD, envelope=envelope).error.endswith("an envelope may have 7")
+    assert refused(PAYLOAD, envelope=envelope).error.endswith(
+        "an envelope may have at most 7 frames"
+    )
 
 
 @pytest.mark.parametrize(("extra", "is_read"), [(0, True), (1, False)])

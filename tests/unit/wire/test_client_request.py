@@ -116,7 +116,7 @@ def test_a_header_that_is_not_plain_msgpack_is_refused(header: bytes) -> None:
 
 @pytest.mark.parametrize("value", [None, 1, "v", b"v", [], [1, 2], True, 1.5])
 def test_a_header_that_is_no_map_is_refused(value: Any) -> None:
-    assert refused(pack(value), PAYLOAD).error == "header: not a map"
+    assert refused(pack(value), PAYLOAD).error == "header: not a msgpack map"
 
 
 def test_a_header_at_its_size_limit_is_read_and_one_byte_more_is_not() -> None:
@@ -125,7 +125,9 @@ def test_a_header_at_its_size_limit_is_read_and_one_byte_more_is_not() -> None:
     assert len(at_limit) == size_limits.HEADER_BYTES_MAX
     assert accepted(at_limit, PAYLOAD).header == Header()
     beyond = pack({"x": "a" * (room + 1)})
-    assert refused(beyond, PAYLOAD).error == "header: 4097 bytes, the limit is 4096"
+    assert refused(beyond, PAYLOAD).error == (
+        "header: it has 4097 bytes, but the limit is 4096 bytes"
+    )
 
 
 DURATION = "header: {} must be a number of milliseconds, 0 or more"
@@ -150,8 +152,8 @@ def test_a_duration_may_be_zero_or_very_long(timeout_ms: float, timeout_s: float
 @pytest.mark.parametrize(
     ("fields", "error"),
     [
-        ({"v": 2}, "v must be 1"),
-        ({"v": 0}, "v must be 1"),
+        ({"v": 2}, "the protocol version 'v' must be 1"),
+        ({"v": 0}, "the protocol version 'v' must be 1"),
         ({"v": True}, "v must be of type int"),
         ({"v": "1"}, "v must be of type int"),
         ({"v": 1.0}, "v must be of type int"),
@@ -165,9 +167,9 @@ def test_a_duration_may_be_zero_or_very_long(timeout_ms: float, timeout_s: float
         ({"priority": -1}, "priority must be 0, 1 or 2"),
         ({"priority": True}, "priority must be of type int"),
         ({"priority": 1.0}, "priority must be of type int"),
-        ({"id": 7}, "id must be bytes or str, of at most 255"),
-        ({"id": ["x"]}, "id must be bytes or str, of at most 255"),
-        ({"id": b"x" * 256}, "id must be bytes or str, of at most 255"),
+        ({"id": 7}, "id must be bytes or str, with a length of at most 255"),
+        ({"id": ["x"]}, "id must be bytes or str, with a length of at most 255"),
+        ({"id": b"x" * 256}, "id must be bytes or str, with a length of at most 255"),
     ],
 )
 def test_a_field_of_the_wrong_type_or_value_is_refused(fields: dict[str, Any], error: str) -> None:

@@ -42,10 +42,10 @@ def test_a_value_that_cannot_be_read_is_the_error_of_its_worker(value: bytes) ->
     ("payload", "error"),
     [
         (b"\xc1", NOT_MSGPACK),
-        (nested(2000), "it is nested too deeply; send a flat list"),
+        (nested(2000), "the value is nested too deeply; send a flat list"),
         (b"\x01\x02", NOT_MSGPACK),
-        (b"\x81\x81\x01\x02\x01", "a map cannot be a key: {1: 2}"),
-        (b"\x81\x92\x03\x81\x01\x02\x01", "a map cannot be a key: {1: 2}"),
+        (b"\x81\x81\x01\x02\x01", "a map cannot be a key of another map: {1: 2}"),
+        (b"\x81\x92\x03\x81\x01\x02\x01", "a map cannot be a key of another map: {1: 2}"),
         (b"\x81\x91\x01\xc1", NOT_MSGPACK),
         (b"\x81\xa1a\x91\xa1\xff", "at a[0]: a string is not UTF-8; send such data as bytes"),
         (b"", NOT_MSGPACK),

@@ -95,13 +95,18 @@ TEXTS = {
     Reason.TOO_LARGE: "Error 413: Too Large. The payload is above the limit max_body.",
     Reason.CLIENT_LIMIT: "Error 429: Too Many Requests. This client has too many open requests. "
     "Send fewer at once, or raise client_limit.",
-    Reason.DUPLICATE: "Error 409: Conflict. A once request with this id was already accepted.",
+    Reason.DUPLICATE: (
+        "Error 409: Conflict. A request with the option 'once' and the same id was already "
+        "accepted."
+    ),
     Reason.POISONED: "Error 500: Poisoned. This request killed or hung one worker after another.",
     Reason.EXHAUSTED: f"{UNAVAILABLE} No downstream server could process this frame.",
     Reason.NO_WORKERS: f"{UNAVAILABLE} No worker is up.",
     Reason.QUEUE_FULL: f"{UNAVAILABLE} The queue is full.",
     Reason.QUEUE_TIMEOUT: f"{UNAVAILABLE} No worker was free within queue_timeout.",
-    Reason.RETRY_BUDGET: f"{UNAVAILABLE} Too many attempts failed recently to try again.",
+    Reason.RETRY_BUDGET: (
+        f"{UNAVAILABLE} The request is not retried, because too many attempts have failed recently."
+    ),
     Reason.DRAINING: f"{UNAVAILABLE} The cluster is draining.",
     Reason.DEADLINE: "Error 504: Deadline exceeded. The request's deadline has passed.",
     Reason.STREAM_OVER: f"{UNAVAILABLE} The stream is not open any more: its worker or its "

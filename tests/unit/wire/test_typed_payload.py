@@ -28,5 +28,5 @@ def test_a_payload_that_ends_before_its_value_is_not_split():
 
 
 def test_types_that_are_not_bytes_are_refused():
-    with pytest.raises(WireError, match="types must be of type bytes"):
+    with pytest.raises(WireError, match="'types' must be of type bytes"):
         join("date", PLAIN)

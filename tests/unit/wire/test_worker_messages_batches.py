@@ -77,11 +77,11 @@ def test_a_batch_for_our_worker_has_the_fixed_header() -> None:
 
 def test_a_fixed_header_for_another_number_of_tasks_is_a_wire_error() -> None:
     payloads = [b"\x01"] * 3
-    with pytest.raises(WireError, match="not of 3 tasks"):
+    with pytest.raises(WireError, match="does not describe its 3 requests"):
         worker_messages.decode_batch([FIXED_HEADER, *payloads])
     headers = [FIXED_HEADER[:end] for end in range(1, len(FIXED_HEADER) - len("\0r-2"))]
     for header in (*headers, FIXED_HEADER + b"\0"):
-        with pytest.raises(WireError, match="not of 2 tasks"):
+        with pytest.raises(WireError, match="does not describe its 2 requests"):
             worker_messages.decode_batch([header, *payloads[:2]])
 
 

@@ -149,7 +149,7 @@ def test_none_of_a_handler_that_returns_values_means_not_mine_and_says_so() -> N
     assert story.at(1000.2, nothing("b")) == [
         "1 <- 503 exhausted after 2 attempts; a empty, b empty; may have run"
     ]
-    assert "b returned None or an empty text, which means 'not mine" in story.refusal().detail
+    assert "b returned None or an empty text, which declines the request" in story.refusal().detail
 
 
 def test_a_once_request_runs_in_one_copy_of_a_handler() -> None:

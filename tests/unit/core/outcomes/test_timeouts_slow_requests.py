@@ -54,7 +54,7 @@ def test_an_exclusive_request_ends_when_its_host_falls_silent() -> None:
     assert story.at(1002.0, WorkerLost(worker_id("a"), is_silent=True)) == [
         "1 <- 503 exhausted after 1 attempt; a died; may have run"
     ]
-    assert "may still run it" in story.refusal().detail
+    assert "may still run the request" in story.refusal().detail
 
 
 @pytest.mark.parametrize("once", [False, True])

@@ -136,13 +136,14 @@ def test_a_request_without_a_pool_is_refused_at_once():
     story = routed(images=("img/*",), texts=("text",))
     assert story.at(1000.0, request(1, route="sound")) == ["1 <- 404 no_route"]
     assert story.actions[0].detail == (
-        "its route is 'sound'; the pools have img/*, text"
-        ": use one of these, or add it with routes or @task"
+        "the request's route is 'sound'; the pools serve the routes img/*, text: use one of these, "
+        "or add the route with the option 'routes' or with @task"
     )
     assert story.at(1000.0, request(2)) == ["2 <- 404 no_route"]
     assert (
         story.actions[0].detail
-        == "it names no route; the pools have img/*, text: name one with route= or call.NAME()"
+        == "the request names no route; the pools serve the routes img/*, text: name one with "
+        "route= or call.NAME()"
     )
 
 

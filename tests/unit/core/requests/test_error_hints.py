@@ -32,7 +32,12 @@ def test_the_hint_is_true_after_any_failures(mode, workers):
 @pytest.mark.parametrize(
     ("once", "failure", "hint"),
     [
-        (True, dies("a"), "marked once: not sent to another worker; a died while it had the"),
+        (
+            True,
+            dies("a"),
+            "the request has the option 'once', so it was not sent to another worker; a died while "
+            "it had the",
+        ),
         (False, nothing("a"), "a returned None or an empty text"),
     ],
 )
@@ -63,7 +68,9 @@ def test_a_hang_is_not_hidden_behind_later_declines():
     story.at(START, request(1))
     story.at(START + 11, empty("b"), nothing("c"))
     story.at(START + 30)
-    assert story.refusal().detail == "a was busy with it: set try_timeout above your longest job"
+    assert story.refusal().detail == (
+        "a was busy with the request: set try_timeout above your longest job"
+    )
 
 
 def test_a_pool_without_a_worker_is_not_hidden_behind_a_none():
@@ -82,14 +89,17 @@ def test_the_wait_for_a_start_is_not_called_a_wait_in_the_queue(has_died):
     story.at(START + 6)
     wait = f"it waited 4.0 s for a worker that was starting or down: see the log, or {LONGER}"
     death = "a died while it had the request; " * has_died
-    assert story.refusal().detail == f"{death}a was busy with it; {wait}"
+    assert story.refusal().detail == f"{death}a was busy with the request; {wait}"
 
 
 @pytest.mark.parametrize(
     ("waited_s", "hint"),
     [
-        (0.5, f"a was busy with it: {LONGER}"),
-        (4.0, f"a was busy with it; it waited 4.0 s in the queue: add workers, or {LONGER}"),
+        (0.5, f"a was busy with the request: {LONGER}"),
+        (
+            4.0,
+            f"a was busy with the request; it waited 4.0 s in the queue: add workers, or {LONGER}",
+        ),
     ],
 )
 def test_only_a_long_wait_in_the_queue_is_named(waited_s, hint):
@@ -129,14 +139,16 @@ def test_the_wait_of_an_item_before_its_timeout_began_is_not_named():
     story.at(START, request(1), request(2, timeout_s=2.0, is_item=True))
     story.at(START + 5, answer("a"))
     story.at(START + 7)
-    assert story.refusal().detail == f"a was busy with it: {LONGER}"
+    assert story.refusal().detail == f"a was busy with the request: {LONGER}"
 
 
 def test_a_slow_decline_is_not_called_a_wait():
     story = Story("a", "b")
     story.at(START, request(1, timeout_s=2.0))
     story.at(START + 1.9999, empty("a"))
-    assert story.refusal().detail == f"too little time was left to ask a worker: {LONGER}"
+    assert story.refusal().detail == (
+        f"too little time was left to send the request to a worker: {LONGER}"
+    )
 
 
 def test_the_last_wait_is_named_however_short_it_was():
@@ -153,14 +165,14 @@ def test_the_delay_after_a_retry_is_named():
     story.at(START, request(1), ReplyArrived(worker_id("a"), retry))
     story.at(START + 30)
     delay = "it waited 29.0 s because the handler asked for a later attempt"
-    assert story.refusal().detail == f"a was busy with it; {delay}: {LONGER}"
+    assert story.refusal().detail == f"a was busy with the request; {delay}: {LONGER}"
 
 
 def test_a_call_with_its_own_try_timeout_is_not_advised_to_change_the_clusters():
     story = Story("a")
     story.at(START, request(1, try_timeout_s=60.0))
     story.at(START + 30)
-    assert story.refusal().detail == f"a was busy with it: {LONGER}"
+    assert story.refusal().detail == f"a was busy with the request: {LONGER}"
 
 
 def test_requests_that_arrive_together_have_waited_in_the_queue():
@@ -180,4 +192,4 @@ def test_a_pool_that_starts_its_first_worker_on_demand_has_no_worker_up():
 def test_a_kill_at_the_memory_limit_is_named_once():
     story = Story("a", strikes=1)
     story.at(START, request(1), WorkerLost(worker_id("a"), is_over_memory=True))
-    assert story.refusal().detail.startswith("a was killed because it passed its memory limit")
+    assert story.refusal().detail.startswith("a was killed because it exceeded its memory limit")

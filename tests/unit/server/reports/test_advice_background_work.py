@@ -15,7 +15,10 @@ def test_background_work_is_logged_once_for_each_process():
         messages = monitoring.record(NOW, IdleAnswered(WorkerId("a-1", incarnation), work), [])
         return [(message.level, message.text) for message in messages]
 
-    line = ("info", "worker a-1 stays although it is idle: it has background work (task 'x')")
+    line = (
+        "info",
+        "worker a-1 is not stopped although it is idle: it has background work (task 'x')",
+    )
     assert lines(1, "") == []
     assert lines(1, "task 'x'") == [line]
     assert lines(1, "task 'y'") == []

@@ -129,7 +129,7 @@ def test_requests_that_wait_only_for_streams_get_advice_once_a_minute(lanes: int
         if second >= 5:
             pool.ask()
         for line in pool.advice():
-            assert line.startswith("requests wait because streams hold all workers of pool 'a'")
+            assert line.startswith("requests wait because streams occupy all workers of pool 'a'")
             assert fix in line
             advised_at.append(second)
     assert advised_at == [5, 65]
@@ -163,6 +163,6 @@ def test_a_process_that_is_to_stop_keeps_its_streams_for_one_deadline(leaving: e
         pool.tell(ev.ChunkAsked(pool.arrival(), str(stream)))
     assert pool.status()["totals"]["by_reason"] == {"stream_over": 10}
     assert pool.lines == [
-        "an old process of a-1 is to stop, so its streams are ended; "
-        "if they must finish, set --try-timeout above your longest job"
+        "an old process of a-1 has to stop, so its open streams are cut off; if they must finish, "
+        "set --try-timeout above your longest job"
     ]

@@ -17,7 +17,7 @@ from balancer.core.vocabulary import (
     WorkerReply,
 )
 from balancer.launcher.console import shortened
-from balancer.server.reports.log_messages import LINES_BURST, LogMessage
+from balancer.server.reports.log_messages import LINES_BURST, LogMessage, answered
 from tests.unit.server.reports.monitored_core import (
     NOW,
     OTHER,
@@ -148,6 +148,22 @@ def test_actions_for_other_requests_are_not_logged_as_the_next_step(
     assert line.endswith("waiting for a worker")
 
 
+@pytest.mark.parametrize("why", AttemptFailure)
+def test_an_answer_tells_how_each_kind_of_earlier_attempt_has_ended(why) -> None:
+    words = {
+        "died": "died",
+        "timeout": "timed out",
+        "garbled": "sent an invalid reply",
+        "undelivered": "was not reached",
+        "retry": "asked for a later attempt",
+        "empty": "sent an empty reply",
+        "hedged": "was slow",
+    }
+    action = answer(B, 2, FailedAttempt("a-1", why, 0.3))
+    message = answered("boot-7", action, 1.0, is_logged=True)
+    assert message.text.endswith(f", attempt 2 after a-1 {words[why]}")
+
+
 def test_a_refusal_tells_who_was_tried(story: Story) -> None:
     story.at(NOW, arrived(), forward(A, 1))
     tried = (
@@ -155,7 +171,9 @@ def test_a_refusal_tells_who_was_tried(story: Story) -> None:
         FailedAttempt("b-1", AttemptFailure.DIED, 0.2),
     )
     (line,) = story.at(NOW + 0.25, None, Refuse(R, Reason.EXHAUSTED, 2, tried))
-    text = "request boot-7 answered 503 exhausted in 250 ms, tried a-1 empty, b-1 died"
+    text = (
+        "request boot-7 answered 503 exhausted in 250 ms, after a-1 sent an empty reply, b-1 died"
+    )
     assert (line.level, line.text) == ("warning", text)
     assert line.fields == {
         "event": "refused",

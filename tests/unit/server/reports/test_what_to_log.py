@@ -32,7 +32,7 @@ def test_the_count_of_suppressed_lines_is_logged_at_the_end_if_no_line_follows(
         story.at(NOW, arrived(request), forward(A, 1, request))
         story.at(NOW, None, Refuse(request, Reason.EXHAUSTED))
     (line,) = story.monitoring.last_lines()
-    assert line.text == "7 messages about requests suppressed"
+    assert line.text == "7 messages about requests suppressed by the rate limit"
     assert list(story.monitoring.last_lines()) == []
 
 
@@ -43,7 +43,7 @@ def test_suppressed_events_for_watchers_are_counted_in_a_left_out_event(story: S
         story.at(NOW, arrived(request), Refuse(request, Reason.CLIENT_LIMIT))
     (line,) = story.monitoring.last_lines()
     assert (line.is_logged, line.fields) == (False, {"event": "left_out"})
-    assert line.text == "7 messages about requests suppressed"
+    assert line.text == "7 messages about requests suppressed by the rate limit"
 
 
 def test_the_count_of_suppressed_lines_comes_with_the_next_line() -> None:
@@ -78,7 +78,9 @@ def test_a_storm_of_failures_costs_a_bounded_number_of_lines(story: Story) -> No
         lines += story.at(NOW, None, Refuse(request, Reason.EXHAUSTED))
     assert len(lines) == LINES_BURST
     after = story.lines(NOW + 1, arrived(), Refuse(R, Reason.EXHAUSTED))
-    assert after[0] == f"warning: {10_000 - LINES_BURST} messages about requests suppressed"
+    assert after[0] == (
+        f"warning: {10_000 - LINES_BURST} messages about requests suppressed by the rate limit"
+    )
     assert "exhausted" in after[1]
     assert story.totals()["by_reason"] == {"exhausted": 10_001}
 

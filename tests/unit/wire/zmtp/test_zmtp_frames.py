@@ -221,7 +221,7 @@ def test_a_long_command_is_read_and_one_above_the_size_limit_is_a_wire_error() -
     assert read(decoder, cut(encode_command(b"READY", bytes(3000)), 700)) == []
     assert decoder.commands == [b"\x05READY" + bytes(3000)]
     decoder.feed(encode_command(b"READY", bytes(LARGE_BYTES))[:1000])
-    with pytest.raises(WireError, match="a command of"):
+    with pytest.raises(WireError, match="a ZMTP command of"):
         decoder.take(64)
 
 
