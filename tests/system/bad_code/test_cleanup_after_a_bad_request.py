@@ -52,7 +52,7 @@ def test_only_the_programs_of_the_failed_worker_end(folder, env):
         assert not [*filter(is_alive, programs(other))]
         assert is_alive(template)
         wait_until(lambda: f"(pid {programs(other)[0]})" in site.log())
-        assert site.log().count("programs killed") == 1
+        assert site.log().count("subprocesses killed") == 1
         site.cluster.launcher.terminate()
         site.cluster.launcher.wait(PATIENCE_S)
     assert len(running_programs(folder)) == PROGRAMS - 1, "one was in its group"
@@ -72,7 +72,7 @@ def test_in_a_sandbox_programs_end_or_the_log_warns_once(folder, refused, has_ma
         assert submit(site, "end_with_programs", folder, "crash", once=True).exception()
         next_worker(site, worker_of(folder))
         assert any(map(is_alive, programs(folder))) != has_marks
-        assert site.log().count("programs cannot be found") == (0 if has_marks else 1)
+        assert site.log().count("cannot set `ulimit -x`") == (0 if has_marks else 1)
 
 
 def test_the_next_cluster_of_that_name_clears_up_after_a_killed_launcher(folder):
@@ -126,7 +126,7 @@ def test_a_remote_supervisor_lets_a_run_unwind_after_its_deadline(tmp_path):
     with linked(tmp_path, handler=f"{JOBS}:Jobs") as (worker, cluster):
         request = {"folder": str(tmp_path), "how": ""}
         assert cluster.client.send(request, route="hang", timeout=1).status == 504
-        worker.wait_for_log("the time of its request is over")
+        worker.wait_for_log("its request has exceeded its time limit")
         wait_until((tmp_path / "unwound").exists)
 
 

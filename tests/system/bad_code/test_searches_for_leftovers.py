@@ -93,7 +93,7 @@ def test_workers_that_die_together_share_a_search(stack, searches):
         worker.clean_up()
     assert len(searches) == 2
     assert not is_alive(program)
-    assert workers[5].log == [f"programs killed with the worker: sleep (pid {program})"]
+    assert workers[5].log == [f"subprocesses killed with the worker: sleep (pid {program})"]
 
 
 def test_a_search_does_not_serve_a_worker_that_dies_later(stack):

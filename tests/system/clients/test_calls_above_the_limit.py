@@ -9,7 +9,7 @@ from balancer import AsyncClient, Cluster, Overloaded
 from tests.support.handlers import embedded_jobs as jobs
 from tests.system.clients.held_requests import Requests
 
-ADVICE = "use submit or map"
+ADVICE = "use submit() or map()"
 
 
 @pytest.fixture(scope="module")

@@ -121,7 +121,7 @@ def test_a_worker_that_is_about_to_be_killed_takes_no_new_balancer(tmp_path):
                 socket.connect(worker.address)
             send(first, 1, {"route": "wait_in_thread"}, {"folder": str(tmp_path)})
             first.send_multipart([b"\0\1", b"", *CANCEL_LATE])
-            worker.wait_for_log("takes too long here")
+            worker.wait_for_log("takes too long; its stack")
             send(second, 0, {"op": "ping"})
             second.send_multipart([b"\0\0", b"", *PULSE])
             assert second.recv_multipart()[2:] == PULSE

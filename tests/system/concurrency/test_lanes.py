@@ -77,4 +77,4 @@ def test_a_worker_refuses_batch_with_the_option():
     ended = subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S)
     assert ended.returncode == 2
     [line] = ended.stderr.splitlines()
-    assert "leave out concurrency" in line
+    assert "cannot use the option 'concurrency'" in line

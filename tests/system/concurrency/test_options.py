@@ -85,7 +85,7 @@ def test_a_handler_with_batch_ends_the_start_in_one_line(options):
     finally:
         cluster.close()
     (line,) = [line for line in cluster.log().splitlines() if "batch()" in line]
-    assert "leave out concurrency" in line
+    assert "cannot use the option 'concurrency'" in line
     assert "restarting" not in cluster.log()
 
 
@@ -211,6 +211,8 @@ def test_an_endless_stream_keeps_an_old_process_only_for_one_deadline(order):
         command(cluster, *order)
         with pytest.raises(Unavailable):
             wait_until(lambda: next(chunks) != old)
-        cluster.wait_for_log("an old process of ticks-1 is to stop, so its streams are ended")
+        cluster.wait_for_log(
+            "an old process of ticks-1 has to stop, so its open streams are cut off"
+        )
         wait_until(lambda: not is_alive(old))
         assert "this process was already out of service" not in cluster.log()  # it was not killed

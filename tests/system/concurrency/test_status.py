@@ -47,7 +47,7 @@ def test_the_log_names_the_option_when_streams_hold_all_workers(concurrency):
         streams = [client.stream("for ever") for _ in range(concurrency)]
         pids = [next(stream) for stream in streams]
         waiting = client.submit("once")
-        assert "--concurrency" in cluster.wait_for_log("requests wait because streams hold")
+        assert "--concurrency" in cluster.wait_for_log("requests wait because streams occupy")
         for stream in streams:
             stream.close()
         assert waiting.result(PATIENCE_S) == pids[:1]

@@ -130,7 +130,7 @@ def test_new_limits_hold_for_the_next_balancer_too(configured):
     configured.hang_up("queue_limit = 1\n" + pool())
     cluster.wait_for_log("reloaded: 1 worker")
     os.kill(cluster.look()["cluster"]["balancer_pid"], signal.SIGKILL)
-    cluster.wait_for_log("linked again")
+    cluster.wait_for_log("reconnected to the balancer")
     cluster.wait_for_workers(1)
     with asker(cluster.address) as client:
         with configured.holding():
@@ -184,11 +184,11 @@ def test_a_retired_worker_finishes_what_it_holds(configured):
     ("text", "complaint"),
     [
         ('try_timeout = "168h"', "must be shorter than deadline"),
-        ("deadlines = 1", "unknown option 'deadlines'; the nearest is 'deadline'"),
+        ("deadlines = 1", "unknown option 'deadlines'; did you mean 'deadline'?"),
         ("[[pool", "is not TOML"),
         ('max_body = "1MiB"', "max_body cannot change while the cluster runs (from 16777216 to"),
         ('log_format = "json"', "log_format cannot change while the cluster runs"),
-        ('[[pool]]\nname = "sum"\nendpoints = ["tcp://127.0.0.1:1"]', "give the new one another"),
+        ('[[pool]]\nname = "sum"\nendpoints = ["tcp://127.0.0.1:1"]', "give the changed pool"),
         ('handlers = ["sums:tripel"]', "stays: sums:tripel: there is no attribute 'tripel'"),
         ('handlers = ["sums:triple", "broken:handle"]', "broken:handle: ZeroDivisionError"),
     ],

@@ -83,8 +83,8 @@ def used_port() -> Iterator[str]:
 
 def test_a_port_that_is_in_use_is_exit_code_3(here: Path, used_port: str) -> None:
     assert complaint(here, "jobs:handle", "-w", "1", "--bind", used_port, exit_code=3) == (
-        f"cannot bind {used_port}: Address already in use; stop what uses it, "
-        "or give --bind another address"
+        f"cannot bind {used_port}: Address already in use; "
+        "stop the process that uses the address, or give --bind another address"
     )
 
 

@@ -76,6 +76,6 @@ def test_the_command_worker_warns_once_of_a_variable(tmp_path, has_key, log_form
         worker.terminate()
         worker.wait(PATIENCE_S)
     [line] = [line for line in log.read_text().splitlines() if "CLUSTER_CONCURRENCY" in line]
-    assert "give --concurrency" in line
+    assert "use the flag --concurrency" in line
     if log_format == "json":
         assert json.loads(line)["level"] == "warning"

@@ -122,7 +122,7 @@ def test_a_passed_socket_at_another_address_is_logged(project):
     ):
         lines = map(str, service.stderr)
         first = next(line for line in lines if "ListenStream" in line or "ready on" in line)
-        assert f"the socket unit listens on 127.0.0.1:{listener.getsockname()[1]}" in first
+        assert f"socket unit listens on 127.0.0.1:{listener.getsockname()[1]}" in first
 
 
 def test_a_passed_socket_serves_http_and_keeps_requests_for_the_next_start(project):

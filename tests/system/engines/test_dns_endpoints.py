@@ -50,7 +50,7 @@ def test_a_pool_follows_its_name_and_outlasts_a_failed_look_up(host, tmp_path):
         (tmp_path / "hosts").write_text("127.0.0.4 jobs.test\n127.0.0.3 jobs.test\n")
         wait_until(lambda: slots(cluster) == {"jobs-2": b, "jobs-3": c})
         (tmp_path / "hosts").write_text("")
-        cluster.wait_for_log("it keeps its 2 addresses")
+        cluster.wait_for_log("the cluster keeps the 2 addresses")
         cluster.wait_for_workers(1)
         with asker(cluster.address) as client:
             assert client.ask({}).worker == "jobs-2"

@@ -97,13 +97,13 @@ def test_a_wrong_list_changes_nothing(cluster, addresses):
         "needs a name and a port": ["dns://localhost"],
         "named twice": [addresses[1]] * 2,
         "the cluster's own": [cluster.address],
-        "use dns://": [addresses[1]] * 4000,
+        "use a DNS name": [addresses[1]] * 4000,
     }
     for error, wrong in refused.items():
         done = set_endpoints(cluster, *wrong)
         assert (done.returncode, error in done.stderr) == (1, True), done.stderr
-    assert "here, but jobs" in set_endpoints(cluster, pool="other").stderr
-    assert "list of texts" in ask(cluster.name, "endpoints", pool="jobs", endpoints=[1])["error"]
+    assert "the pools are: jobs" in set_endpoints(cluster, pool="other").stderr
+    assert "list of strings" in ask(cluster.name, "endpoints", pool="jobs", endpoints=[1])["error"]
     assert slots(cluster) == {"jobs-1": addresses[0]}
 
 
@@ -121,8 +121,8 @@ def test_other_commands_show_the_addresses_or_say_what_to_do_with_endpoints(clus
 
     set_endpoints(cluster, addresses[0])
     assert "'endpoints jobs ADDRESS ...'" in run("scale", "jobs", "2").stderr
-    assert "here, but jobs-1" in run("drain", "job-1").stderr
+    assert "the workers are: jobs-1" in run("drain", "job-1").stderr
     assert "where it was started" in run("restart").stdout
     titles, row = run("status").stdout.splitlines()[3:5]
     assert row.index(addresses[0]) == titles.index("ADDRESS")
-    assert set_endpoints(cluster).stdout.endswith(f"is now empty, and had {addresses[0]}\n")
+    assert set_endpoints(cluster).stdout.endswith(f"and before it had: {addresses[0]}\n")

@@ -111,7 +111,7 @@ def test_one_warning_names_what_no_worker_has_while_other_calls_go_on(site, monk
         finally:
             executor.shutdown(cancel_futures=True)
     assert sorted(text.partition(":")[0] for text in caplog.messages) == [
-        f"no Dask worker fits the annotated {what}"
+        f"no Dask worker satisfies the annotation {what}"
         for what in ("resources (GPU)", "resources (TPU)", "workers (absent)")
     ]
 

@@ -150,4 +150,4 @@ def test_the_log_names_the_timeout_of_a_call_that_runs_again(tmp_path):
             executor.submit(hang_once).result()
     """
     shown = output_of(tmp_path, {"main.py": code}, "main.py")
-    assert shown.endswith("its call ran into the timeout of 1 s; no call has failed\n")
+    assert shown.endswith("its call exceeded the timeout of 1 s; no call has failed\n")

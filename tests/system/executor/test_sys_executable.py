@@ -49,7 +49,7 @@ def test_a_server_must_point_sys_executable_at_a_python(tmp_path, kind):
 @pytest.mark.parametrize(("name", "starts"), [("python-tool", "x"), ("python", "xx")])
 def test_a_frozen_program_does_not_start_itself_without_end(tmp_path, name, starts):
     error = last_line_with(tmp_path / name, BUNDLE, is_frozen=True)
-    assert "a frozen program cannot start a Cluster" in error
+    assert "a frozen program (as from PyInstaller) cannot start a Cluster" in error
     assert (tmp_path / "starts").read_text() == starts
 
 

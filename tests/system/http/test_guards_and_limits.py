@@ -47,7 +47,7 @@ def test_an_unknown_host_name_gets_a_421(api: Gateway, host: str) -> None:
     for method in ("GET", "POST"):
         answer = api.request(method, "/echo", {"Host": host}, b"1")
         assert answer.status == 421
-        assert f"this server is {api.host}" in answer.json["error"]
+        assert f"the allowed hosts are: {api.host}" in answer.json["error"]
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ def test_a_large_body_is_refused_before_it_is_sent(api: Gateway) -> None:
         connection.sendall(head(api, f"Content-Length: {MIB + 1}", "Expect: 100-continue"))
         status, data = response(connection)
     assert status == 413
-    assert b"the body is above 1MiB: send less, or start the cluster with --max-body" in data
+    assert b"is above 1MiB: send less, or start the cluster with a higher --max-body" in data
 
 
 def test_a_large_body_in_chunks_is_refused_in_the_middle(api: Gateway) -> None:

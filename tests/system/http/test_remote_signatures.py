@@ -67,8 +67,8 @@ def test_an_unknown_signature_is_logged_once(tmp_path):
         cluster.wait_for_workers(1)
         for _ in range(3):
             assert client.post("/remote?copies=5", files=FORM).json() == repr(["007", "false", 1])
-        assert "probe = true" in cluster.wait_for_log("the query is ignored")
-    assert cluster.log().count("the query is ignored") == 1
+        assert "probe = true" in cluster.wait_for_log("the URL's query is ignored")
+    assert cluster.log().count("the URL's query is ignored") == 1
 
 
 def test_a_canary_keeps_the_signature(tmp_path):

@@ -45,7 +45,8 @@ def test_the_client_asks_the_plain_worker_directly():
     with running([sys.executable, PLAIN_REP, address]):
         assert subprocess.check_output([sys.executable, ASK, "hello", address]) == b"hi\n"
         done = subprocess.run([sys.executable, ASK, "bye", address], capture_output=True, text=True)
-    assert (done.returncode, done.stderr) == (1, "the reply is empty: the worker has declined\n")
+    assert done.returncode == 1
+    assert done.stderr == "the reply is empty: the worker has declined the request\n"
     assert b"usage:" in subprocess.check_output([sys.executable, PLAIN_REP, "--help"])
 
 

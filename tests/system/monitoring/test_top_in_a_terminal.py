@@ -239,7 +239,7 @@ def test_without_a_terminal_top_suggests_the_status_command() -> None:
     done = command_here("top")
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr == (
-        f"run_cluster.py: error: top needs a terminal; elsewhere use: {TO_TYPE} status\n"
+        f"run_cluster.py: error: top needs a terminal; without one, use: {TO_TYPE} status\n"
     )
 
 

@@ -75,7 +75,7 @@ def test_a_request_that_did_not_reach_its_worker_was_not_held_by_it():
         # If the heartbeat's socket reports the death first, the request may have been read.
         cluster.wait_for_log("answered 200")
         was_held = "held request" in cluster.wait_for_log("killed by SIGKILL")
-        assert was_held != ("undelivered" in cluster.log())
+        assert was_held != ("was not reached" in cluster.log())
 
 
 @contextmanager

@@ -26,7 +26,7 @@ pytestmark = pytest.mark.real_limits
 HANDLER = "tests.system.operations.large_answers:answer"
 SIZE_BYTES, BYTES_PER_S = 12_000_000, 2_000_000
 """The answer takes longer than STALLED_AFTER_S, and more than the kernel's queue holds."""
-STALLED = "took no byte of its last answers"
+STALLED = "has read no byte of its last answers"
 
 
 @pytest.fixture
@@ -93,7 +93,7 @@ def test_a_slow_client_gets_no_more_than_the_time_of_the_stop(key, gate, limit):
         if limit == "a second signal":
             cluster.launcher.send_signal(signal.SIGINT)
         assert cluster.launcher.wait(PATIENCE_S) == 0
-        assert "--drain-timeout allows more" in cluster.log()
+        assert "raise --drain-timeout to allow more" in cluster.log()
 
 
 def test_the_user_of_an_embedded_cluster_is_told_the_keyword_for_more_time(gate, caplog):
@@ -109,7 +109,7 @@ def test_the_user_of_an_embedded_cluster_is_told_the_keyword_for_more_time(gate,
         wait_until(lambda: line.copied_bytes > 100_000)
         cluster.close()
         call.cancel()
-    assert "Cluster(drain_timeout=...) allows more" in caplog.text
+    assert "raise Cluster(drain_timeout=...) to allow more" in caplog.text
 
 
 def test_a_call_can_be_cancelled_after_the_stop_has_refused_another(gate):
@@ -229,7 +229,7 @@ def test_an_answer_counts_if_it_arrives_with_the_notice_of_the_stop(tmp_path, ga
         let_main_thread_interrupt_others(balancer)
         os.kill(balancer, signal.SIGCONT)
         assert call.result(PATIENCE_S) == bytes(1)
-        cluster.wait_for_log("has stopped in order")
+        cluster.wait_for_log("has stopped cleanly")
 
 
 def let_main_thread_interrupt_others(pid):
@@ -260,6 +260,6 @@ def test_a_slow_balancer_gets_no_more_than_the_stop_grace(tmp_path, gate):
         worker.wait_for_log("stops")
         gate.open()
         assert worker.process.wait(PATIENCE_S) == 0
-        assert "--stop-grace allows more" in worker.log()
+        assert "raise --stop-grace to allow more" in worker.log()
         assert "atexit has run" in worker.log()
         call.cancel()

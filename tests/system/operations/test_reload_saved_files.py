@@ -260,7 +260,7 @@ def test_without_watchfiles_one_line_says_what_to_install(project: Path) -> None
     )
     assert done.returncode == 2
     (line,) = done.stderr.splitlines()
-    assert "reload needs the extra reload; start without --reload" in line
+    assert "the extra 'reload'; start without --reload" in line
     assert f"the missing package: {sys.executable} -m pip install 'watchfiles>=" in line
 
 

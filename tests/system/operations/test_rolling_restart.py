@@ -110,7 +110,7 @@ def test_a_reload_survives_the_death_of_the_balancer(slow, tmp_path):
     before = set(pids(slow).values())
     begin(slow, tmp_path)
     os.kill(slow.look()["cluster"]["balancer_pid"], signal.SIGKILL)
-    slow.wait_for_log("linked again")
+    slow.wait_for_log("reconnected to the balancer")
     (tmp_path / "wait").unlink()
     slow.wait_for_log("reloaded: 2 workers")
     assert not before & set(pids(slow).values())
@@ -120,7 +120,7 @@ def test_a_reload_survives_the_death_of_the_balancer(slow, tmp_path):
 def test_a_worker_that_dies_during_a_reload_is_followed_by_its_successor(slow, tmp_path):
     successor = begin(slow, tmp_path)
     old = slow.kill("Slow-1")
-    slow.wait_for_log(f"(pid {old}); its successor is on its way")
+    slow.wait_for_log(f"(pid {old}); its replacement is already starting")
     (tmp_path / "wait").unlink()
     slow.wait_for_log("reloaded: 2 workers")
     assert pids(slow)["Slow-1"] == successor
@@ -168,7 +168,7 @@ def test_a_reload_stops_and_the_slot_restarts_if_the_old_and_the_new_process_bot
     """Nobody is left in the slot: its own process is started again."""
     successor = begin(slow, tmp_path)
     old = slow.kill("Slow-1")
-    slow.wait_for_log("its successor is on its way")
+    slow.wait_for_log("its replacement is already starting")
     os.kill(successor, signal.SIGKILL)
     slow.wait_for_log("reload stopped at Slow-1")
     (tmp_path / "wait").unlink()

@@ -75,7 +75,7 @@ def assert_answers(cluster):
 def test_the_number_of_open_files_that_the_error_names_is_enough(options):
     options = ["-w", "3", *options]
     error = error_of_start(*options, prefix=("prlimit", "--nofile=26"))
-    needed = error.partition("the balancer needs at least ")[2].partition(",")[0]
+    needed = error.partition("the balancer needs at least ")[2].partition(" ")[0]
     assert "but the hard limit" in log_of_serving_cluster(options, needed)
 
 
@@ -147,7 +147,7 @@ def test_a_worker_and_the_balancer_return_after_a_shortage_of_processes(as_user,
         os.kill(worker, signal.SIGKILL)
         assert "raise `ulimit -u`" in cluster.wait_for_log(" s (5 failed starts in a row")
         os.kill(server, signal.SIGKILL)
-        cluster.wait_for_log("the workers go on (5 failed starts in a row")
+        cluster.wait_for_log("the workers keep running (5 failed starts in a row")
         for pid in parents:
             lift_limit(as_user, pid)
         cluster.wait_for_log("back after")

@@ -220,7 +220,7 @@ def test_signals_add_and_remove_one_worker(shared):
         os.kill(shared.launcher.pid, signal.SIGTTOU)
         wait_until(lambda left=left: len(worker_names(shared)) == left)
     os.kill(shared.launcher.pid, signal.SIGTTOU)
-    shared.wait_for_log("not scaled: 0 workers are not possible: 1 to 4096 are")
+    shared.wait_for_log("not scaled: cannot scale to 0 workers")
 
 
 # --- one order upon another -----------------------------------------------------------------------
@@ -258,7 +258,7 @@ def test_the_last_of_several_scale_commands_sets_the_size_of_the_pool(shared, tm
     with holding(shared, tmp_path, 2):
         for size in (1, 2, 1):
             ask(shared.name, "scale", pool="work", workers=size)
-        assert "is leaving its pool" in ask(shared.name, "kill", worker="work-2")["error"]
+        assert "is being removed" in ask(shared.name, "kill", worker="work-2")["error"]
         assert "leaves its pool" in shared.worker("work-2")["why"]
     wait_until(lambda: worker_names(shared) == ["work-1"])
     wait_until(lambda: len(pids_of_workers(shared)) == 1)
@@ -333,12 +333,12 @@ def test_a_drained_worker_returns_with_the_current_configuration(tmp_path):
 
 
 IMPOSSIBLE = {
-    ("drain", "work-9"): "there is no worker 'work-9' here, but work-1, work-2",
-    ("kill", "nobody"): "there is no worker 'nobody' here, but work-1, work-2",
-    ("scale", "a b" * 900, "2"): f"there is no pool {quoted('a b' * 900)} of ours here, but work",
-    ("scale", "fast", "2"): "there is no pool 'fast' of ours here, but work",
-    ("scale", "work", "0"): "0 workers are not possible: 1 to 4096 are",
-    ("scale", "work", "5000"): "5000 workers are not possible: 1 to 4096 are",
+    ("drain", "work-9"): "there is no worker 'work-9'; the workers are: work-1, work-2",
+    ("kill", "nobody"): "there is no worker 'nobody'; the workers are: work-1, work-2",
+    ("scale", "a b" * 900, "2"): f"there is no pool {quoted('a b' * 900)}; the pools are: work",
+    ("scale", "fast", "2"): "there is no pool 'fast'; the pools are: work",
+    ("scale", "work", "0"): "cannot scale to 0 workers: this pool can have 1 to 4096",
+    ("scale", "work", "5000"): "cannot scale to 5000 workers: this pool can have 1 to 4096",
 }
 
 
@@ -366,13 +366,13 @@ def test_commands_are_refused_while_the_cluster_stops(tmp_path):
 def test_malformed_commands_get_a_reply_and_change_no_worker(shared):
     before = shared.look()["workers"]
     for fields in ({}, {"worker": 7}, {"worker": None}, {"worker": ["work-1"]}):
-        assert "does not know 'drain'" in ask(shared.name, "drain", **fields)["error"]
-    assert "does not know 'restart'" in ask(shared.name, "restart", worker=7)["error"]
+        assert "not know the command 'drain'" in ask(shared.name, "drain", **fields)["error"]
+    assert "not know the command 'restart'" in ask(shared.name, "restart", worker=7)["error"]
     assert "error" in ask(shared.name, "scale", pool="work", workers=True)
     long = ask(shared.name, "x" * 5000)["error"]
     assert len(long) < 200
     for odd in ({"pool": "work"}, {"pool": "work", "workers": "4"}, {"workers": 4}):
-        assert "does not know 'scale'" in ask(shared.name, "scale", **odd)["error"]
+        assert "not know the command 'scale'" in ask(shared.name, "scale", **odd)["error"]
     for last in (-1, 1 << 70, "x", None, 0):
         assert "requests" in ask(shared.name, "trace", last=last, troubled="maybe")
     assert "requests" in ask(shared.name, "trace", request="\ud800")
@@ -386,6 +386,6 @@ def test_commands_for_workers_are_refused_for_an_endpoint(tmp_path):
     with LaunchedCluster("--config", str(file)) as cluster:
         for op in ("drain", "kill", "restart", "ready"):
             error = ask(cluster.name, op, worker="far-1")["error"]
-            assert error == "far-1 is an endpoint: stop it where it was started"
+            assert error == "far-1 is a remote worker: stop it where it was started"
         wait_until(lambda: cluster.worker("far-1")["why"] == "no process listens at its address")
         assert "a pool of endpoints" in ask(cluster.name, "scale", pool="far", workers=2)["error"]

@@ -46,7 +46,7 @@ def run(name, folder, *arguments, path="/nowhere"):
 @pytest.mark.parametrize("name", NAMES)
 def test_a_program_names_itself(name: str, tmp_path: Path) -> None:
     to_type = shlex.join(NAMES[name])
-    hint = f"{name}: error: top needs a terminal; elsewhere use: {to_type} status\n"
+    hint = f"{name}: error: top needs a terminal; without one, use: {to_type} status\n"
     assert run(name, tmp_path, "top", "--name", "none") == hint
 
 

@@ -228,7 +228,7 @@ def test_the_projects_own_balancer_is_explained(python: Path, tmp_path: Path, fo
         assert lines.pop(usable, "ok, ").startswith("ok, ")
         for line in lines.values():
             assert f"failover-cluster hides {tmp_path / 'balancer'}" in line
-            assert line.endswith("; rename yours")
+            assert line.endswith("; rename your own module or package 'balancer'")
 
 
 def test_a_client_hidden_by_a_folder_named_balancer_fails_with_the_fix(

@@ -121,7 +121,9 @@ def test_each_worker_replaces_the_idle_connection_of_a_pool(tmp_path, url, clien
 )
 def test_a_connection_that_is_in_use_rules_out_the_template(tmp_path, url, unread):
     write_handler(tmp_path, f"import httpx, urllib3; url = {url!r}; response = {unread}")
-    assert "cannot be preloaded: it holds a socket" in check(tmp_path, "model:Jobs", "--preload")
+    assert "cannot be preloaded: your code holds a socket" in check(
+        tmp_path, "model:Jobs", "--preload"
+    )
 
 
 def test_a_function_that_was_watched_during_the_import_works_in_the_workers(tmp_path):

@@ -87,7 +87,7 @@ def test_a_half_read_map_or_stream_rules_out_the_template_until_it_is_finished(
 ):
     top = f"{imports}results = {begin}\nnext(results)\n"
     write_handler(tmp_path, top)
-    assert "its Client has an open call, map or stream" in check(
+    assert "your code's Client has an open call, map or stream" in check(
         tmp_path, "model:Jobs", "--preload"
     )
     write_handler(tmp_path, f"{top}list(results)")
@@ -103,4 +103,4 @@ def test_a_half_read_map_or_stream_rules_out_the_template_until_it_is_finished(
 )
 def test_the_advice_names_a_place_that_the_code_can_have(tmp_path, arguments, place):
     write_handler(tmp_path, "os.getpid()\ndef app(environ, start): ...\ndef job(request): ...")
-    assert f"move that into {place}" in check(tmp_path, *arguments, "--preload")
+    assert f"move that code into {place}" in check(tmp_path, *arguments, "--preload")

@@ -107,7 +107,7 @@ HAZARDS = {
     "flock": ("has locked", "import fcntl; f = open('lock', 'a'); fcntl.flock(f, fcntl.LOCK_SH)"),
     "lockf": ("has locked", "import fcntl; f = open('lock', 'a'); fcntl.lockf(f, fcntl.LOCK_EX)"),
     "mapped file": (
-        "has mapped",
+        "has memory-mapped",
         """
         import ctypes, mmap
         memory = ctypes.CDLL(None).memfd_create(b"counters", 0)
@@ -157,11 +157,11 @@ HAZARDS = {
     ),
     "Executor": ("balancer.executor", "import balancer; executor = balancer.Executor(1)"),
     "open call": (
-        "its Client has an open call",
+        "your code's Client has an open call",
         "import balancer; future = balancer.Client('ipc://nobody').submit(1, timeout=600)",
     ),
     "ZeroMQ context beside a client": (
-        "; move that into",
+        "; move that code into",
         "import balancer, zmq; both = balancer.AsyncClient('ipc://nobody'), zmq.Context()",
     ),
 }
@@ -213,7 +213,7 @@ def test_what_is_known_to_be_harmless_can_be_preloaded(tmp_path, kind):
 def test_the_monitor_of_tqdm_is_harmless_and_is_named(tmp_path):
     write_handler(tmp_path, "import tqdm; bar = tqdm.tqdm(total=1)")
     said = check(tmp_path, "model:Jobs", "--preload")
-    assert "; can be preloaded; workers do without 1 thread" in said
+    assert "; can be preloaded; forked workers do not inherit 1 thread" in said
 
 
 @pytest.mark.parametrize("kind", ["timer that starts itself", "pid", "WORKER_NUMBER", "Executor"])
@@ -248,7 +248,7 @@ def test_the_program_of_a_cluster_sees_the_warning_without_setting_up_logging(tm
         check=True,
     )
     [warning] = ended.stderr.splitlines()
-    assert all(part in warning for part in ("template is not used", PID, "move that into setup()"))
+    assert all(part in warning for part in ("template is not used", PID, "that code into setup()"))
 
 
 def test_workers_with_different_environments_load_by_themselves(tmp_path):
@@ -257,8 +257,8 @@ def test_workers_with_different_environments_load_by_themselves(tmp_path):
     arguments = ["--config", "c.toml", "--preload"]
     with preloaded(tmp_path, top="DEVICE = os.environ['DEVICE']", arguments=arguments) as cluster:
         assert sorted(cluster.in_every_worker("DEVICE").values()) == ["0", "1"]
-        assert cluster.log().count("different environments") == 1
-    assert "different environments" in check(tmp_path, *arguments)
+        assert cluster.log().count("different environment variables") == 1
+    assert "different environment variables" in check(tmp_path, *arguments)
 
 
 def test_check_fails_for_broken_code_that_reads_the_number_of_its_worker(tmp_path):

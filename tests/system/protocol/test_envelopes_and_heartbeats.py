@@ -81,7 +81,7 @@ def test_the_400_for_a_too_long_envelope_comes_back_with_that_envelope(
     envelope = [*(b"proxy %d" % number for number in range(proxies)), b""] * nested
     returned, reply = exchange(cluster, [*envelope, packb("x" * size)])
     assert (returned, reply["status"]) == (envelope, 400)
-    assert "an envelope may have 7" in reply["error"]
+    assert "an envelope may have at most 7" in reply["error"]
 
 
 def test_a_client_need_not_name_its_socket_type(cluster):

@@ -28,9 +28,9 @@ def rep():
         (lambda header: [b"plain text"], "it is not exactly one msgpack value"),
         (lambda header: [header, ANSWER], "it begins with the header of the request"),
         (lambda header: [msgpack.packb({"status": 200}), ANSWER], "its header has no status that"),
-        (lambda header: [ANSWER, ANSWER], "the first of its two frames is no msgpack map"),
+        (lambda header: [ANSWER, ANSWER], "the first of its two frames is not a msgpack map"),
         (lambda header: [ANSWER] * 3, "it has more than two frames"),
-        (lambda header: [msgpack.packb(bytes(2000))], "it is above max_body"),
+        (lambda header: [msgpack.packb(bytes(2000))], "it is larger than max_body"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -77,8 +77,8 @@ def test_the_log_says_once_that_clients_have_left_with_waiting_requests(gate):
 
     with LaunchedCluster(WORK, "-w", "1", *LONG_TIMEOUTS) as cluster:
         leave_with(1, gone=1)  # the worker has this one
-        assert "has left" not in cluster.log()
+        assert "has disconnected" not in cluster.log()
         leave_with(2, gone=3)
         leave_with(1, gone=4)
         gate.open()
-    assert cluster.log().count("a client has left with waiting requests, which were dropped") == 1
+    assert cluster.log().count("has disconnected, so its waiting requests were dropped") == 1

@@ -18,7 +18,7 @@ def test_a_function_answers_and_the_cluster_can_be_steered() -> None:
     with Cluster(jobs.double, workers=1, try_timeout="20s") as cluster:
         assert cluster.call(21) == 42
         assert list(cluster.map(range(50))) == [2 * number for number in range(50)]
-        with pytest.raises(AttributeError, match="write @task above 'half'"):
+        with pytest.raises(AttributeError, match=r"no function 'half' .* with @task"):
             cluster.call.half(3)
         cluster.scale(2)
         wait_until(lambda: [one["state"] for one in cluster.status()["workers"]] == ["idle"] * 2)
@@ -70,13 +70,13 @@ def test_a_worker_can_have_a_cluster_of_its_own() -> None:
 @pytest.mark.parametrize(
     ("handler", "options", "error", "text"),
     [
-        (jobs.double, {"wokers": 2}, ValueError, "the nearest is 'workers'"),
-        (jobs.double, {"worker": 2}, ValueError, "the nearest is 'workers'"),
+        (jobs.double, {"wokers": 2}, ValueError, "did you mean 'workers'?"),
+        (jobs.double, {"worker": 2}, ValueError, "did you mean 'workers'?"),
         (jobs.double, {"try_timeout": "soon"}, ValueError, "try_timeout"),
-        (jobs.double, {"retries": 2}, ValueError, r"@task\(retries=…\) above it"),
-        (jobs.double, {"weight": 3}, ValueError, "belongs to one pool"),
+        (jobs.double, {"retries": 2}, ValueError, r"@task\(retries=…\) above the function"),
+        (jobs.double, {"weight": 3}, ValueError, "is an option of a single pool"),
         ([], {}, ValueError, "at least one handler"),
-        (lambda request: request, {}, ValueError, "or run this one with balancer.Executor"),
+        (lambda request: request, {}, ValueError, "or run this callable with balancer.Executor"),
         ("tests.support.handlers.embedded_jobs:dubble", {}, ClusterFailed, "did you mean 'double'"),
     ],
 )

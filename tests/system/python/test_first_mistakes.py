@@ -68,7 +68,7 @@ def test_http_errors_name_keywords():
 def test_a_missing_extra_is_reported_with_the_keyword(tmp_path, monkeypatch):
     (tmp_path / "httptools.py").write_text("raise ModuleNotFoundError(name='httptools')")
     monkeypatch.setenv("PYTHONPATH", python_path(tmp_path))
-    with pytest.raises(ClusterFailed, match=r"Cluster\(http=\.\.\.\) needs the extra web"):
+    with pytest.raises(ClusterFailed, match=r"Cluster\(http=\.\.\.\) needs the extra 'web'"):
         Cluster(echo, workers=1, http=f"127.0.0.1:{free_port()}").close()
 
 

@@ -24,7 +24,7 @@ def test_each_kind_of_call_reaches_only_the_handler_that_it_names(workers: int) 
         with pytest.raises(Unavailable):
             cluster.call.preview("secret")
         assert cluster.call.pictures("a") == "preview of a"
-        with pytest.raises(AttributeError, match="no function 'picture'"):
+        with pytest.raises(AttributeError, match=r"no function 'picture'"):
             cluster.call.picture("a")
 
 
@@ -48,7 +48,7 @@ def test_pools_with_weights_share_the_requests_whatever_their_route() -> None:
     pools = [{"handler": delete, "weight": 1}, {"handler": preview, "weight": 1}]
     with Cluster(pools, workers=0) as cluster:
         assert [*cluster.map("aa", route="preview")] == ["deleted a", "preview of a"]
-        with pytest.raises(AttributeError, match="write @task above 'preview'"):
+        with pytest.raises(AttributeError, match=r"no function 'preview' .* with @task"):
             cluster.call.preview("a")
 
 

@@ -190,9 +190,9 @@ def test_a_timeout_too_large_for_the_protocol_is_accepted(api: Gateway) -> None:
     [
         ({"X_Timeout": "soon"}, "X-Timeout: 'soon' is not a duration; write it like 5s"),
         ({"X_Timeout": "0"}, "X-Timeout: '0' is not a duration"),
-        ({"X_Priority": "9"}, "X-Priority: '9' is not a choice; write 0 or 1 or 2"),
-        ({"X_Once": "maybe"}, "X-Once: 'maybe' is not a choice"),
-        ({"Idempotency_Key": "x" * 256}, "id must be at most 255 long"),
+        ({"X_Priority": "9"}, "X-Priority: '9' is not a valid value; write 0 or 1 or 2"),
+        ({"X_Once": "maybe"}, "X-Once: 'maybe' is not a valid value"),
+        ({"Idempotency_Key": "x" * 256}, "id must have a length of at most 255"),
     ],
 )
 def test_an_invalid_option_header_gets_a_400_with_the_cause(

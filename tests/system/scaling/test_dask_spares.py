@@ -89,7 +89,7 @@ def test_at_zero_new_code_is_proved_and_a_failing_start_is_given_up(dask, tmp_pa
         wait_for_zero(dask, cluster)
         (tmp_path / "jobs.py").write_text("import no_such_package")
         failed = command(cluster, "restart", "--wait")
-        assert "starts on no Dask worker (ModuleNotFoundError" in failed.stderr
+        assert "cannot start on any Dask worker (ModuleNotFoundError" in failed.stderr
         assert client.ask({}, route="version").body == 1
         wait_for_zero(dask, cluster)
         write_jobs(tmp_path, version=2)

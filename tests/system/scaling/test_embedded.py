@@ -64,7 +64,9 @@ def test_a_pool_without_workers_still_counts_as_a_pool_to_scale():
     pools = [{"handler": double, "workers": 1}, {"handler": work, "workers": "0..2"}]
     with Cluster(pools, scale_down_after="100ms") as cluster:
         wait_until(lambda: names(cluster) == ["double-1"])
-        with pytest.raises(ValueError, match="name the pool to scale: double, work"):
+        with pytest.raises(
+            ValueError, match=r"name the pool to scale .*; the pools are: double, work"
+        ):
             cluster.scale(2)
 
 

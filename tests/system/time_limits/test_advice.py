@@ -138,7 +138,7 @@ def test_a_request_that_a_remote_worker_cannot_receive_names_its_limit(tmp_path,
     assert results == [1, 1, 1_500_000, 1]
     assert (error.reason, error.may_have_run) == ("exhausted", False)
     assert "max_body of 1MiB" in log
-    advised = re.search(r"max_body of 1MiB; start it with --max-body (\d+)", str(error))[1]
+    advised = re.search(r"max_body of 1MiB; start the worker with --max-body (\d+)", str(error))[1]
     assert echo_all(advised)[0] == [*map(len, requests)]
 
 

@@ -126,5 +126,7 @@ def test_http_has_plain_forms_or_names_the_place():
         assert api.post("/each", None).json == PLAIN
         lines = api.post("/each", None, Accept="application/x-ndjson").body.splitlines()
         assert list(map(json.loads, lines)) == PLAIN
-        assert "at rows[1].part[1]: JSON has no nan" in api.post("/broken", "nan").json["error"]
-        assert "at rows[1].part: JSON has no key" in api.post("/broken", "key").json["error"]
+        error = api.post("/broken", "nan").json["error"]
+        assert "at rows[1].part[1]: JSON cannot represent nan" in error
+        error = api.post("/broken", "key").json["error"]
+        assert "at rows[1].part: JSON cannot represent the key" in error

@@ -109,7 +109,7 @@ def test_a_file_that_becomes_shorter_gives_an_incomplete_response(server, file):
         os.truncate(file, 0)
         with pytest.raises(http.client.IncompleteRead):
             response.read()
-    server.cluster.wait_for_log("its file cannot be sent (the file has become shorter)")
+    server.cluster.wait_for_log("its file cannot be sent (the file has become shorter while")
 
 
 def test_a_remote_worker_reads_the_file(tmp_path, file, content):

@@ -156,7 +156,7 @@ def test_the_limit_is_1_gib_and_a_413_is_logged(server):
     assert status_of_announced(server, 1 << 30) == 100
     assert status_of_announced(server, (1 << 30) + 1) == 413
     line = server.cluster.wait_for_log("a request got a 413")
-    assert "above 1GiB: send less, or start the cluster with --max-body" in line
+    assert "above 1GiB: send less, or start the cluster with a higher --max-body" in line
 
 
 def test_max_body_holds_however_it_is_set(tmp_path):

@@ -170,8 +170,8 @@ def test_a_stream_goes_at_its_clients_pace_and_ends_when_that_leaves(server, fil
 def test_a_request_behind_open_streams_is_told_why_it_timed_out(app, file):
     with cluster(app, "--deadline", "3s", "--try-timeout", "2.9s", workers=1) as server:
         with opened(server, f"/endless?{file}"):
-            assert "if they hold open streams" in server.get("/").json["error"]
-        server.cluster.wait_for_log("if they hold open streams")
+            assert "if open streams occupy the workers" in server.get("/").json["error"]
+        server.cluster.wait_for_log("if open streams occupy the workers")
 
 
 @pytest.mark.gate_takes_every(2, first=1)

@@ -59,7 +59,7 @@ def test_a_unix_address_is_read_from_the_environment_and_from_toml(text, address
         *[("--http", f"unix:{path}", "names no file") for path in ("", "/run/", "@shop", "a\nb")],
         ("--http", "unix:/" + "a" * 107, "choose a shorter path"),
         ("--http", "/run/shop.sock", "write unix:PATH"),
-        ("--dashboard", "unix:/run/shop.sock", "only http can listen on a Unix socket"),
+        ("--dashboard", "unix:/run/shop.sock", "only the option 'http' accepts a Unix socket"),
     ],
 )
 def test_a_wrong_address_is_refused_in_one_line(flag, text, fix):
@@ -72,7 +72,7 @@ def test_a_stale_socket_is_replaced_but_a_live_one_is_not(path):
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(str(path))
     with listening(path):
-        with pytest.raises(CannotBind, match="another process or user has this socket"):
+        with pytest.raises(CannotBind, match="socket belongs to another process or user"):
             listening(path)
         assert path.is_socket()
     assert not path.exists()
@@ -82,7 +82,7 @@ def test_no_other_file_is_removed(path):
     with listening(path):
         path.unlink()
         path.write_text("data")
-    with pytest.raises(CannotBind, match="a file that is no socket"):
+    with pytest.raises(CannotBind, match="a file that is not a socket"):
         listening(path)
     assert path.read_text() == "data"
 

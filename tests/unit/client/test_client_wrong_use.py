@@ -79,7 +79,7 @@ class Calculator:
 
 def test_a_handler_method_used_on_the_cluster_object_gets_a_hint(capsys):
     with Cluster(Calculator, workers=0) as cluster:
-        assert "Calculator.add serves no route: write @task" in capsys.readouterr().err
+        assert "Calculator.add serves no route: to serve a method" in capsys.readouterr().err
         with pytest.raises(AttributeError, match=r'write cluster\.function\("double"'):
             cluster.double(1)
 

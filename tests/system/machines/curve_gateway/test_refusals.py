@@ -87,7 +87,7 @@ def test_a_slow_handshake_makes_room_if_clients_have_the_other_connections(conne
         for _ in range(12):
             stack.enter_context(raw(cluster))
         assert is_served(connect(cluster))
-        cluster.wait_for_log("another client needed its room")
+        cluster.wait_for_log("was ended to make room for another client")
 
 
 def test_keys_change_while_the_cluster_runs(connect, tmp_path):

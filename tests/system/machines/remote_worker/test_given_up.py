@@ -14,7 +14,7 @@ from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
 OVERTIME = (*LONG_TIMEOUTS, "--try-timeout", "300ms", "--hang-kill-after", "100ms", "--overtime")
 SLOW_START = "tests.support.handlers.remote_worker_jobs:SlowStart"
-GIVEN_UP = "is busy with a request that the cluster has given up"
+GIVEN_UP = "is busy with a request that the cluster no longer waits for"
 
 
 @pytest.mark.short_limit

@@ -72,7 +72,7 @@ def test_a_cluster_connects_after_the_temporary_directory_was_removed(tmp_path):
         with cluster_for(tmp_path, worker.address, *LONG_TIMEOUTS) as cluster:
             wait_for_links(cluster, 1)
             assert cluster.client.call.echo("back") == "back"
-        assert worker.log().count("has lost its sockets") == 1
+        assert worker.log().count("has lost its socket files") == 1
 
 
 def test_a_failed_start_ends_although_it_has_started_a_thread(tmp_path):

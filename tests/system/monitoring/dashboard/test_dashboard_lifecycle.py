@@ -33,7 +33,7 @@ def test_a_missing_package_is_reported_with_its_install_command(tmp_path: Path) 
     told = dashboard.next_message()
     assert told["op"] == "cannot_serve"
     install = f"{sys.executable} -m pip install 'httptools>="
-    assert f"needs the extra web: {install}" in told["error"]
+    assert f"needs the extra 'web': {install}" in told["error"]
     assert dashboard.process.wait(PATIENCE_S) == 3
     dashboard.close()
 

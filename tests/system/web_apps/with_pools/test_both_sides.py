@@ -105,7 +105,7 @@ def test_the_start_needs_both_sides_and_later_only_the_application_counts(servic
         cluster.wait_for_log("ready on")
         wait_until(lambda: http.get(READY).status == 200)
         ask(cluster.name, "drain", worker="app-1")
-        wait_until(lambda: http.get(READY).text == "0 in rotation\n")
+        wait_until(lambda: http.get(READY).text == "no worker is in rotation\n")
         assert http.get("/shout").json["reason"] == "no_workers"
         with Client(cluster.address) as client:
             assert client.call("response") == [404, [], b""]

@@ -94,7 +94,7 @@ def test_the_log_tells_what_a_dead_balancer_and_a_stop_have_cut_off(tmp_path):
             up.wait_for_log("GET '/endless' was lost with the balancer: its response was cut off")
         for name, post in posts.items():
             assert post.result().status == 503
-            up.wait_for_log(f"POST '/hang/{name}' was lost with the balancer: it got a 503")
+            up.wait_for_log(f"POST '/hang/{name}' was lost with the balancer: the client got a 503")
 
         up.wait_for_workers(2)
         hanging_post("c")

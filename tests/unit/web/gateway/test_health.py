@@ -25,7 +25,7 @@ async def probe(probes, path):
     [
         (status("idle"), False, (200, b"ok\n")),
         (status("idle"), True, (503, b"the cluster is stopping\n")),
-        (status("down"), False, (503, b"0 in rotation\n")),
+        (status("down"), False, (503, b"no worker is in rotation\n")),
         (NotRunning, False, (503, b"the cluster does not answer\n")),
     ],
 )
