@@ -9,7 +9,7 @@ import psutil
 import pytest
 
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
-from tests.support.processes import PROJECT, python_path
+from tests.support.processes import PROJECT, python_path, running
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="inotify exists only on Linux")
@@ -33,6 +33,13 @@ if os.getuid() == 0:  # the limit does not apply to root
     os.setuid(54322)
 resource.setrlimit(resource.RLIMIT_NPROC, (1, 1))
 report_saves(Path(), [Path()], send, lambda: None)
+"""
+LOGGER = """
+import time
+for _ in range(60_000):
+    with open("app.log", "a") as log:
+        log.write(".")
+    time.sleep(0.005)
 """
 
 
@@ -88,6 +95,15 @@ def test_a_folder_that_is_moved_in_or_linked_counts_as_saved(project, tmp_path_f
     with watching(project) as cluster:
         save(cluster, project, "library/a.py")
         moved.rename(project / "package")
+        cluster.wait_for_log("package/a.py saved: ")
+
+
+def test_a_log_file_that_keeps_growing_hides_no_save(project, tmp_path_factory):
+    moved = tmp_path_factory.mktemp("moved")
+    (moved / "a.py").touch()
+    with watching(project) as cluster, running([sys.executable, "-c", LOGGER], cwd=project):
+        save(cluster, project, "first.py")
+        moved.rename(project / "package")  # no event names its Python file
         cluster.wait_for_log("package/a.py saved: ")
 
 

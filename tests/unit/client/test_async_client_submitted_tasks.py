@@ -146,6 +146,26 @@ def test_an_error_that_nobody_has_retrieved_is_logged(payload: str, caplog) -> N
     assert "never retrieved" in caplog.text
 
 
+def test_open_calls_log_nothing_if_an_exception_closes_the_client(caplog) -> None:
+    async def main() -> None:
+        with pytest.raises(ZeroDivisionError):
+            await fail_with_an_open_call()
+        await wait_until_async(lambda: all(task.done() for task in tasks))
+
+    async def fail_with_an_open_call() -> None:
+        async with AsyncClient(up.address) as client:
+            tasks.append(client.submit(1))
+            await wait_until_async(lambda: up.asked)
+            raise ZeroDivisionError
+
+    tasks: list[asyncio.Future[int]] = []
+    with balancing(lambda asked: None) as up:
+        run(main())
+    tasks.clear()
+    gc.collect()
+    assert "never retrieved" not in caplog.text
+
+
 def test_other_tasks_get_their_error_if_a_cancelled_task_closes_the_client() -> None:
     async def close_when_cancelled(client: AsyncClient) -> None:
         async with client:
