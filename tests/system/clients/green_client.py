@@ -156,3 +156,9 @@ print("parent:", waiting.get())
 def test_a_forked_copy_of_a_waiting_greenlet_leaves_the_answer_to_the_parent(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert run_beside_cluster(FORK_DURING_A_CALL) == "child: RuntimeError\nparent: wait\n"
+
+
+def test_greenlets_wait_side_by_side_on_a_system_without_epoll(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    program = MANY_WAITING.format(patches_threads=True, timeout_s=NEVER_S)
+    assert int(run_beside_cluster(f"import select; vars(select).pop('epoll', 0){program}")) < 10

@@ -7,6 +7,7 @@ from unittest import mock
 import pytest
 
 from balancer import AsyncClient, Client
+from tests.support.fakes.fake_balancer import balancing
 from tests.support.ports import free_address
 
 pytestmark = pytest.mark.parametrize("name", ["send", "call", "submit"])
@@ -49,3 +50,12 @@ def test_reading_attributes_does_not_touch_the_connections(client, name):
     with mock.patch.object(client, "_balancer_connections") as connections:
         assert name in dict(inspect.getmembers(client))
     assert connections.mock_calls == []
+
+
+def test_the_attribute_of_the_class_can_be_called_like_the_function_that_it_seems_to_be(name):
+    method = inspect.getattr_static(Client, name)
+    assert inspect.isfunction(method)
+    with balancing() as balancer, Client(balancer.address) as client:
+        method(client, "payload", route="resize")
+        balancer.wait_for(1)
+    assert [(one.payload, one.header.route) for one in balancer.asked] == [("payload", "resize")]

@@ -1,11 +1,11 @@
-"""The balancer's connection to a worker on an engine that it has stopped for idleness."""
+"""The slots of workers at endpoints, while such a worker is stopped or restarted."""
 
 from unittest.mock import Mock, call
 
 from balancer.config.cluster import Config
 from balancer.config.pools import PoolConfig
 from balancer.core.actions import StopWorker
-from balancer.core.events import EndpointsLoading, SlotAdded
+from balancer.core.events import EndpointsLoading, SlotAdded, SlotRetired
 from balancer.core.vocabulary import WorkerId
 from balancer.server.endpoint_slots import EndpointSlots
 
@@ -37,3 +37,18 @@ def test_a_configuration_from_before_the_stop_does_not_connect_it_again():
     assert [one for one in transport.emit.mock_calls if one != not_loading] == [
         call(SlotAdded("a-1", "a", is_ours=True))
     ]
+
+
+def test_requests_wait_for_a_remote_restart_only_until_the_startup_timeout():
+    worker, transport = WorkerId("a-1", 1), Mock()
+    transport.links.open = {worker: Mock()}
+    slots = EndpointSlots(transport)
+    pool = PoolConfig(name="a", handler=None, workers=0, endpoints=(OLD,))
+    slots.configure(Config(pools=(pool,), key="cluster.key", startup_timeout_s=7))
+    slots.on_ready(worker)
+    slots.await_restart(worker)
+    slots.on_gone(worker)
+    assert transport.emit.mock_calls[-1] == call(SlotAdded("a-0", "a"))  # the placeholder
+    delay_s, on_timeout = transport.after.call_args.args
+    on_timeout()
+    assert (delay_s, transport.emit.mock_calls[-1]) == (7, call(SlotRetired("a-0")))
