@@ -52,3 +52,26 @@ def test_joblib_copies_an_array_for_which_the_disk_has_no_room(tmp_path) -> None
     sums, warning = lines_of(tmp_path, "full_disk")
     assert sums == str([500_000] * 3)
     assert "set temp_folder" in warning
+
+
+def test_a_worker_that_gets_no_thread_to_watch_the_program_names_the_limit(tmp_path) -> None:
+    script = """
+    import multiprocessing
+    from balancer import Executor
+
+    if __name__ == "__main__":
+        multiprocessing.set_forkserver_preload(["no_threads"])
+        with Executor(1, multiprocessing.get_context("forkserver")) as executor:
+            print(repr(executor.submit(int).exception()))
+    """
+    no_threads = """
+    import threading
+    from balancer.process import parent_death
+
+    parent_death.kill_on_hangup = lambda *_: False  # as on macOS; Linux needs no thread for this
+    threading.stack_size(1 << 60)
+    """
+    output = output_of(tmp_path, {"main.py": script, "no_threads.py": no_threads}, "main.py")
+    assert "BrokenProcessPool" in output
+    assert "ulimit -u" in output
+    assert "Traceback" not in output
