@@ -14,7 +14,7 @@ from typing import Any
 from balancer.net.delivery import queued_bytes
 from balancer.process.descriptor_limit import raise_descriptor_limit
 from balancer.web.access import UNIX_PEER, Access
-from balancer.web.http_exchange import Handler, Response, ServerState
+from balancer.web.http_exchange import Handler, ServerState
 from balancer.web.http_protocol import PROGRESS_BYTES, HttpProtocol
 from balancer.web.tls_acceptor import PAUSE_S, TlsAcceptor, until_readable
 
@@ -26,7 +26,6 @@ IDLE_BEFORE_EVICTION_S = 0.5
 """When the server is full, it closes idle connections to make room for new ones. A connection
 counts as idle once it has waited this long for its client."""
 ACCEPTED_PER_TURN = 64
-STOPPING = "the cluster is about to stop"
 _RETRY = {b"retry-after": b"1"}
 
 
@@ -193,10 +192,6 @@ class LimitedProtocol(HttpProtocol):
         """Make this new connection answer its first request with a 503, and then close."""
         self._answer = self.refusal(503, error, _RETRY | {b"connection": b"close"})
 
-    def refusal_at_stop(self) -> Response:
-        """Return the response for a request that is still arriving when the server stops."""
-        return self.refusal(503, STOPPING, _RETRY)
-
     def is_idle_since(self, time: float) -> bool:
         """Return True if the connection is waiting for its client to send something, and the client
         has made no progress since ``time``."""
@@ -218,8 +213,6 @@ class LimitedProtocol(HttpProtocol):
         return is_writing or self._check_reader(monotonic())
 
     def shutdown(self) -> None:
-        if self._is_in_request() and not self._parser.is_done:
-            self._refuse_with(self.refusal_at_stop())
         is_idle = not self._unanswered and not self.is_downloading()
         super().shutdown()
         if is_idle:
