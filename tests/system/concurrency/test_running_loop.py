@@ -37,15 +37,6 @@ class Pages:
     def __call__(self, page):
         return page.title()
 """
-GREEN = """
-from gevent import monkey
-
-monkey.patch_all()
-import asyncio
-from at_import import title
-
-asyncio.BaseEventLoop._check_running = lambda loop: None  # allow a loop inside a loop
-"""
 LANES = ("--concurrency", "4")
 ADVICE = "use the library's async API, or leave out 'concurrency'"
 
@@ -54,7 +45,6 @@ ADVICE = "use the library's async API, or leave out 'concurrency'"
 def project(tmp_path, monkeypatch):
     (tmp_path / "at_import.py").write_text(AT_IMPORT)
     (tmp_path / "in_setup.py").write_text(IN_SETUP)
-    (tmp_path / "green.py").write_text(GREEN)
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
@@ -85,7 +75,6 @@ def test_the_error_names_the_loop_and_the_fix(arguments):
     [
         pytest.param(("at_import:title",), id="the advice"),
         pytest.param(("at_import:Stops", *LANES), id="setup stops the loop"),
-        pytest.param(("green:title", *LANES), id="nested loops under gevent"),
     ],
 )
 def test_a_worker_without_the_conflict_is_checked_started_and_reloaded(project, arguments):

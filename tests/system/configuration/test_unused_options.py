@@ -52,7 +52,7 @@ def test_a_cluster_in_a_program_warns_through_logging(caplog):
 
 
 def test_a_cluster_in_a_program_warns_of_a_number_of_workers_that_no_pool_takes(caplog):
-    with balancer.Cluster(pools=[{"handler": ECHO, "workers": 1}], workers=3):
+    with balancer.Cluster([{"handler": ECHO, "workers": 1}], workers=3):
         assert caplog.text.count(f"'workers' {NO_EFFECT}") == 1
 
 
