@@ -21,13 +21,17 @@ def take_http_socket(config: Config) -> socket.socket | None:
         return None
     listener, *others = sockets
     if config.http is None:
-        raise ConfigError("a socket unit can only serve HTTP: add --http, or remove that unit")
+        raise ConfigError(
+            "a systemd socket unit has passed a socket, which can only be used for HTTP: "
+            "add --http, or remove that unit"
+        )
     if others or not listener.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
         raise ConfigError("the socket unit needs exactly one ListenStream, and Accept=no")
     is_public = listener.family != socket.AF_UNIX and not is_local(listener)
     if is_public and (missing := config.missing_protection("--http")):
         raise ConfigError(
             f"refused: other machines could reach the socket unit at {address_of(listener)}; add "
-            f"{', '.join(missing)} or --allow-plain-http, or write 127.0.0.1 in its ListenStream"
+            f"{', '.join(missing)} or --allow-plain-http. To serve only this machine instead, "
+            "write 127.0.0.1 in the unit's ListenStream"
         )
     return listener

@@ -68,8 +68,8 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     load.add_argument(
         "--rate",
         metavar="R",
-        help="send this many requests per second instead, without waiting for replies; "
-        "latencies count from the scheduled time",
+        help="send this many requests per second without waiting for replies, instead of using "
+        "--concurrency; each latency is measured from the time when the request was due",
     )
     load.add_argument(
         "--duration", metavar="DURATION", help="how long to send requests (default: 10s)"
@@ -82,8 +82,8 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
         "--payload",
         metavar="SIZE|FILE",
         help=(
-            "send this many bytes instead, such as 10KiB, or the contents of a file: the value in "
-            "a .json file, the bytes of any other"
+            "instead of --request, send this many bytes (such as 10KiB) or the contents of this "
+            "file; a .json file is parsed, and any other file is sent as bytes"
         ),
     )
     load.add_argument(

@@ -109,9 +109,9 @@ def _schedule_text(schedule: Mapping[str, Any]) -> str:
     if schedule["kept"]:
         return f"kept; the sender was at most {behind} behind"
     late = f"{number(schedule['late'])} of {number(schedule['due'])} requests were sent more than "
-    late += f"{duration(LATE_S * 1000)} late, at most {behind}"
+    late += f"{duration(LATE_S * 1000)} late (the worst was {behind} late)"
     if schedule["unsent"]:
-        late += f", {number(schedule['unsent'])} not at all"
+        late += f", and {number(schedule['unsent'])} were never sent"
     return f"NOT KEPT: {late}; latencies count from the scheduled times"
 
 

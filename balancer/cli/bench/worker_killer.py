@@ -14,7 +14,7 @@ from balancer.cli.bench.results import RunStats
 from balancer.control.queries import NotRunning, ask
 from balancer.control.readiness import IN_ROTATION
 
-NO_CLUSTER = "the cluster's launcher did not answer"
+NO_CLUSTER = "the cluster did not answer the command"
 NO_WORKER = "no worker was in rotation"
 NO_PROCESS = "the worker had already exited"
 ANSWER_TIMEOUT_S = 2.0

@@ -51,4 +51,4 @@ def _refuse_without_terminal(environ: Mapping[str, str]) -> None:
         raise ConfigError(f"top needs a terminal; without one, use: {TO_TYPE} status")
     kind = environ.get("TERM", "")
     if kind in _PLAIN_TERMINALS:
-        raise ConfigError(f"a terminal of the kind '{kind}' cannot show top; use: {TO_TYPE} status")
+        raise ConfigError(f"a terminal with TERM={kind} cannot show 'top'; use: {TO_TYPE} status")

@@ -116,7 +116,9 @@ class Model:
         if self._unanswered is not None:
             command, self._unanswered = self._unanswered, None
             self._show_notice(
-                now, f"the cluster ended before it answered: {command.op} {command.worker}", "error"
+                now,
+                f"the cluster ended before it answered '{command.op} {command.worker}'",
+                "error",
             )
         self.status = self._requested_at = self.unconfirmed = None
 

@@ -46,7 +46,9 @@ class DaskOperations(Operations):
     def restart(self, worker: str | None) -> CommandResult:
         is_pool = self._check_worker_or_pool(worker)
         if worker is not None and self._dask.is_spare(worker):
-            return CommandResult(f"{worker} starts when a request needs it", False)
+            return CommandResult(
+                f"nothing to do: {worker} is not running, and starts when a request needs it", False
+            )
         self._dask.restart(worker)
         if is_pool:
             return CommandResult(f"the workers of pool {worker} are {IN_TURN}")

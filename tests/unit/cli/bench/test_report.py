@@ -132,7 +132,7 @@ def test_requests_that_were_never_sent_break_the_schedule() -> None:
     schedule, text = scheduled(loop)
     assert (schedule["due"], schedule["unsent"], schedule["kept"]) == (100, 50, False)
     assert "NOT KEPT: 0 of 100 requests were sent more than 10.0 ms late" in text
-    assert "50 not at all" in " ".join(text.split())
+    assert "50 were never sent" in " ".join(text.split())
 
 
 # --- the report ---------------------------------------------------------------------------------

@@ -129,7 +129,7 @@ def test_a_command_that_is_unanswered_when_the_cluster_ends_is_reported() -> Non
     model = model_of(*NAMES)
     press(model, "x", "y")
     model.on_disconnected(1_001.0)
-    assert said(model) == "the cluster ended before it answered: kill a-1"
+    assert said(model) == "the cluster ended before it answered 'kill a-1'"
     model = model_of(*NAMES)
     press(model, "x")
     model.on_disconnected(1_001.0)

@@ -39,7 +39,7 @@ def test_an_overdue_worker_shows_its_time_and_requests() -> None:
 def test_an_unusable_endpoint_shows_its_connection_state() -> None:
     assert why_not_endpoint({}) == "not reached; still trying to connect"
     assert why_not_endpoint({"state": "down"}) == why_not_endpoint({})
-    assert "has not answered the probe" in why_not_endpoint({"state": "connecting"})
+    assert "has not answered the first health check" in why_not_endpoint({"state": "connecting"})
     assert [why_not_endpoint({"state": state}) for state in ("idle", "busy")] == ["", ""]
 
 
