@@ -102,8 +102,8 @@ def test_a_wait_for_batches_that_cannot_be_is_refused() -> None:
         "hedge_after (10s) must be shorter than try_timeout (10s): lower --hedge-after"
     )
     assert refusal(hedge_after="p95", strikes="1") == (
-        "hedge_after runs a request on two workers, and both may die, "
-        "which counts as two strikes: give --strikes 2 or more"
+        "hedge_after runs a request on two workers, so one request may crash both, "
+        "but 'strikes' allows only one crash: give --strikes 2 or more"
     )
     assert configure(JOB, hedge_after="p95").limits.hedge_after == "p95"
     assert refusal(batch_wait="5ms") == (

@@ -148,7 +148,7 @@ def test_a_command_finds_the_name_where_the_cluster_found_it(tmp_path: Path) -> 
         ),
         ('on = "head:8786"', "write dask://HOST:8786"),
         ('on = "dask://head:8786"\nrestart = false', "always restarted"),
-        ('on = "dask://head:8786"\n[[pool]]\nendpoints = []', "a handler in every pool"),
+        ('on = "dask://head:8786"\n[[pool]]\nendpoints = []', "handler and no endpoints"),
         ("x =\n", "cluster.toml is not TOML: Invalid value (at line 1"),
         ("x = " + "9" * 5000, "cluster.toml is not TOML: "),
     ],

@@ -61,7 +61,7 @@ def test_a_range_without_sense_is_refused(text, fix):
             {},
             "'workers' is only for a pool with a handler",
         ),
-        ([{"endpoints": ["ipc:///a"]}], {"workers": "1..2"}, "needs a handler"),
+        ([{"endpoints": ["ipc:///a"]}], {"workers": "1..2"}, "only if a pool has a handler"),
         ([{"name": "a", "handler": "a:b", "workers": "1..2"}] * 2, {}, "with the range"),
     ],
 )
