@@ -87,7 +87,9 @@ class Tokens:
         try:
             self._read()
         except ValueError as error:
-            self._log.warn("the previous tokens stay valid", str(error))
+            self._log.warn(
+                "the token file cannot be reloaded, so the previous tokens stay valid", str(error)
+            )
         if _contains(self._valid, digest):
             return ""
         return OLD if _contains(self._known, digest) else WRONG

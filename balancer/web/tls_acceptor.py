@@ -27,12 +27,12 @@ clients, the later ones only wait and none is disconnected."""
 PAUSE_S = 0.02
 
 TOO_SLOW = f"it did not complete its TLS handshake within {HANDSHAKE_TIMEOUT_S:g} s"
-TOO_MANY = "too many TLS handshakes are open, and this client's host has the most"
+TOO_MANY = "too many TLS handshakes are in progress, and this client's host has the most of them"
 FAILED = (
     "its TLS handshake failed: the client must trust the server's certificate, and use TLS 1.2 or "
     "later"
 )
-NO_TLS = "this address needs TLS: write https://"
+NO_TLS = "this address needs TLS: write https:// in the URL"
 _NO_TLS_RESPONSE = (
     "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n"
     f"content-length: {len(NO_TLS) + 1}\r\n\r\n{NO_TLS}\n"

@@ -49,6 +49,6 @@ class Certificate:
         except OSError:
             raise ValueError(
                 f"{' and '.join(self._paths)} are not a certificate and its private key: "
-                f"give {' and '.join(self._options)} matching PEM files without a password"
+                f"set {' and '.join(self._options)} to matching PEM files that have no password"
             ) from None
         return context

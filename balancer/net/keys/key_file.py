@@ -65,7 +65,9 @@ class KeyFile:
         self._failed_checks = self._failed_checks + 1 if self._problem else 0
         # Log at the second failed check, not at the first: the file may just be being replaced.
         if self._failed_checks % _CHECKS_PER_LOG == 2:
-            log(f"the previous keys stay valid: {self._problem}")
+            log(
+                f"the key file cannot be reloaded, so the previous keys stay valid: {self._problem}"
+            )
         after(_CHECK_INTERVAL_S, lambda: self.watch(after, log))
 
 

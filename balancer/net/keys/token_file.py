@@ -20,8 +20,8 @@ def read_tokens(path: str, where: WhereToSet = as_flag) -> tuple[bytes, ...]:
     tokens = tuple(filter(None, lines))
     if not tokens or not all(re.fullmatch(_TOKEN, token) for token in tokens):
         raise ValueError(
-            f"{path} needs a token of 20 to 1000 ASCII characters without spaces on each line: "
-            f"create it with '{TOKEN_COMMAND}'"
+            f"{path} is not a valid token file: each line needs a token of 20 to 1000 ASCII "
+            f"characters without spaces; create the file with '{TOKEN_COMMAND}'"
         )
     if len(tokens) > TOKENS_MAX:
         raise ValueError(f"{path} has {len(tokens)} tokens: remove all but {TOKENS_MAX}")

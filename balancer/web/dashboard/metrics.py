@@ -254,7 +254,7 @@ METRICS = (
     ),
     counter(
         "failover_errors_total",
-        "all errors of the two metrics above; `class` is `4xx` or `5xx`",
+        "error answers of the balancer and of the HTTP gateway; `class` is `4xx` or `5xx`",
         errors_by_class,
         ("class", "source"),
     ),
@@ -309,11 +309,15 @@ METRICS = (
         total_of("replies_undelivered"),
     ),
     gauge("failover_queue_length", "requests that wait in the queue", queue_of("length")),
-    gauge("failover_queue_limit", "most requests that may wait in the queue", queue_of("limit")),
+    gauge(
+        "failover_queue_limit",
+        "maximum number of requests that may wait in the queue",
+        queue_of("limit"),
+    ),
     gauge("failover_queue_bytes", "total size of the queued requests", queue_of("bytes")),
     gauge(
         "failover_queue_limit_bytes",
-        "largest total size of the queued requests",
+        "limit on the total size of the queued requests",
         queue_of("limit_bytes"),
     ),
     gauge(
@@ -327,7 +331,12 @@ METRICS = (
         total_of("retry_budget", "allowed"),
     ),
     gauge("failover_workers", "workers in each state", workers, ("pool", "state")),
-    gauge("failover_pool_workers", "workers of the pool now", of_each_pool("workers"), ("pool",)),
+    gauge(
+        "failover_pool_workers",
+        "current number of workers in the pool",
+        of_each_pool("workers"),
+        ("pool",),
+    ),
     gauge(
         "failover_pool_workers_min",
         "lower bound of `workers`",
@@ -342,7 +351,7 @@ METRICS = (
     ),
     counter(
         "failover_workers_started_on_demand_total",
-        "workers by which a pool with a range has grown",
+        "workers that autoscaling has added to the pool",
         of_each_pool("started_on_demand"),
         ("pool",),
     ),
@@ -394,7 +403,7 @@ METRICS = (
     ),
     gauge(
         "failover_balancer_pulse_seconds",
-        "time that the balancer took to answer the launcher's last health check",
+        "time that the balancer took to answer its last health check",
         pulse,
     ),
 )

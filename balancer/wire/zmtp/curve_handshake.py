@@ -41,7 +41,10 @@ if it has an identity or other metadata."""
 TOO_SLOW = f"it did not complete its handshake within {TIMEOUT_S:g} s"
 TOO_LONG = f"it sent more than {BYTES_MAX} bytes before the end of its handshake"
 TOO_MANY = "too many handshakes are open, most of them from its host"
-INVALID = "its handshake is invalid: it needs a REQ or DEALER socket and both halves of the key"
+INVALID = (
+    "its handshake is invalid: it must use a REQ or DEALER socket, and set both the public and the "
+    "secret CURVE key"
+)
 NO_KEY = "it has no key: give it the key file of this cluster"
 WRONG_KEY = "it has a wrong or an old key: give it the key file of this cluster"
 PLAIN = "it uses PLAIN, not CURVE: give it the key file of this cluster"

@@ -42,7 +42,9 @@ def test_a_file_that_has_become_unusable_leaves_the_token_valid(token_file, laun
     tokens = Access({"token_file": str(token_file)}, HOSTS, launcher).tokens
     token_file.write_bytes(b"")
     assert tokens.refusal(FIRST) == ""
-    assert logged(launcher)[0].startswith("the previous tokens stay valid: ")
+    assert logged(launcher)[0].startswith(
+        "the token file cannot be reloaded, so the previous tokens stay valid: "
+    )
 
 
 def test_host_names_are_checked_unless_there_are_tls_and_a_token(token_file, launcher, monkeypatch):

@@ -35,7 +35,9 @@ def test_one_frame_is_a_request_without_an_envelope() -> None:
 def test_a_longer_message_without_an_empty_frame_is_unreadable() -> None:
     for body in ([b"a", PAYLOAD], [b"a", b"b", PAYLOAD], [b"a", b"b", b"c", PAYLOAD]):
         found = client_request.decode_request(body)
-        assert found == Unreadable("no empty frame between envelope and body")
+        assert found == Unreadable(
+            "the message has no empty delimiter frame between its envelope and its body"
+        )
 
 
 def test_a_frame_before_a_valid_header_is_ignored():

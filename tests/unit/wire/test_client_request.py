@@ -167,9 +167,9 @@ def test_a_duration_may_be_zero_or_very_long(timeout_ms: float, timeout_s: float
         ({"priority": -1}, "priority must be 0, 1 or 2"),
         ({"priority": True}, "priority must be of type int"),
         ({"priority": 1.0}, "priority must be of type int"),
-        ({"id": 7}, "id must be bytes or str, with a length of at most 255"),
-        ({"id": ["x"]}, "id must be bytes or str, with a length of at most 255"),
-        ({"id": b"x" * 256}, "id must be bytes or str, with a length of at most 255"),
+        ({"id": 7}, "'id' must be bytes or str, with a length of at most 255"),
+        ({"id": ["x"]}, "'id' must be bytes or str, with a length of at most 255"),
+        ({"id": b"x" * 256}, "'id' must be bytes or str, with a length of at most 255"),
     ],
 )
 def test_a_field_of_the_wrong_type_or_value_is_refused(fields: dict[str, Any], error: str) -> None:

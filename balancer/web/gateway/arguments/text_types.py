@@ -32,7 +32,7 @@ def _number(text: str) -> int | float:
 TEXT_TYPES: dict[str, tuple[Callable[[str], Any], str | None]] = {
     "int": (_integer, "a whole number of up to 64 bits"),
     "float": (float, "a number"),
-    "number": (_number, "a fraction or a whole number of up to 64 bits"),
+    "number": (_number, "a float or a 64-bit int"),
     "bool": (_boolean, "true or false"),
     "number or text": (_number, None),
     "bool or text": (_boolean, None),

@@ -129,7 +129,7 @@ def test_a_refused_map_names_unpack_only_if_that_is_the_cure():
 def test_a_picture_under_the_default_type_of_curl_is_not_taken_for_a_form(file):
     check(returning_arguments(THUMB, UNPACK).post(file), [file, 128])
     answer = returning_arguments("picture, width=128", UNPACK).post(file)
-    check(answer, "its own Content-Type")
+    check(answer, "set Content-Type to the file's type")
     assert UNPACK not in answer
 
 
