@@ -49,7 +49,10 @@ def open_body(request: HttpRequest, *, is_at_endpoint: bool = False) -> BinaryIO
             time.sleep(RETRY_S)
         except OSError as error:
             if is_peer_gone(error):
-                raise BadRequest("the gateway no longer has the body of this request") from None
+                raise BadRequest(
+                    "the request's body cannot be read, because the HTTP gateway no longer has "
+                    "the body"
+                ) from None
             raise
 
 

@@ -12,9 +12,9 @@ from tests.unit.values.sending import Unregistered
     ("value", "text"),
     [
         (numpy.ma.array([None], mask=[True]), "send tolist"),
-        (numpy.zeros(1, "i4,f4"), "send tolist"),
+        (numpy.zeros(1, "i4,f4"), "convert it with tolist"),
         (numpy.ma.array([1], mask=[True]), "send tolist"),
-        ({Unregistered(1): 2}, "the key .* send astuple"),
+        ({Unregistered(1): 2}, "the key .* convert it with dataclasses.astuple"),
     ],
 )
 def test_a_value_without_a_plain_form_is_refused(value, text):

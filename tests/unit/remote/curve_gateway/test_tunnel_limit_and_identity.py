@@ -48,7 +48,9 @@ def test_a_message_above_the_limit_ends_the_tunnel_and_the_cause_names_the_fix(e
     assert ends.causes == []
     ends.client.on_data(b"x")
     [cause] = ends.causes
-    assert cause.endswith("a message above 100 bytes: send smaller messages, or raise max_body")
+    assert cause.endswith(
+        "a message above 100 bytes: send smaller messages, or raise the option 'max_body'"
+    )
     ends.router.encrypted.send.assert_called_once_with(bytes(MESSAGE_BYTES_MAX))
     ends.client.close.assert_called_once()
 
