@@ -34,7 +34,7 @@ def test_the_neighbours_of_a_failed_request_are_counted_in_its_message():
 
 
 @pytest.mark.parametrize(
-    ("lanes", "fix"), [(1, "with --concurrency N"), (4, "raise --concurrency above 4")]
+    ("lanes", "fix"), [(1, "set --concurrency N"), (4, "raise --concurrency above 4")]
 )
 def test_the_advice_about_streams_depends_on_whether_the_pool_has_lanes(lanes, fix):
     pool = Watched(lanes).core.pools.named("a")

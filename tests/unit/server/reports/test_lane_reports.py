@@ -117,7 +117,7 @@ def test_the_streams_of_a_killed_process_end() -> None:
     assert pool.status()["totals"]["open"] == 0
 
 
-@pytest.mark.parametrize(("lanes", "fix"), [(1, "with --concurrency N"), (3, "above 3")])
+@pytest.mark.parametrize(("lanes", "fix"), [(1, "set --concurrency N"), (3, "above 3")])
 def test_requests_that_wait_only_for_streams_get_advice_once_a_minute(lanes: int, fix: str) -> None:
     pool = Watched(lanes)
     streams = [pool.open_stream() for _ in range(lanes)]
