@@ -38,7 +38,7 @@ class Pages:
         return page.title()
 """
 LANES = ("--concurrency", "4")
-ADVICE = "use the library's async API, or leave out 'concurrency'"
+ADVICE = "Use the library's async API instead. If none of your code is async"
 
 
 @pytest.fixture(autouse=True)

@@ -42,7 +42,7 @@ def test_a_reload_says_that_it_has_not_read_another_file(tmp_path):
         done = command_here("reload", "--name", cluster.name, "--config", str(other))
     assert (done.returncode, done.stdout) == (0, "the reload is complete\n")
     assert f"{other} {NO_EFFECT}" in done.stderr
-    assert f"edit {own.resolve()}" in done.stderr
+    assert f"its own file, {own.resolve()}" in done.stderr
 
 
 def test_a_cluster_in_a_program_warns_through_logging(caplog):

@@ -124,5 +124,5 @@ def test_a_call_runs_without_an_annotation_that_cannot_work_for_it(executor, unu
         assert [executor.submit(machine).result(PATIENCE_S) for _ in range(2)] == ["gpu"] * 2
     [warning] = caplog.messages
     assert warning.startswith(
-        f"calls run without the annotation {next(iter(unusable))} (TypeError)"
+        f"the Dask annotation {next(iter(unusable))} (TypeError) cannot be used"
     )

@@ -131,7 +131,7 @@ def test_an_import_beyond_its_limit_is_told_to_use_an_initializer_which_helps(tm
             print(future.exception() or future.result())
     """
     shown = output_of(tmp_path, {"main.py": code, "slow.py": SLOW}, "main.py")
-    assert "import the module in an initializer" in shown
+    assert "do it in the Executor's initializer" in shown
     assert shown.endswith(REAL_LOADERS)
 
 

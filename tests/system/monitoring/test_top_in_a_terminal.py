@@ -205,7 +205,7 @@ def test_top_waits_for_the_cluster_survives_its_end_and_finds_it_again() -> None
             cluster.is_silent = True
             terminal.press("dy")
             terminal.wait_for("drain slow-1 …")
-        terminal.wait_for("the cluster ended before it answered: drain slow-1")
+        terminal.wait_for("the cluster ended before it answered 'drain slow-1'")
 
 
 def test_a_launcher_that_does_not_answer_is_reported_and_not_asked_again() -> None:
@@ -266,4 +266,4 @@ def test_an_impossible_interval_is_refused(interval: str, reason: str) -> None:
 def test_a_dumb_terminal_is_refused() -> None:
     with top("any", env={"TERM": "dumb"}, size=(200, 24)) as terminal:
         assert terminal.wait_for_end() == 2
-        assert "of the kind 'dumb' cannot show top" in terminal.screen()
+        assert "with TERM=dumb cannot show 'top'" in terminal.screen()

@@ -36,9 +36,9 @@ def test_an_answer_that_the_gateway_cannot_send_is_counted_and_logged(path, valu
                 "cannot be written" in http.post(path, value, X_Request_Id="id-7", **headers).text
             )
         wait_until(lambda: http.cluster.look()["http_errors"] == {"500": 3})
-        line = http.cluster.wait_for_log("became a 500")
+        line = http.cluster.wait_for_log("was replaced by error 500")
     assert all(part in line for part in (f"'{path}'", "Jobs-1", "'id-7'", cause))
-    assert http.cluster.log().count("became a 500") == 1
+    assert http.cluster.log().count("was replaced by error 500") == 1
     assert "private" not in http.cluster.log()
 
 
@@ -98,7 +98,7 @@ def test_a_cluster_that_fails_for_a_slow_template_shows_its_stack(tmp_path):
 @pytest.mark.exhaustive
 def test_a_slow_template_shows_its_stack_and_the_pool_keeps_preload(tmp_path):
     with endless_template(tmp_path, "30s") as cluster:
-        cluster.wait_for_log("was not forked by its template")
+        cluster.wait_for_log("could not be forked from the process that preloads the handler")
         cluster.wait_for_log('ending_jobs.py", line')
         (tmp_path / "endless import").unlink()
         cluster.wait_for_log("has loaded")

@@ -40,7 +40,7 @@ def test_a_name_is_taken_until_the_last_request_is_answered(gate):
             f"run_cluster.py: error: a cluster named '{first.name}' is running already "
             f"(pid {first.launcher.pid}): stop it with '{command} stop --name "
             f"{first.name}', or give the new cluster another --name and --bind"
-            " (with --app: --name and --http)\n"
+            " (for a web application, another --name and --http)\n"
         )
         client.send({"until": gate.path})
         first.wait_for_holder()

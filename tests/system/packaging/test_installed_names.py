@@ -227,7 +227,7 @@ def test_the_projects_own_balancer_is_explained(python: Path, tmp_path: Path, fo
         assert (code, list(lines)) == (2, handlers), text
         assert lines.pop(usable, "ok, ").startswith("ok, ")
         for line in lines.values():
-            assert f"failover-cluster hides {tmp_path / 'balancer'}" in line
+            assert f"so it hides {tmp_path / 'balancer'}" in line
             assert line.endswith("; rename your own module or package 'balancer'")
 
 

@@ -47,7 +47,7 @@ def test_status_says_why_an_endpoint_is_unusable_as_its_listener_changes(tmp_pat
             wait_for_status("its socket type is PUB: a worker needs a REP socket")
         cluster.wait_for_log(f"other-1 at {address} cannot be used: its socket type is PUB")
         with peer(address) as worker:
-            wait_for_status("has not answered the probe")
+            wait_for_status("not answered the first health check")
             worker.receive()
             worker.reply(b"\xc0")
             cluster.wait_for_workers(1)

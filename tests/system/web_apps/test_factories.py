@@ -55,9 +55,9 @@ def test_the_pool_has_no_arguments_and_the_file_keeps_them(tmp_path):
 
 
 def test_errors_about_the_call_do_not_show_it():
-    with pytest.raises(ConfigError, match="app cannot change") as changed:
+    with pytest.raises(ConfigError, match="'app' cannot change") as changed:
         refuse_what_cannot_change(*(load({"app": app}, (), {}) for app in (SPEC, FACTORY)))
-    with pytest.raises(ConfigError, match="factory call to --app") as misplaced:
+    with pytest.raises(ConfigError, match="factory with arguments, use --app") as misplaced:
         load({}, [SPEC], {})
     assert "hidden" not in f"{changed.value} {misplaced.value}"
 

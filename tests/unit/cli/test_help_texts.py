@@ -53,9 +53,9 @@ def test_help_shows_the_common_options_by_topic() -> None:
 @pytest.mark.parametrize(
     ("flag", "text"),
     [
-        ("--try-timeout", "setting it, even to its default, turns overtime off"),
-        ("--hang-kill-after", "a slow worker is replaced"),
-        ("--hang-kill-after", "with overtime once no client waits for it"),
+        ("--try-timeout", "even to its default value, 'overtime' is off by default"),
+        ("--hang-kill-after", "before it is killed and replaced"),
+        ("--hang-kill-after", "with 'overtime', .* killed only once no client waits for it"),
     ],
 )
 def test_the_help_of_a_time_limit_says_how_it_relates_to_overtime(flag: str, text: str) -> None:

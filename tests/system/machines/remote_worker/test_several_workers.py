@@ -151,7 +151,7 @@ def test_a_single_worker_gets_the_variables_too(tmp_path):
         ("-w 2 --bind tcp://127.0.0.1:6001", "need --key FILE"),
         ("-w 2 --bind ipc://w", "need --key FILE and --bind tcp://"),
         ("-w 3 --bind tcp://*:65534 --key k", "give --bind a lower port"),
-        ("-w 2 --bind tcp://*:6001-6002 --key k", "give its first port"),
+        ("-w 2 --bind tcp://*:6001-6002 --key k", "give only the first port"),
         ("-w 0 --bind tcp://*:6001 --key k", "is not a number from 1 to"),
         ("-w 1..4 --bind tcp://*:6001 --key k", "is not a number from 1 to"),
     ],

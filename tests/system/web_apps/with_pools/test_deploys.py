@@ -56,10 +56,10 @@ def begin(cluster, command):
 
 def error_of_deploy(cluster, command, folder):
     """Deploy a model that loads until the log says that the application waits for it."""
-    waits = cluster.log().count("the application waits")
+    waits = cluster.log().count("will be replaced only after")
     (folder / "loading").touch()
     state = begin(cluster, command)
-    wait_until(lambda: cluster.log().count("the application waits") > waits)
+    wait_until(lambda: cluster.log().count("will be replaced only after") > waits)
     (folder / "loading").unlink()
     wait_until(lambda: state().get("done", True))
     return state().get("error", "")

@@ -123,7 +123,7 @@ def answer_after_advice(function, way):
         return answer_after_advice(function, way._replace(send=partial(way.send, kind=BINARY)))
     if answer.startswith("400") and "unpack=True" in answer:
         assert not function.unpack, answer
-        assert "a type annotation, write @task(unpack=True, validate=True)" in answer
+        assert "decorate the function with @task(unpack=True, validate=True)" in answer
         return answer_after_advice(
             Function([*map(annotated, function.parameters)], True, True), way
         )
