@@ -30,11 +30,13 @@ def answering(listener: socket.socket, reply: bytes) -> threading.Thread:
 
     def run() -> None:
         listener.setblocking(True)
-        connection, _ = listener.accept()
-        with connection:
-            question = json.loads(connection.recv(1000))
-            assert question["op"] == "status"
-            connection.sendall(reply)
+        question = b""
+        # A command of another test may look for running clusters. It connects, and asks nothing.
+        while not question:
+            with listener.accept()[0] as connection:
+                if question := connection.recv(1000):
+                    assert json.loads(question)["op"] == "status"
+                    connection.sendall(reply)
 
     thread = threading.Thread(target=run)
     thread.start()

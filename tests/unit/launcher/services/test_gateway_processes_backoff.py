@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
-from balancer.launcher.services.gateway_processes import WebProcess
+from balancer.launcher.services.gateway_processes import HttpProcess
 from balancer.process import restart_policy
 from balancer.process.child_process import NoProcess
 from balancer.process.restart_policy import DELAY_MAX_S
@@ -15,9 +15,9 @@ def test_a_web_server_is_never_given_up(monkeypatch):
     monkeypatch.setattr(supervised_process, "Process", Mock(side_effect=NoProcess("no memory")))
     monkeypatch.setattr(supervised_process, "time", Mock(monotonic=lambda: 0.0))
     monkeypatch.setattr(restart_policy, "JITTER", 0.0)
-    context = Mock(config=Config())
+    context = Mock(config=Config(http="127.0.0.1:0"))
     context.loop.after.side_effect = lambda delay_s, callback: Timer(0.0, None)  # over at once
-    server = WebProcess(context, "127.0.0.1:0")
+    server = HttpProcess(context)
     for _ in range(20):
         server.start()
     server.stop()
