@@ -34,6 +34,7 @@ def test_slow_sleeps_as_asked(request_: object) -> None:
     assert time.monotonic() - began_at >= 0.02
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("request_", "code"),
     [

@@ -59,6 +59,7 @@ def problems(project):
     return names
 
 
+@pytest.mark.slow
 def test_a_planted_function_fails_the_comparison_until_it_is_listed(project):
     assert problems(project) == []
     (project / "balancer/shop.py").write_text(f"{SHOP}\ndef planted():\n    return 1\n")
@@ -72,6 +73,7 @@ def test_a_reached_getter_does_not_hide_its_unreached_setter(project):
     assert problems(project) == ["balancer.shop:Shop.price#2"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["Shop.price.net", "gone"])
 def test_a_listed_function_must_be_neither_reached_nor_gone(project, name):
     (project / OTHER_STEPS).write_text(f'chaos = ["balancer.shop:{name}"]')

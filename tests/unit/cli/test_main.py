@@ -39,6 +39,7 @@ def test_the_environment_is_read() -> None:
     assert 'handler = "a:b"' in printed
 
 
+@pytest.mark.slow
 def test_a_closed_stdout_gives_exit_code_1_and_no_traceback() -> None:
     reader, writer = os.pipe()
     os.close(reader)
@@ -84,6 +85,7 @@ def test_a_missing_extra_is_named(
     assert f" '{module}>=" in reason
 
 
+@pytest.mark.slow
 def test_a_python_without_our_packages_is_told_what_to_do(tmp_path: Path) -> None:
     program = [sys.executable, "-S", "run_cluster.py", "--bind", f"ipc://{tmp_path}/socket"]
     done = subprocess.run(program, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S)
@@ -96,6 +98,7 @@ def test_a_python_without_our_packages_is_told_what_to_do(tmp_path: Path) -> Non
 # --- imports -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_nothing_slow_is_imported_before_the_launcher_spawns() -> None:
     slow = "{'zmq', 'msgpack', 'asyncio', 'json', 'tomllib', 'difflib', 'logging', 'socket'}"
     load = "import balancer.cli.main as main; main.load({}, (), {})"

@@ -23,6 +23,7 @@ def output(encoding: str, *arguments: str) -> bytes:
     return subprocess.check_output(command, cwd=PROJECT, env=variables, timeout=PATIENCE_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1", "shift_jis", "utf-8"])
 def test_the_client_prints_json(encoding: str) -> None:
     with balancing() as up:
@@ -34,6 +35,7 @@ def test_the_client_prints_json(encoding: str) -> None:
     assert json.loads(whole_reply)["body"] == VALUE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["ascii", "cp1252"])
 def test_printed_files_are_utf_8(encoding: str) -> None:
     printed = output(encoding, "run_cluster.py", "größe:ソ", "--print-config").decode()

@@ -166,6 +166,7 @@ def test_open_calls_log_nothing_if_an_exception_closes_the_client(caplog) -> Non
     assert "never retrieved" not in caplog.text
 
 
+@pytest.mark.slow
 def test_other_tasks_get_their_error_if_a_cancelled_task_closes_the_client() -> None:
     async def close_when_cancelled(client: AsyncClient) -> None:
         async with client:

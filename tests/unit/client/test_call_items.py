@@ -83,6 +83,7 @@ def test_the_client_counts_only_the_time_without_a_balancer():
         assert call.reply().reason == "connection_lost"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("submit", [submit_all, submit_all_async])
 @pytest.mark.parametrize("reason", [Reason.QUEUE_FULL, Reason.CLIENT_LIMIT, Reason.DEADLINE])
 def test_a_submitted_item_that_found_no_room_is_sent_again(submit, reason):
@@ -173,6 +174,7 @@ def test_a_gathered_call_loses_no_time_while_the_loop_is_blocked(monkeypatch):
         assert asyncio.run(main())[2:5] == [2, 3, 4]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("submit", [submit_all, submit_all_async])
 def test_without_a_balancer_all_submitted_items_end_after_one_timeout(submit, monkeypatch):
     sent = []

@@ -161,6 +161,7 @@ def test_an_invalid_priority_is_refused(priority: Any) -> None:
 # --- time ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_call_ends_with_its_timeout_and_its_late_answer_reaches_nobody(pool) -> None:
     with balancing(held) as up, Client(up.address, timeout=NEVER_S) as client:
         client.call("quick")  # without a connection, the call would end as "unreachable"
@@ -187,6 +188,7 @@ def test_the_balancers_own_504_is_waited_for(monkeypatch: pytest.MonkeyPatch) ->
         assert not caught.value.may_have_run
 
 
+@pytest.mark.slow
 def test_a_call_raises_unavailable_with_the_address_at_its_timeout_if_nothing_listens() -> None:
     port = free_port()
     with Client(f"tcp://127.0.0.1:{port}") as client:
@@ -200,6 +202,7 @@ def test_a_call_raises_unavailable_with_the_address_at_its_timeout_if_nothing_li
     assert not no.value.may_have_run
 
 
+@pytest.mark.slow
 def test_a_socket_that_this_user_must_not_open_is_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -212,6 +215,7 @@ def test_a_socket_that_this_user_must_not_open_is_named(
         client.call(1, timeout=0.1)
 
 
+@pytest.mark.slow
 def test_the_time_that_a_request_waited_for_its_balancer_is_taken_off() -> None:
     port = free_port()
     with Client(f"tcp://127.0.0.1:{port}") as client:
@@ -225,6 +229,7 @@ def test_the_time_that_a_request_waited_for_its_balancer_is_taken_off() -> None:
 # --- balancers that die -------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_open_calls_are_sent_again_after_a_balancer_restart(pool: ThreadPoolExecutor) -> None:
     with balancing(silence) as first, Client(first.address) as client:
         calls = [pool.submit(client.call, number) for number in range(8)]
@@ -235,6 +240,7 @@ def test_open_calls_are_sent_again_after_a_balancer_restart(pool: ThreadPoolExec
             assert len(second.asked) == 8
 
 
+@pytest.mark.slow
 def test_once_is_not_sent_again_when_its_balancer_dies(pool: ThreadPoolExecutor) -> None:
     with balancing(silence) as first, Client(first.address) as client:
         call = pool.submit(client.send, "pay", once=True)
@@ -247,6 +253,7 @@ def test_once_is_not_sent_again_when_its_balancer_dies(pool: ThreadPoolExecutor)
     assert (reply.status, reply.reason, reply.may_have_run) == (503, "connection_lost", True)
 
 
+@pytest.mark.slow
 def test_a_once_call_is_sent_again_with_its_id_to_the_same_run_of_the_cluster(
     pool: ThreadPoolExecutor,
 ) -> None:
@@ -262,6 +269,7 @@ def test_a_once_call_is_sent_again_with_its_id_to_the_same_run_of_the_cluster(
     assert {type(name) for name in names[0].values()} == {bytes}
 
 
+@pytest.mark.slow
 def test_a_resent_once_call_that_gets_a_409_ends_as_connection_lost(
     pool: ThreadPoolExecutor,
 ) -> None:
@@ -289,6 +297,7 @@ def test_a_once_call_is_not_sent_again_if_the_balancer_gave_no_run_id(
     assert (reply.status, reply.reason, reply.may_have_run) == (503, "connection_lost", True)
 
 
+@pytest.mark.slow
 def test_a_once_call_ends_as_connection_lost_after_the_usual_number_of_losses(
     pool: ThreadPoolExecutor,
 ) -> None:
@@ -318,6 +327,7 @@ def test_an_invalid_id_is_refused(id: Any) -> None:
         client.call(1, id=id)
 
 
+@pytest.mark.slow
 def test_a_call_lost_with_a_balancer_may_have_run_even_if_the_next_one_refuses_it(pool) -> None:
     with balancing(silence) as first, Client(first.address) as client:
         call = pool.submit(client.send, 1)
@@ -349,6 +359,7 @@ def test_an_answer_that_came_before_the_death_counts(pool: ThreadPoolExecutor) -
         assert next(answers) == 1
 
 
+@pytest.mark.slow
 def test_a_request_that_the_balancer_cannot_take_ends_and_spares_the_others(
     pool: ThreadPoolExecutor,
 ) -> None:
@@ -362,6 +373,7 @@ def test_a_request_that_the_balancer_cannot_take_ends_and_spares_the_others(
         assert neighbour.result() == "neighbour"
 
 
+@pytest.mark.slow
 def test_a_balancer_that_hangs_up_again_and_again_is_asked_three_times() -> None:
     up = FakeBalancer(silence)
     with Client(up.address) as client, ThreadPoolExecutor(1) as pool:

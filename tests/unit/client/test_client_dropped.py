@@ -102,6 +102,7 @@ WAYS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:unclosed <balancer:ResourceWarning")
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("way", WAYS)

@@ -42,6 +42,7 @@ def by_async_client(address: str, once: bool) -> list[Any]:
     return asyncio.run(main())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("once", [False, True])
 @pytest.mark.parametrize("ask", [by_client, by_async_client])
 def test_a_refused_call_is_answered_by_the_successor(

@@ -13,6 +13,7 @@ from tests.support.ports import free_address
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
 
+@pytest.mark.slow
 def test_each_task_is_called_by_its_name() -> None:
     async def ask(address: str) -> list[object]:
         async with AsyncClient(address) as client:
@@ -36,6 +37,7 @@ def test_each_task_is_called_by_its_name() -> None:
             cluster.call.halve(8)
 
 
+@pytest.mark.slow
 def test_a_request_beyond_its_limits_goes_to_the_next_worker_until_none_is_left() -> None:
     with Cluster(tasks.sleep, workers=2, strikes=2) as cluster:
         reply = cluster.send(NEVER_S, route="sleep")
@@ -43,12 +45,14 @@ def test_a_request_beyond_its_limits_goes_to_the_next_worker_until_none_is_left(
         assert reply.tried[0].ms > 250
 
 
+@pytest.mark.slow
 def test_a_crash_that_no_other_worker_may_repeat_is_in_the_error() -> None:
     text = r"\(crash-1 died while it had the request\)"
     with Cluster(tasks.crash, workers=1) as cluster, pytest.raises(Unavailable, match=text):
         cluster.call.crash(1)
 
 
+@pytest.mark.slow
 def test_tasks_run_without_limits_in_the_program_itself() -> None:
     with Cluster([tasks.half, tasks.sleep], workers=0) as cluster:
         assert cluster.call.half(8) == 4

@@ -43,6 +43,7 @@ def warnings_of(words):
     return [*unused_options(config), *unused_options(load({"config": "printed.toml"}, [], {}))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", [README, *MANUAL], ids=lambda page: page.name)
 def test_a_page_has_no_setting_without_effect(page, tmp_path, monkeypatch, capsys):
     # Let the files of keys, tokens and certificates be missing. The pages are written for Linux.

@@ -27,6 +27,7 @@ def test_a_cluster_with_another_tmp_is_found_or_explained(folder, monkeypatch):
         assert "PrivateTmp" in not_running(NAME)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists its sockets")
 def test_another_users_cluster_is_named_in_any_directory(folder, monkeypatch):
     other_user = os.getuid() + 54321

@@ -204,6 +204,7 @@ def told_at_random(seed: int) -> list[Action]:
     return actions
 
 
+@pytest.mark.slow
 def test_the_same_events_at_the_same_times_always_give_the_same_actions() -> None:
     for seed in range(5):
         assert told_at_random(seed) == told_at_random(seed)

@@ -99,6 +99,7 @@ print(play(300), play(4000))
 """
 
 
+@pytest.mark.slow
 def test_memory_does_not_grow_with_requests_that_have_ended() -> None:
     """Nor by Python: a tuple that a generator fills leaves one of another length for others."""
     done = subprocess.run(

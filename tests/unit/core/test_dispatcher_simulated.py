@@ -9,6 +9,7 @@ from tests.faults.simulation.worlds.ranges import play_ranges
 from tests.faults.simulation.worlds.streaming import play_streaming
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("play_seed", "seeds"),
     [(play, 25), (play_cancelling, 5), (play_streaming, 10), (play_lanes, 10), (play_ranges, 10)],

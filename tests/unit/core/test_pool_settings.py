@@ -110,6 +110,7 @@ class WithTwin(Dispatcher):
         return actions
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("play_seed", "seeds"), [(play, 12), (play_streaming, 4), (play_lanes, 6), (play_ranges, 4)]
 )

@@ -3,6 +3,8 @@
 import gc
 import tracemalloc
 
+import pytest
+
 from balancer.core.timer_events import AttemptTimedOut, DeadlinePassed
 from balancer.core.timers import Timer, Timers
 from balancer.core.vocabulary import RequestId, WorkerId
@@ -65,6 +67,7 @@ def test_cancelling_none_or_a_fired_or_cancelled_timer_changes_nothing() -> None
     assert deadlines.pop_due(1009.0) == event(3)
 
 
+@pytest.mark.slow
 def test_a_hundred_thousand_cancelled_alarms_leave_nothing_behind() -> None:
     before = alarms_alive()
     deadlines = Timers(())
@@ -135,6 +138,7 @@ def test_next_does_not_search_all_open_requests_each_time() -> None:
     assert open_requests.count < 3 * 20_000
 
 
+@pytest.mark.slow
 def test_a_hundred_thousand_deadlines_of_the_past_leave_nothing_behind() -> None:
     open_requests = {RequestId(number) for number in range(300)}
     deadlines = Timers(open_requests)

@@ -11,6 +11,7 @@ from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
+@pytest.mark.slow
 def test_asyncio_can_wait_for_it(executor: Executor) -> None:
     async def run() -> list[Any]:
         loop = asyncio.get_running_loop()
@@ -23,6 +24,7 @@ def test_asyncio_can_wait_for_it(executor: Executor) -> None:
     assert isinstance(error, WorkerDied)
 
 
+@pytest.mark.slow
 def test_asyncio_can_stop_waiting_for_a_call(executor: Executor, tmp_path: Path) -> None:
     async def run() -> int:
         loop = asyncio.get_running_loop()
@@ -45,6 +47,7 @@ def test_a_callback_that_exits_costs_no_other_call(executor: Executor, tmp_path:
     assert [future.result(PATIENCE_S) for future in futures] == [0, 2, 4, 6]
 
 
+@pytest.mark.slow
 def test_a_killed_call_is_not_retried_and_costs_no_other(tmp_path: Path) -> None:
     runs, release = tmp_path / "runs", tmp_path / "release"
     with Executor(1, retries=3) as executor:

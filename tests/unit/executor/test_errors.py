@@ -10,6 +10,7 @@ from tests.support.handlers import calls
 from tests.support.waiting import PATIENCE_S
 
 
+@pytest.mark.slow
 def test_a_crash_fails_its_own_call_and_says_where(executor: Executor) -> None:
     futures = [executor.submit(calls.double, number) for number in range(4)]
     crashed, left = executor.submit(calls.crash), executor.submit(calls.leave, 3)
@@ -21,12 +22,14 @@ def test_a_crash_fails_its_own_call_and_says_where(executor: Executor) -> None:
         left.result()
 
 
+@pytest.mark.slow
 def test_a_call_that_exits_its_worker_with_code_0_fails_as_worker_died() -> None:
     with Executor(1, max_tasks_per_child=2) as executor:
         failed = executor.submit(calls.leave, 0)
         assert isinstance(failed.exception(PATIENCE_S), WorkerDied)
 
 
+@pytest.mark.slow
 def test_a_call_that_timed_out_raises_worker_died_and_not_timeout_error(executor: Executor) -> None:
     future = executor.schedule(calls.hang, timeout=0.05)
     future.exception(PATIENCE_S)

@@ -13,6 +13,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.executor.shared_lock import lock
 
 
+@pytest.mark.slow
 def test_submit_and_map_return_the_results_of_their_calls(executor: Executor) -> None:
     assert executor.submit(calls.double, 3).result() == 6
     assert list(executor.map(calls.double, range(10))) == [*range(0, 20, 2)]
@@ -25,6 +26,7 @@ def test_the_initializer_can_share_a_lock_with_the_workers(executor: Executor) -
         assert executor.submit(calls.is_locked).result()
 
 
+@pytest.mark.slow
 def test_a_worker_runs_no_more_calls_than_it_may() -> None:
     """Those that were already on their way to it go to the next one, whatever their size."""
     with Executor(1, max_tasks_per_child=2) as executor:
@@ -33,6 +35,7 @@ def test_a_worker_runs_no_more_calls_than_it_may() -> None:
     assert sorted(Counter(pids).values()) == [1, 2, 2]
 
 
+@pytest.mark.slow
 def test_a_call_that_hangs_is_repeated_as_often_as_allowed_and_says_where() -> None:
     def names_the_function() -> bool:
         with pytest.raises(CallTimedOut, match=r"within 0.2 s \(try 2\)") as raised:
@@ -43,6 +46,7 @@ def test_a_call_that_hangs_is_repeated_as_often_as_allowed_and_says_where() -> N
         wait_until(names_the_function)  # a slow worker may not have reached it
 
 
+@pytest.mark.slow
 def test_a_retry_survives_a_crash_and_infinite_timeouts_are_forever(tmp_path: Path) -> None:
     with Executor(1, retries=1, timeout=math.inf) as executor:
         results = executor.map(calls.crash_once, [tmp_path / "marker"], timeout=math.inf)

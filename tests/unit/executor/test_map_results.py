@@ -18,6 +18,7 @@ JOBS = [partial(abs, -1), calls.crash, partial(int, "x"), partial(sys.exit, 3), 
 both_orders = pytest.mark.parametrize("ordered", [True, False])
 
 
+@pytest.mark.slow
 @both_orders
 def test_each_failure_takes_the_place_of_its_result(executor, ordered):
     results = list(executor.map(call, JOBS, return_exceptions=True, ordered=ordered))
@@ -27,6 +28,7 @@ def test_each_failure_takes_the_place_of_its_result(executor, ordered):
     assert repr(results[3].__cause__) == "SystemExit(3)"
 
 
+@pytest.mark.slow
 @both_orders
 def test_without_return_exceptions_a_failure_is_raised_and_ends_the_map(executor, ordered):
     items = iter(["x", "1"])
@@ -35,6 +37,7 @@ def test_without_return_exceptions_a_failure_is_raised_and_ends_the_map(executor
     assert list(items) == ["1"]
 
 
+@pytest.mark.slow
 @both_orders
 def test_ctrl_c_and_workers_that_cannot_start_are_no_failures_of_an_item(executor, ordered):
     options = {"return_exceptions": True, "ordered": ordered}
@@ -61,6 +64,7 @@ def sign_and_wait(sign, gate):
     wait_until(gate.exists)
 
 
+@pytest.mark.slow
 @both_orders
 def test_closing_a_map_cancels_the_calls_that_have_not_begun(executor, tmp_path, ordered):
     gate, late = tmp_path / "gate", tmp_path / "late"

@@ -16,12 +16,14 @@ from balancer import Executor
 from tests.support.handlers import calls
 
 
+@pytest.mark.slow
 def test_an_exception_comes_with_its_traceback(executor: Executor) -> None:
     error = executor.submit(calls.refuse, 3).exception()
     assert isinstance(error, ValueError)
     assert "in refuse" in "".join(traceback.format_exception(error))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "create",
     [

@@ -123,6 +123,7 @@ def test_closing_writes_what_is_left(terminal: Terminal, console: Console) -> No
     assert len(terminal.read().splitlines()) == 500
 
 
+@pytest.mark.slow
 def test_an_unread_log_drops_and_counts_lines_instead_of_blocking(
     terminal: Terminal, console: Console
 ) -> None:

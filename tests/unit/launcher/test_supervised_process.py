@@ -82,6 +82,7 @@ def gate(tmp_path):
     return Gate(tmp_path / "gate")
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells who is stopped")
 def test_a_busy_process_outlasts_the_limit_for_a_frozen_one(child, gate):
     pid = child.start_and_wait()
@@ -93,6 +94,7 @@ def test_a_busy_process_outlasts_the_limit_for_a_frozen_one(child, gate):
     assert child.lines[0] == f"does not respond (pid {pid}): killing it"
 
 
+@pytest.mark.slow
 def test_a_process_that_never_answers_again_is_replaced(child, gate):
     pid = child.start_and_wait()
     child.send({"op": "work", "until": gate.path})
@@ -103,6 +105,7 @@ def test_a_process_that_never_answers_again_is_replaced(child, gate):
     assert child.lines[0] == f"does not respond (pid {pid}): killing it"
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells who is stopped")
 def test_a_pause_of_the_launcher_counts_as_one_interval(child, gate):
     child.first_message = {"op": "work", "until": gate.path}
@@ -117,6 +120,7 @@ def test_a_pause_of_the_launcher_counts_as_one_interval(child, gate):
     assert child.lines == []
 
 
+@pytest.mark.slow
 def test_a_start_that_never_ends_is_repeated_with_backoff(child, gate, monkeypatch):
     monkeypatch.setattr(supervised_process, "START_TIMEOUT_MIN_S", 0.1)
     child.first_message = {"op": "work", "until": gate.path}

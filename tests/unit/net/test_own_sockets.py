@@ -183,6 +183,7 @@ def messages_of_all_sizes():
     yield [bytes([number % 256]) * number for number in range(FRAMES_MAX)]
 
 
+@pytest.mark.slow
 def test_libzmq_can_be_the_rep_end(listener):
     with beside_libzmq(listener, OwnReq, zmq.REP) as (ours, theirs):
         for frames in messages_of_all_sizes():

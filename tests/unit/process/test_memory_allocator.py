@@ -58,10 +58,12 @@ def faults(*arguments: str, **variables: str) -> int:
     return int(done.stdout)
 
 
+@pytest.mark.slow
 def test_freed_memory_is_used_again_without_being_mapped_anew() -> None:
     assert faults() > 10_000
     assert faults("keep") < 1_000
 
 
+@pytest.mark.slow
 def test_allocator_variables_set_by_the_user_are_not_overridden() -> None:
     assert faults("keep", MALLOC_TRIM_THRESHOLD_="131072", MALLOC_MMAP_THRESHOLD_="131072") > 10_000

@@ -192,6 +192,7 @@ WITH_SOCKET = ["--launcher-fd", "LAUNCHER_FD", "--launcher-pid", "LAUNCHER_PID"]
 WITHOUT_SOCKET = ["--launcher-pid", "LAUNCHER_PID"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [WITH_SOCKET, pytest.param(WITHOUT_SOCKET, marks=LINUX_ONLY)])
 @pytest.mark.parametrize("moment", ["at its start", "when it serves"])
 def test_no_worker_outlives_a_launcher_that_is_killed(
@@ -259,6 +260,7 @@ PROBED = """
 """
 
 
+@pytest.mark.slow
 @LINUX_ONLY
 @pytest.mark.parametrize("is_blocked", [False, True], ids=["open", "blocked"])
 @pytest.mark.parametrize("is_like_gvisor", [False, True], ids=["this kernel", "like gVisor"])

@@ -70,6 +70,7 @@ def test_top_needs_no_call_that_macos_lacks(tmp_path):
             terminal.close()
 
 
+@pytest.mark.slow
 def test_only_like_macos_hides_linux_from_the_tests_and_from_workers(pytestconfig):
     is_visible = os.uname().sysname == "Linux" and not pytestconfig.option.like_macos
     with Cluster(linux_traits, workers=1) as cluster, Executor(1) as executor:

@@ -54,6 +54,7 @@ def test_variables_may_come_from_a_file_with_windows_line_ends():
     assert load({}, [], {"CLUSTER_NAME": "blue\r", "CLUSTER_CONFIG": "\r"}).name == "blue"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("data", "error"),
     [

@@ -15,6 +15,7 @@ def run_without_opentelemetry(code):
     return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "code",
     [

@@ -13,6 +13,7 @@ from tests.support.values.samples import DAY, Box
 from tests.unit.values.sending import sent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dtype", [*"?bBhHiIqQefdFDUS", ">i4", ">c8", "M8[ns]", ">M8[D]", "m8[5s]"])
 def test_an_array_keeps_its_dtype_and_shape(dtype):
     for shape in [(), (0,), (2, 0, 3), (15,), (3, 16, 2), (1, 65536)]:

@@ -15,6 +15,7 @@ from tests.support.values.strategies import TYPED_VALUES
 from tests.unit.values.sending import sent
 
 
+@pytest.mark.slow
 @given(TYPED_VALUES)
 def test_any_value_of_known_types_arrives_as_it_was(value):
     assert repr(sent(value)) == repr(value)

@@ -138,6 +138,7 @@ def one_by_one(monkeypatch):
     monkeypatch.setattr(record_writer, "RECORDS_MIN", 10**9)
 
 
+@pytest.mark.slow
 def test_the_bytes_and_values_are_those_of_the_general_way(monkeypatch):
     dice = Random(1)
     wrappers = [list, tuple, partial(KnownRecord, DAY)]
@@ -148,6 +149,7 @@ def test_the_bytes_and_values_are_those_of_the_general_way(monkeypatch):
         assert seen == journey(value)
 
 
+@pytest.mark.slow
 def test_an_item_of_a_chunk_arrives_as_it_does_alone():
     dice = Random(2)
     for _ in range(150):

@@ -1,6 +1,7 @@
 """Whatever one end of a connection can say, the other end reads."""
 
 import msgpack
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -54,6 +55,7 @@ def in_ms(duration_s):
     return None if duration_s is None else duration_s * 1000
 
 
+@pytest.mark.slow
 @given(HEADERS, PLAIN_VALUES)
 def test_a_request_reaches_the_balancer(header, value):
     frames = client_request.encode_request(
@@ -76,6 +78,7 @@ def test_a_batch_reaches_the_worker(batch):
     assert worker_messages.decode_batch(worker_messages.encode_batch(batch)) == batch
 
 
+@pytest.mark.slow
 @given(PLAIN_VALUES, NAMES, st.integers(1, 1000), IDS)
 def test_an_answer_reaches_the_client(value, worker, attempts, id):
     answer = WorkerReply(Outcome.ANSWER, value=msgpack.packb(value))

@@ -129,6 +129,7 @@ GOOD_FRAMES = [
 ]
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.sampled_from(GOOD_FRAMES).flatmap(damaged), min_size=1, max_size=4), st.booleans()
 )

@@ -166,6 +166,7 @@ GOOD_MESSAGES: list[Sequence[bytes]] = [
 ]
 
 
+@pytest.mark.slow
 @given(st.sampled_from(GOOD_MESSAGES), st.booleans(), st.data())
 def test_noise_never_raises_anything_but_a_wire_error(message, is_trusted, data):
     frames = [data.draw(st.just(frame) | damaged(frame)) for frame in message]

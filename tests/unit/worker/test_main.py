@@ -27,6 +27,7 @@ def test_user_code_finds_a_command_line_without_options() -> None:
         assert ask(req, "x").value == msgpack.packb(["tests.support.handlers.worker_jobs"])
 
 
+@pytest.mark.slow
 def test_the_last_reply_leaves_even_if_close_fails() -> None:
     with serving("tests.support.handlers.worker_jobs:CloseFails", "--max-body", "0.04 GB") as (
         worker,
@@ -41,6 +42,7 @@ def test_the_last_reply_leaves_even_if_close_fails() -> None:
         assert "OSError: too late" in worker.log()
 
 
+@pytest.mark.slow
 def test_a_class_is_built_once_and_closed_at_the_end(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -55,6 +57,7 @@ def test_a_class_is_built_once_and_closed_at_the_end(
         assert diary.read_text().split() == ["init", "setup", "one", "two", "close"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("handler", ["exit_in_child", "ExitInChildTogether"])
 def test_a_forked_child_that_calls_sys_exit_ends_with_its_status(handler: str) -> None:
     with serving(f"tests.support.handlers.worker_jobs:{handler}") as (worker, req):
@@ -62,6 +65,7 @@ def test_a_forked_child_that_calls_sys_exit_ends_with_its_status(handler: str) -
         assert is_alive(worker.process.pid)
 
 
+@pytest.mark.slow
 def test_a_class_that_fails_in_setup_ends_with_its_traceback_and_code_3() -> None:
     with started("tests.support.handlers.worker_jobs:SetupFails") as worker:
         event = worker.event()
@@ -72,6 +76,7 @@ def test_a_class_that_fails_in_setup_ends_with_its_traceback_and_code_3() -> Non
         assert worker.exit_code() == 3
 
 
+@pytest.mark.slow
 def test_a_report_is_short_enough_to_be_written_while_nobody_reads() -> None:
     with started("tests.support.handlers.worker_jobs:SetupFailsAtLength") as worker:
         assert worker.exit_code() == 3

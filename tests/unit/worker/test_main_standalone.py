@@ -24,6 +24,7 @@ def run_by_hand(*arguments: str, cwd: Path) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.slow
 def test_a_standalone_worker_reports_an_unknown_handler_in_one_line(tmp_path: Path) -> None:
     done = run_by_hand("nowhere:f", "--bind", "tcp://127.0.0.1:*", cwd=tmp_path)
     assert done.returncode == 2
@@ -31,6 +32,7 @@ def test_a_standalone_worker_reports_an_unknown_handler_in_one_line(tmp_path: Pa
     assert done.stderr.count("\n") == 1
 
 
+@pytest.mark.slow
 def test_a_standalone_worker_that_fails_to_start_prints_only_the_traceback_of_user_code(
     tmp_path: Path,
 ) -> None:
@@ -56,6 +58,7 @@ def test_a_standalone_worker_without_a_key_refuses_an_address_that_is_not_local(
     assert "a copy of the cluster's key file" in error
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_standalone_worker_prints_its_address_and_stops_on_a_signal(number: int) -> None:
     command = [sys.executable, "-m", "workers", "workers.demo:echo"]

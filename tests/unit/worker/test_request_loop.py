@@ -1,5 +1,6 @@
 """A real worker process answers one request after another, whatever its handler does."""
 
+import pytest
 import zmq
 
 from balancer.wire import worker_messages
@@ -15,6 +16,7 @@ from tests.support.worker_process import (
 )
 
 
+@pytest.mark.slow
 def test_what_arrives_during_a_request_is_handled_next() -> None:
     """Its news may be swallowed by the sending of the reply: the worker must look once more."""
     with (

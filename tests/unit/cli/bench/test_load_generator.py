@@ -115,6 +115,7 @@ def test_open_requests_are_sent_again_to_a_restarted_balancer():
     assert bench.stats.failed.count == 0
 
 
+@pytest.mark.slow
 def test_progress_is_reported_while_answers_are_outstanding():
     with balancing(silence) as up, running_bench(up.address, concurrency=1) as bench:
         wait_until(lambda: len(bench.ticks) >= 4)

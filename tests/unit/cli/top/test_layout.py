@@ -14,6 +14,7 @@ from tests.unit.cli.top.screens import five_workers
 # --- what is seen at which width ------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("width", "height"),
     [

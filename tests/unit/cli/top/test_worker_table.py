@@ -130,6 +130,7 @@ def test_several_pools_are_compared_above_their_workers(width: int, height: int)
     assert "POOL" not in shown(model_of(*five_workers()), width, height)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("steps", "part"), [(0, "1-6 of 40"), (20, "18-23 of 40"), (99, "35-40")])
 def test_the_table_scrolls_with_the_selection(steps: int, part: str) -> None:
     model = model_of(*(worker(f"w-{number}") for number in range(1, 41)))

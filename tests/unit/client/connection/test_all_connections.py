@@ -35,6 +35,7 @@ def test_loops_in_several_threads_each_get_their_own_answers():
         asyncio.run(client.close())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("renew_s", [0, NEVER_S])
 def test_a_connection_lasts_exactly_as_long_as_its_loop(monkeypatch, renew_s):
     monkeypatch.setattr(loop_finalizer, "RENEW_S", renew_s)

@@ -81,6 +81,7 @@ def test_a_call_lost_with_a_balancer_may_have_run_although_the_next_one_drains()
     assert (reply.reason, reply.may_have_run) == ("draining", True)
 
 
+@pytest.mark.slow
 def test_one_stop_costs_a_call_only_one_of_its_three_losses():
     """The stop cuts the call off, and then ends the client's next connection without reading it."""
 

@@ -23,6 +23,7 @@ def test_the_next_address_is_asked_where_nobody_listens_or_a_balancer_dies() -> 
             assert [asked.payload for asked in second.asked] == [2]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("both_sockets")
 def test_a_listener_that_does_not_speak_is_left_for_the_next_address() -> None:
     with (

@@ -107,6 +107,7 @@ def test_an_accepted_call_stays_and_later_ones_avoid_the_address_that_has_refuse
         assert [one.payload for one in first.asked] == ["accepted", 0]
 
 
+@pytest.mark.slow
 def test_calls_return_to_the_first_address_when_it_is_back():
     with named("a") as first, named("b") as second, client_of(first, second) as client:
         assert client.call(1) == "a"
@@ -143,6 +144,7 @@ def names(monkeypatch):
     is_over.set()
 
 
+@pytest.mark.slow
 def test_a_name_stands_for_all_its_addresses_and_is_looked_up_again(names):
     names["jobs.test"] = ["::1", "127.0.0.2"]
     with named("a") as up, client_of(f"tcp://jobs.test:{up.port}") as client:
@@ -161,6 +163,7 @@ def test_a_look_up_that_hangs_holds_up_neither_another_address_nor_close(names, 
             assert client.call(1) == "a"
 
 
+@pytest.mark.slow
 def test_a_name_reaches_a_cluster_on_ipv6_with_a_key_file_that_is_gone(names, tmp_path):
     names["jobs.test"], port = ["127.0.0.1", "::1"], free_port()
     key = write_keys(tmp_path / "cluster.key", new_secret())
@@ -204,6 +207,7 @@ def test_an_idle_client_tries_an_address_that_was_gone_before_it_gives_up():
                 assert status_after(2 * several_addresses.IDLE_S) == 200
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("host", ["127.0.0.1", "second.test"])
 def test_another_event_loop_takes_a_repeated_id_to_the_address_that_got_it(monkeypatch, host):
     def look_up_slowly(*_, **__):

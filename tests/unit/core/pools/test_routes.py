@@ -88,6 +88,7 @@ def test_a_handler_answers_to_its_name_unless_a_pattern_matches_it(pattern, expe
     assert routes.assign("missing") == ()
 
 
+@pytest.mark.slow
 def test_a_route_gets_exactly_the_pools_whose_patterns_match():
     source = random.Random(7)
 
@@ -184,6 +185,7 @@ def keys_by_pool(**weights):
     return [routes.assign(None, affinity)[0].name for affinity in affinities]
 
 
+@pytest.mark.slow
 def test_pools_with_weights_share_the_keys_and_each_key_stays():
     before = keys_by_pool(old=3, new=1)
     assert keys_by_pool(old=3, new=1) == before
@@ -195,6 +197,7 @@ def test_pools_with_weights_share_the_keys_and_each_key_stays():
     assert set(keys_by_pool(old=1, new=0)) == {"old"}
 
 
+@pytest.mark.slow
 def test_the_order_of_the_pools_moves_no_key():
     for weights in ({"a": 0, "b": 0}, {"a": 2, "b": 2}):
         assert keys_by_pool(**weights) == keys_by_pool(**dict(reversed(weights.items())))

@@ -26,6 +26,7 @@ def homes(count: int) -> list[str]:
 # --- the key's own order -----------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [2, 3, 8, 50])
 def test_every_worker_is_the_home_of_as_many_keys(count: int) -> None:
     fair = len(KEYS) / count
@@ -35,6 +36,7 @@ def test_every_worker_is_the_home_of_as_many_keys(count: int) -> None:
     assert all(abs(share - fair) < 5 * fair**0.5 for share in shares.values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2, 4, 9])
 def test_a_new_worker_takes_its_share_and_no_other_key_moves(count: int) -> None:
     pairs = list(zip(homes(count), homes(count + 1), strict=True))

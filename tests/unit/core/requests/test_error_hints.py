@@ -23,6 +23,7 @@ from tests.support.core.true_hints import assert_hints_are_true
 LONGER = "give the call a longer timeout"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("workers", [1, 2])
 def test_the_hint_is_true_after_any_failures(mode, workers):

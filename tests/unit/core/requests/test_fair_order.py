@@ -126,6 +126,7 @@ def test_each_lower_priority_gets_one_turn_in_a_round() -> None:
 # --- any crowd ---------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(30))
 def test_no_client_is_served_twice_while_another_waits(seed: int) -> None:
     """Requests of several clients come in any order, alone or together, while others are served."""

@@ -27,6 +27,7 @@ def statuses(jobs):
     return {job.status for job in jobs}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("factor", [1.5, 3, 10])
 @pytest.mark.parametrize("lengths_s", LENGTHS_S.values(), ids=LENGTHS_S)
 def test_workers_do_useful_work_and_recover(factor, lengths_s):
@@ -94,6 +95,7 @@ def test_quick_calls_are_answered_beside_long_jobs(priority):
     assert statuses(long + quick) == {200}
 
 
+@pytest.mark.slow
 def test_urgent_calls_are_answered_in_a_flood():
     urgent = jobs_at(arrivals(Random(4), 3, 0, 60), [0.01], priority=0)
     Traffic(WORKERS, jobs_at(overload(3, [0.25]), [0.25], priority=2) + urgent)
@@ -108,6 +110,7 @@ def test_a_session_that_overloads_its_worker_is_shed_beside_idle_workers():
     assert ends[504] <= 5
 
 
+@pytest.mark.slow
 def test_long_and_patient_jobs_are_not_starved_by_short_ones():
     short = jobs_at(overload(2, [0.05]), [0.05])
     long = jobs_at(arrivals(Random(5), 1, 10, 60), [1.2])
@@ -119,6 +122,7 @@ def test_long_and_patient_jobs_are_not_starved_by_short_ones():
     assert statuses(patient) == {200}
 
 
+@pytest.mark.slow
 def test_a_client_with_few_requests_is_answered_beside_a_flood():
     few = jobs_at(range(60), [0.25], client="other")
     Traffic(WORKERS, jobs_at(overload(10, [0.25]), [0.25]) + few)

@@ -50,6 +50,7 @@ def balancer(loop: Loop, config: Config) -> Iterator[BalancerProcess]:
     context.fail.assert_not_called()
 
 
+@pytest.mark.slow
 def test_a_restarted_balancer_keeps_the_run_id_and_refuses_a_once_id_that_was_unread(
     balancer: BalancerProcess, loop: Loop, worker: Peer, config: Config
 ) -> None:

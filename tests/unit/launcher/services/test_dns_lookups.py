@@ -20,6 +20,7 @@ def answers_until(wanted, known, answer):
     return next(number for number in range(1, 2000) if known.update(answer()) == wanted)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "number"), [(1, 2), (3, 4), (3, 7), (8, 20), (3, 100)])
 def test_random_answers_drop_only_the_address_that_has_left(size, number):
     draw, known, every = random.Random(number).sample, KnownAddresses(), addresses(number)
@@ -56,6 +57,7 @@ def test_one_short_answer_drops_nothing():
     assert known.update(addresses(49)) == known.update(addresses(1)) == addresses(50)
 
 
+@pytest.mark.slow
 def test_ever_new_addresses_do_not_pile_up():
     known, numbers = KnownAddresses(), count()
     assert max(len(known.update([str(next(numbers))])) for _ in range(1800)) < 1700

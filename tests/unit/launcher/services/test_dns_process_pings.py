@@ -3,6 +3,8 @@
 from contextlib import closing
 from unittest.mock import Mock
 
+import pytest
+
 from balancer.config.cluster import Config
 from balancer.launcher import supervised_process
 from balancer.launcher.services.dns_process import DnsProcess
@@ -11,6 +13,7 @@ from tests.support.pings import assert_that_it_answers_pings
 from tests.support.waiting import NEVER_S
 
 
+@pytest.mark.slow
 def test_pings_are_answered_while_a_dns_look_up_hangs(tmp_path, monkeypatch):
     begun = tmp_path / "begun"
     (tmp_path / "sitecustomize.py").write_text(

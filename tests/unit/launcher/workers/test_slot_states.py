@@ -3,6 +3,8 @@
 import ast
 from pathlib import Path
 
+import pytest
+
 import balancer.launcher
 from balancer.launcher.workers.slot_states import SLOT_TRANSITIONS, SlotSignal, SlotState
 
@@ -47,6 +49,7 @@ def test_a_failed_slot_takes_every_signal_that_a_vacant_one_takes() -> None:
     assert vacant == failed == set(SlotSignal) - {SlotSignal.NOT_RESTARTED, SlotSignal.NEEDED}
 
 
+@pytest.mark.slow
 def test_in_the_launcher_only_the_slot_assigns_or_changes_a_state() -> None:
     writers = {
         (path.name, function.name)

@@ -19,6 +19,7 @@ def path(tmp_path):
     return tmp_path / "cluster.key"
 
 
+@pytest.mark.slow
 def test_the_command_makes_a_private_file_and_adds_a_second_key(path):
     path.chmod(0o644)
     for _ in range(2):

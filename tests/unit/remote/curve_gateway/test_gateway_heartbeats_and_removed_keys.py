@@ -62,6 +62,7 @@ def gateway(balancer_path, tmp_path):
     zmq_context.destroy(0)
 
 
+@pytest.mark.slow
 def test_heartbeats_do_not_count_toward_the_limit_of_a_message(gateway, connect):
     with Proxy(gateway.address) as proxy:
         connect(proxy, gateway.secret, heartbeat_ivl=10, heartbeat_timeout=int(NEVER_S * 1000))
@@ -69,6 +70,7 @@ def test_heartbeats_do_not_count_toward_the_limit_of_a_message(gateway, connect)
         assert (gateway.log, len(gateway.tunnels)) == ([], 1)
 
 
+@pytest.mark.slow
 def test_an_open_request_does_not_keep_a_removed_key_valid(gateway, connect, tmp_path, monkeypatch):
     monkeypatch.setattr("balancer.remote.curve_gateway.gateway.REMOVED_KEY_GRACE_S", 0.3)
     client = connect(gateway)

@@ -50,12 +50,14 @@ def worker_command(folder, count, pwd="current"):
             process.kill()
 
 
+@pytest.mark.slow
 def test_a_thread_delays_a_stop_only_for_the_grace_even_without_a_balancer(tmp_path):
     with worker_command(tmp_path, 1) as log:
         pass
     assert "did not stop within 0.1 s" in log()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "killed", "pwd"), [(1, "worker", "current"), (2, "supervisor", "/")]
 )

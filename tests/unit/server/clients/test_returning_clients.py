@@ -166,6 +166,7 @@ def test_an_answer_is_kept_for_a_client_that_reconnects_in_time(loop: Loop) -> N
         assert loop.frontend.replies_undelivered == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_sent", [False, True])
 def test_a_req_socket_gets_a_kept_answer_only_if_no_request_comes_before_its_pong(
     loop: Loop, has_sent: bool
@@ -187,6 +188,7 @@ def test_a_req_socket_gets_a_kept_answer_only_if_no_request_comes_before_its_pon
         assert loop.frontend.replies_undelivered == has_sent
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [2, 3])
 def test_a_req_socket_that_waits_gets_only_the_answer_to_the_latest_request(
     loop: Loop, version: int
@@ -220,6 +222,7 @@ def test_connections_count_in_the_order_of_their_handshakes(loop: Loop) -> None:
         assert loop.frontend.replies_undelivered == 1
 
 
+@pytest.mark.slow
 def test_a_req_socket_that_is_back_before_its_deadline_gets_its_504(loop: Loop) -> None:
     with closing(Client(loop, b"me", is_req=True)) as client:
         request = client.ask(timeout_ms=0)

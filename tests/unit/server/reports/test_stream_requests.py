@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from balancer.config.cluster import Config
 from balancer.core.actions import Action
 from balancer.core.dispatcher import Dispatcher
@@ -48,6 +50,7 @@ class Monitored(Dispatcher):
                 self._ended.append(message.fields["request"])
 
 
+@pytest.mark.slow
 def test_every_stream_is_counted_and_logged_once():
     for seed in range(25):
         assert play_streaming(seed, Monitored).error is None, seed

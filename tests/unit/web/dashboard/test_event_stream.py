@@ -14,6 +14,7 @@ from tests.support.web.dashboard import POLL_INTERVAL, Dashboard, Reader
 pytestmark = pytest.mark.needs("httptools", "starlette", "prometheus_client")
 
 
+@pytest.mark.slow
 def test_the_stream_begins_with_the_history_and_continues_with_the_state(dashboard):
     with Reader(dashboard) as reader:
         name, past = reader.next()
@@ -59,6 +60,7 @@ def test_events_reach_all_viewers_without_a_poll_and_without_hidden_fields(unpol
     assert len(cluster.asked_for("status")) == 1
 
 
+@pytest.mark.slow
 def test_worker_events_cause_status_polls_at_a_limited_rate(unpolled):
     cluster, dashboard = unpolled
 

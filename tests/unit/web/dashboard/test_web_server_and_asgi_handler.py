@@ -104,6 +104,7 @@ def test_an_unknown_path_names_the_probes(dashboard):
     assert "/healthz, /readyz" in response.text
 
 
+@pytest.mark.slow
 def test_a_stopping_cluster_is_not_ready(cluster, dashboard):
     for is_draining, expected in ((True, 503), (False, 200)):
         changed = cluster.status["cluster"] | {"draining": is_draining}
@@ -111,6 +112,7 @@ def test_a_stopping_cluster_is_not_ready(cluster, dashboard):
         wait_until(lambda expected=expected: dashboard.get("/readyz").status == expected)
 
 
+@pytest.mark.slow
 def test_ready_means_that_somebody_is_in_rotation(
     cluster: FakeCluster, dashboard: Dashboard
 ) -> None:

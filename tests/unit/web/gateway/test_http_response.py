@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -50,6 +51,7 @@ def test_a_refusal_says_that_the_request_has_not_run():
     assert (response.status, json.loads(response.body)) == (400, fields)
 
 
+@pytest.mark.slow
 @quick
 @given(values)
 def test_json(value):

@@ -3,6 +3,7 @@
 import socket
 from contextlib import closing
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -26,6 +27,7 @@ def test_a_call(id, header, payload):
     assert encode_message([id, b"", header, payload]) == frame_by_frame([id, b"", header, payload])
 
 
+@pytest.mark.slow
 @quick
 @given(st.lists(st.tuples(frames, st.just(b""), frames), min_size=1), st.integers(1, 400))
 def test_replies_in_any_pieces(replies, piece_bytes):

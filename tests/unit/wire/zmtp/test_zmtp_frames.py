@@ -114,6 +114,7 @@ MESSAGES = st.builds(
 )
 
 
+@pytest.mark.slow
 @BOTH
 @given(
     messages=st.lists(MESSAGES, min_size=1, max_size=9),
@@ -290,6 +291,7 @@ def test_an_old_frame_without_flags_or_with_a_huge_size_is_a_wire_error(nonsense
         decoder.take(64)
 
 
+@pytest.mark.slow
 def test_a_message_that_arrives_byte_by_byte_takes_little_memory() -> None:
     data = write([b"", *[b"0123456789"] * 10_000])
     chunks = [data[at : at + 1] for at in range(len(data))]

@@ -50,6 +50,7 @@ def test_ready_parts_travel_together_and_wait_for_no_later_one(kind):
         assert b"".join(filter(None, balancer.rest())) == b"last"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["wsgi", "asgi"])
 def test_an_application_is_never_more_than_a_chunk_ahead_of_its_reader(kind):
     part, written = bytes(CHUNK_BYTES_MAX // 4), []
@@ -82,6 +83,7 @@ def test_parts_before_an_error_are_delivered(kind):
             balancer.rest()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["wsgi", "asgi"])
 def test_the_ping_of_a_new_balancer_ends_a_stream(kind):
     with serving(of_kind(kind, (bytes(1 << 16) for _ in count()))) as balancer:

@@ -55,6 +55,7 @@ def test_a_stream_ends_when_it_is_closed_and_when_another_balancer_comes(req, tm
     assert ask(req, stream="close") == END
 
 
+@pytest.mark.slow
 def test_a_stream_ends_with_its_worker(tmp_path: Path) -> None:
     with serving(JOBS) as (worker, req):
         ask(req, str(tmp_path / "end"), id="1", route="write_end", stream="begin")

@@ -258,6 +258,7 @@ def test_a_call_takes_several_arguments():
             cluster.call.subtract("3", 1)
 
 
+@pytest.mark.slow
 def test_a_call_of_an_async_client_takes_several_arguments():
     async def ask(address):
         async with AsyncClient(address) as client:

@@ -267,6 +267,7 @@ def readings(source: str) -> Iterator[tuple[str, bool, bool]]:
 RETURNS = {"RETURN_VALUE", "RETURN_CONST"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("module", ["asyncio.base_events", "logging", "tarfile"])
 def test_the_bytecode_of_real_functions_is_read_as_their_source_says(module: str) -> None:
     found = list(readings(inspect.getsource(import_module(module))))
@@ -274,6 +275,7 @@ def test_the_bytecode_of_real_functions_is_read_as_their_source_says(module: str
     assert [name for name, by_code, by_source in found if by_code != by_source] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [

@@ -80,6 +80,7 @@ def test_many_problems_give_a_short_error():
     assert error.endswith("children.9.name: Field required; and 490 more")
 
 
+@pytest.mark.slow
 def test_each_request_of_a_batch_is_validated_by_itself():
     requests = [{"name": " a "}, {"name": ""}, {"name": "crash"}, {"name": "b"}]
     with Cluster(Batches, workers=1, batch_max=4, batch_wait="20s") as cluster:
@@ -120,6 +121,7 @@ def run_python(program):
     return subprocess.run(command, cwd=PROJECT, capture_output=True, text=True)
 
 
+@pytest.mark.slow
 def test_a_handler_without_the_option_gets_its_request_itself_and_imports_no_pydantic():
     done = run_python(
         "import sys, dataclasses, balancer.worker.__main__ as worker, workers.demo as demo\n"

@@ -25,6 +25,7 @@ from tests.unit.web.gateway.arguments.drawn_calls import (
 PICTURE = b"\x89PNG\r\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(150))
 def test_by_function_the_arguments_are_always_those_of_a_direct_call(seed):
     dice = Random(seed)
@@ -39,6 +40,7 @@ def test_by_function_the_arguments_are_always_those_of_a_direct_call(seed):
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(150))
 def test_with_the_advised_options_http_gives_those_arguments_or_a_400(seed):
     dice = Random(seed)
@@ -138,6 +140,7 @@ def check_all_ways(function, given):
             assert answer == direct, f"{written.source}\n{way[:3]}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(150))
 def test_a_drawn_function_gets_what_a_direct_call_gives_it(seed):
     dice = Random(seed)
@@ -145,6 +148,7 @@ def test_a_drawn_function_gets_what_a_direct_call_gives_it(seed):
     check_all_ways(function, draw_arguments(dice, function))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "parameters",
     [

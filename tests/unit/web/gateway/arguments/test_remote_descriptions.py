@@ -60,6 +60,7 @@ def use(description):
             asyncio.run(description.to_signature().payload_of(body, kind.encode(), query))
 
 
+@pytest.mark.slow
 def test_a_changed_description_is_refused_or_usable():
     dice, used = Random(1), 0
     for _ in range(1500):

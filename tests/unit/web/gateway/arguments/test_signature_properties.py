@@ -83,6 +83,7 @@ def answers(dice, served, given):
         yield served.json(by_name(in_body), urlencode(parts_of(dice, overruled)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(100))
 def test_arguments_that_fit_arrive_as_in_a_direct_call(seed):
     dice = Random(seed)
@@ -97,6 +98,7 @@ def test_arguments_that_fit_arrive_as_in_a_direct_call(seed):
     assert served.json(values[:cut], urlencode(parts_of(dice, parameters[cut:]))) == direct
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(60))
 def test_other_arguments_get_a_400_that_names_the_parameter(seed):
     dice = Random(seed)
