@@ -88,7 +88,9 @@ class Sender:
 def _refuse_connection(_: object) -> Never:
     """Refuse to pickle the end of a pipe for another machine, by raising TypeError. Plain pickle
     would send only the number of its file descriptor, which means nothing there."""
-    raise TypeError("the end of a pipe cannot be sent to another machine: return the data instead")
+    raise TypeError(
+        "a multiprocessing Connection cannot be sent to another machine: return the data instead"
+    )
 
 
 def _reduce_method(method: MethodType) -> Any:
