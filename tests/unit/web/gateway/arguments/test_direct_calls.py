@@ -121,7 +121,7 @@ def annotated(argument):
 def answer_after_advice(function, way):
     """Return the function, with the options that a 400 has advised, and its answer."""
     answer = way.send(function.serve())
-    if answer.startswith("400") and way.kind == "upload" and f"or {BINARY}" in answer:
+    if answer.startswith("400") and way.kind == "upload" and f"or to {BINARY}" in answer:
         return answer_after_advice(function, way._replace(send=partial(way.send, kind=BINARY)))
     if answer.startswith("400") and "unpack=True" in answer:
         assert not function.unpack, answer
