@@ -67,7 +67,7 @@ class Activities:
             activity["why"] = "ends after its current requests"
         elif lanes.is_reserved:
             activity["why"] = (
-                "is reserved for requests that may have killed workers, and runs them one at a time"
+                "is reserved for requests that may have killed workers; runs them one at a time"
             )
         return activity
 
