@@ -67,7 +67,7 @@ def test_a_replaced_worker_finishes_what_it_holds(tmp_path):
         held = client.send("hold")  # it serves until its successor is ready
         cluster.wait_for_holder()
         (tmp_path / "wait").unlink()
-        cluster.wait_for_log(f"for {old}): served 1 requests")
+        cluster.wait_for_log(f"old pid {old}): served 1 requests")
         assert client.ask(1).body != old
         time.sleep(0.2)  # a worker that was told to stop would be killed meanwhile
         (tmp_path / "hold").unlink()
@@ -99,7 +99,7 @@ def test_a_worker_that_has_grown_too_large_is_replaced(tmp_path):
         small = {client.ask(1_000_000).body for _ in range(5)}
         large = client.ask(110_000_000).body
         line = cluster.wait_for_log("MiB of memory are above max_rss (100.0 MiB)")
-        assert f"for {large})" in line
+        assert f"old pid {large})" in line
         assert small == {large}, "nobody is replaced without a reason"
         assert client.ask(1).body != large
 

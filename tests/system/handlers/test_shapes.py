@@ -48,7 +48,7 @@ class Advice(str):
 
 # arguments.md lists this difference as "whole request".
 WHOLE_REQUEST = dict.fromkeys([*WITHOUT_NAME, "POST /NAME"], [[5, 3], None])  # noqa: RUF024
-NEEDS_NAME = dict.fromkeys(WITHOUT_NAME, Advice("route=")) | {"POST /": Advice("has /predict")}
+NEEDS_NAME = dict.fromkeys(WITHOUT_NAME, Advice("route=")) | {"POST /": Advice("are: /predict")}
 NEEDS_FUNCTION = {"call.NAME": Advice("client.function(")}
 SHAPES = [
     Shape(shapes.plain, (5,)),

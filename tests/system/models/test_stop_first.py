@@ -68,7 +68,8 @@ def test_requests_wait_while_the_only_worker_is_replaced(tmp_path):
     with exclusive(tmp_path, "--stop-first", workers=1) as cluster, steady_load(cluster):
         before = worker_pids(cluster)
         assert restart(cluster).returncode == 0
-        assert f"for {before['Exclusive-1']}): restart" in cluster.wait_for_log("replaced after")
+        line = cluster.wait_for_log("replaced after")
+        assert f"old pid {before['Exclusive-1']}): restart" in line
 
 
 def test_the_old_process_finishes_its_request_and_the_status_says_so(tmp_path, gate):

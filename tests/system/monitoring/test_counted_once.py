@@ -28,7 +28,7 @@ def test_max_requests_counts_streams_and_not_their_chunks():
             assert len(list(client.stream.count(40))) == 40
         # A replacement that had begun by now would keep its own reason.
         assert command_here("restart", "--wait", "--name", cluster.name).returncode == 0
-        assert "a restart was requested" in cluster.wait_for_log("Jobs-1      replaced")
+        assert "restart asked for" in cluster.wait_for_log("Jobs-1      replaced")
         for _ in range(4):
             assert list(client.stream.count_async(2)) == [0, 1]
         cluster.wait_for_log("served 4 requests")

@@ -248,7 +248,7 @@ def test_without_rich_it_names_what_to_install(tmp_path: Path) -> None:
     with top("any", env={"PYTHONPATH": python_path(tmp_path)}) as terminal:
         assert terminal.wait_for_end() == 2
         # Where a line of the screen ends depends on the path of this environment.
-        assert "theextraui:" in "".join(terminal.screen().split())
+        assert "theextra'ui':" in "".join(terminal.screen().split())
         assert "-mpipinstall'rich>=" in "".join(terminal.screen().split())
         assert b"Traceback" not in terminal.output
 

@@ -78,7 +78,7 @@ def test_a_stop_answers_the_requests_that_wait_for_a_path(gate):
 def test_the_probes_wait_for_every_pool_but_only_at_the_start(gate):
     page = HttpClient(free_port())
     with loading(gate, PING, TRANSLATOR, "--dashboard", page.host) as cluster:
-        wait_until(lambda: page.get("/readyz").text.endswith("in: Translator\n"))
+        wait_until(lambda: page.get("/readyz").text.endswith("in these pools: Translator\n"))
         assert (page.get("/readyz").status, check(cluster)) == (503, 1)
         gate.open()
         wait_until(lambda: page.get("/readyz").status == 200)

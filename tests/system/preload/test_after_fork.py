@@ -107,7 +107,8 @@ def test_each_worker_replaces_the_idle_connection_of_a_pool(tmp_path, url, clien
             return client.request("GET", {url!r}).headers["Port"]
         FIRST = port()"""
     with preloaded(tmp_path, top=top) as cluster:
-        assert "without 1 idle HTTP connection" in cluster.wait_for_log("template has loaded")
+        line = cluster.wait_for_log("template has loaded")
+        assert "do not inherit 1 idle HTTP connection" in line
         ports = {cluster.evaluate("FIRST"), *cluster.in_every_worker("port()").values()}
         assert len(ports) == 3
 

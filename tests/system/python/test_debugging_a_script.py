@@ -109,5 +109,5 @@ def test_ctrl_c_and_the_quit_of_pdb_reach_the_caller_without_workers(tmp_path):
 
 def test_a_factory_of_an_application_is_advised_to_use_app_which_serves_it(tmp_path):
     printed = run(tmp_path, FACTORY)
-    assert "write --app" in printed
+    assert "creates it to --app" in printed
     assert "home page" in printed

@@ -46,7 +46,9 @@ def test_a_taken_name_is_reported_with_the_keyword(cluster):
 
 
 def test_an_unusable_runtime_directory_is_reported_with_the_keyword():
-    with pytest.raises(ClusterFailed, match=r"give Cluster\(runtime_dir=\.\.\.\) a directory"):
+    with pytest.raises(
+        ClusterFailed, match=r"give Cluster\(runtime_dir=\.\.\.\) a writable directory"
+    ):
         Cluster(echo, workers=1, runtime_dir="/dev/null/sockets").close()
 
 
@@ -59,8 +61,8 @@ def test_an_application_in_place_of_a_function_is_reported_with_the_keyword():
 def test_http_errors_name_keywords():
     client = HttpClient(free_port())
     with Cluster(echo, workers=1, http=f"127.0.0.1:{client.port}", max_body="1KiB"):
-        assert "with Cluster(max_body=...)" in client.post("/", "x" * 2000).text
-        assert "at Cluster(dashboard=...)" in client.post("/metrics", 1).text
+        assert "a higher Cluster(max_body=...)" in client.post("/", "x" * 2000).text
+        assert "of Cluster(dashboard=...)" in client.post("/metrics", 1).text
         assert "with Cluster(allowed_hosts=...)" in client.get("/", Host="other").text
         assert "to Cluster(allowed_hosts=...)" in client.post("/", 1, Origin="http://other").text
 

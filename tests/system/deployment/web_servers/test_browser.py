@@ -30,7 +30,7 @@ def test_a_person_sees_a_death_and_drains_a_worker(tmp_path):
         page.click('[data-action="drain"]')
         page.wait_for_text("#worker-result", "then stops")
         page.wait_for_text("#worker-state", "drained")
-        assert "by dashboard" in cluster.wait_for_log("drain: work-1")
+        assert "by dashboard" in cluster.wait_for_log("drain: draining work-1")
         wait_until(lambda: cluster.worker("work-1")["pid"] is None)
         page.click('[data-action="ready"]')
         page.wait_for_text("#worker-result", "work-1 is starting")
