@@ -63,7 +63,7 @@ def test_http_errors_name_keywords():
     with Cluster(echo, workers=1, http=f"127.0.0.1:{client.port}", max_body="1KiB"):
         assert "a higher Cluster(max_body=...)" in client.post("/", "x" * 2000).text
         assert "of Cluster(dashboard=...)" in client.post("/metrics", 1).text
-        assert "with Cluster(allowed_hosts=...)" in client.get("/", Host="other").text
+        assert "to Cluster(allowed_hosts=...)" in client.get("/", Host="other").text
         assert "to Cluster(allowed_hosts=...)" in client.post("/", 1, Origin="http://other").text
 
 

@@ -80,19 +80,19 @@ def test_pauses_fail_a_test_that_races_the_clock_and_leave_out_a_marked_one(tmp_
 def test_the_report_of_a_failure_has_the_log_of_each_cluster_of_that_test(tmp_path):
     source = """
         import balancer
-        from tests.support.cluster import Cluster
+        from tests.support.cluster import LaunchedCluster
 
         @pytest.fixture(scope="module")
         def shared():
-            with Cluster("workers.demo:server1", "-w", "1"):
+            with LaunchedCluster("workers.demo:server1", "-w", "1"):
                 yield
 
         def test_earlier(shared):
-            with Cluster("workers.demo:server2", "-w", "1"):
+            with LaunchedCluster("workers.demo:server2", "-w", "1"):
                 pass
 
         def test_fails(shared):
-            with Cluster("workers.demo:server3", "-w", "1"):
+            with LaunchedCluster("workers.demo:server3", "-w", "1"):
                 pass
             with balancer.Cluster("workers.demo:echo", workers=1):
                 assert False
