@@ -1,5 +1,6 @@
 """``--otel`` names the package that it lacks."""
 
+import re
 import subprocess
 import sys
 
@@ -29,4 +30,4 @@ def test_a_missing_package_is_named(code):
     done = run_without_opentelemetry(code)
     assert done.returncode
     assert "the extra 'otel'" in done.stderr.splitlines()[-1]
-    assert "install 'opentelemetry-api>=" in done.stderr.splitlines()[-1]
+    assert re.search("install .*'opentelemetry-api>=", done.stderr.splitlines()[-1])

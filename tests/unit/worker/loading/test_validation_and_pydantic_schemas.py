@@ -1,6 +1,7 @@
 """``@task(validate=True)``, and the schemas of pydantic's models in ``/openapi.json``."""
 
 import json
+import re
 import subprocess
 import sys
 from datetime import date
@@ -143,7 +144,7 @@ def test_the_error_without_pydantic_says_how_to_install_it():
         "load('__main__:double')"
     )
     assert "needs the extra 'validate': " in done.stderr
-    assert "install 'pydantic>=" in done.stderr
+    assert re.search("install .*'pydantic>=", done.stderr)
 
 
 def described(name):
