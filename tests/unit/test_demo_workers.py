@@ -56,6 +56,7 @@ def test_crash_and_hang_echo_the_rest() -> None:
         assert demo.hang(request) == request
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux kills for a parent")
 def test_a_worker_that_hangs_with_the_gil_still_ends_with_its_launcher() -> None:
     with serving("workers.demo:hang") as (worker, req):

@@ -178,6 +178,7 @@ def test_a_call_ends_with_its_timeout_and_its_late_answer_reaches_nobody(pool) -
         assert client.call("quick") == "quick"
 
 
+@pytest.mark.slow
 def test_the_balancers_own_504_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("balancer.client.call.GRACE_S", PATIENCE_S)
     answers = iter([answered("connected"), Later(0.1, refused(Reason.DEADLINE))])
@@ -310,6 +311,7 @@ def test_a_once_call_ends_as_connection_lost_after_the_usual_number_of_losses(
         assert call.result(PATIENCE_S).reason == "connection_lost"
 
 
+@pytest.mark.slow
 def test_a_once_call_that_was_never_sent_goes_to_any_new_balancer(pool: ThreadPoolExecutor) -> None:
     with balancing(hello=False) as first, Client(first.address) as client:
         once = pool.submit(client.call, "once", once=True)
@@ -338,6 +340,7 @@ def test_a_call_lost_with_a_balancer_may_have_run_even_if_the_next_one_refuses_i
             assert not client.send(2).may_have_run
 
 
+@pytest.mark.slow
 def test_a_balancer_may_restart_while_the_client_is_idle() -> None:
     with balancing() as first, Client(first.address) as client:
         client.call(1)
@@ -402,6 +405,7 @@ def test_closing_ends_the_calls_of_other_threads(pool: ThreadPoolExecutor) -> No
             client.call(1)
 
 
+@pytest.mark.slow
 def test_a_closed_client_leaves_nothing_open() -> None:
     with balancing() as up:
         with Client(up.address) as client:

@@ -112,6 +112,7 @@ def test_a_once_call_is_not_sent_again_after_a_refusal_with_may_have_run() -> No
         assert len(up.asked) == 1
 
 
+@pytest.mark.slow
 def test_a_call_that_a_stopping_cluster_did_not_finish_is_resent_up_to_a_limit() -> None:
     refusal = refused(Reason.DRAINING, may_have_run=True)
     with balancing(lambda asked: refusal) as up, Client(up.address) as client:

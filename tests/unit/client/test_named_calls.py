@@ -59,6 +59,7 @@ def test_tasks_run_without_limits_in_the_program_itself() -> None:
         assert cluster.call.sleep(0.5) == "slept"
 
 
+@pytest.mark.slow
 def test_client_call_keeps_the_signature_name_and_docstring_of_a_method() -> None:
     with Client(free_address(), timeout=0.1) as client:
         assert [*inspect.signature(client.call).parameters][:2] == ["payload", "timeout"]

@@ -26,6 +26,7 @@ def result_of(double, name):
     return asyncio.run(result) if isinstance(double, AsyncClient) and name != "submit" else result
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("of_class", [False, True])
 def test_create_autospec(client, name, of_class):
     double = mock.create_autospec(type(client))() if of_class else mock.create_autospec(client)

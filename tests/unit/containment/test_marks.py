@@ -24,6 +24,7 @@ signal.pause()
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has marks")
 @pytest.mark.parametrize("has_prlimit", [True, False])
 def test_a_mark_finds_the_processes_of_an_inner_worker_and_no_others(monkeypatch, has_prlimit):

@@ -37,6 +37,7 @@ def test_asyncio_can_stop_waiting_for_a_call(executor: Executor, tmp_path: Path)
     assert asyncio.run(run()) == 4
 
 
+@pytest.mark.slow
 def test_a_callback_that_exits_costs_no_other_call(executor: Executor, tmp_path: Path) -> None:
     """The result of a call may be SystemExit, which its callback then raises."""
     has_callback = tmp_path / "has_callback"

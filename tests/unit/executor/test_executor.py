@@ -20,6 +20,7 @@ def test_submit_and_map_return_the_results_of_their_calls(executor: Executor) ->
     assert list(executor.map(calls.double, range(10), chunksize=4)) == [*range(0, 20, 2)]
 
 
+@pytest.mark.slow
 def test_the_initializer_can_share_a_lock_with_the_workers(executor: Executor) -> None:
     assert not executor.submit(calls.is_locked).result()
     with lock:
@@ -53,6 +54,7 @@ def test_a_retry_survives_a_crash_and_infinite_timeouts_are_forever(tmp_path: Pa
         assert list(results) == ["survived"]
 
 
+@pytest.mark.slow
 def test_one_call_can_have_its_own_timeout(executor: Executor) -> None:
     future = executor.schedule(calls.hang, timeout=0.05)
     error = future.exception(PATIENCE_S)

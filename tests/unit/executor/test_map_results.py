@@ -50,6 +50,7 @@ def test_ctrl_c_and_workers_that_cannot_start_are_no_failures_of_an_item(executo
         next(broken.map(abs, [1], **options))
 
 
+@pytest.mark.slow
 def test_unordered_results_pass_a_slow_call(executor, tmp_path):
     gate = tmp_path / "gate"
     jobs = [partial(wait_until, gate.exists), *(partial(abs, -number) for number in range(4))]

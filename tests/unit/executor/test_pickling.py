@@ -55,6 +55,7 @@ def test_an_exception_keeps_its_class_text_and_attributes(executor, create, monk
     assert facts(group.exceptions[0]) == facts(expected)
 
 
+@pytest.mark.slow
 def test_an_exception_that_cannot_be_pickled_keeps_its_text_and_place(executor: Executor) -> None:
     error = executor.submit(calls.fail_with_lock).exception()
     assert "KeyError: 'held'" in str(error)

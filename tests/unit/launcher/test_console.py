@@ -162,6 +162,7 @@ def test_a_flood_of_output_drops_only_lines_of_its_own_worker(
     assert terminal.wait_until(lambda text: "room again" in text).count("dropped") == 1
 
 
+@pytest.mark.slow
 def test_a_full_log_keeps_the_last_lines_of_a_worker(terminal: Terminal, start: Start) -> None:
     console = start()
     for worker in ("a-1", "a-2"):
@@ -173,6 +174,7 @@ def test_a_full_log_keeps_the_last_lines_of_a_worker(terminal: Terminal, start: 
     assert [*map(int, re.findall(r"a-2 +\| (\d+)", text))] == [*range(LINES_MAX)][-200:]
 
 
+@pytest.mark.slow
 def test_long_lines_fill_the_log_sooner(tmp_path) -> None:
     with (tmp_path / "log").open("w") as file:
         console = Console("json", file.fileno())

@@ -34,6 +34,7 @@ log.close(60)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("room_bytes", "kept"), [(0, []), (5, ["one"])])
 def test_the_log_goes_on_with_whole_lines_and_counts_the_dropped(tmp_path, room_bytes, kept):
     log = tmp_path / "log"

@@ -131,6 +131,7 @@ def test_a_start_that_never_ends_is_repeated_with_backoff(child, gate, monkeypat
     assert "restarting in 0.2 s" in child.lines[3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("op", "grace_s", "cause"),
     [("stop", NEVER_S, "exited with code 0"), ("ignored", 0.01, "killed by SIGKILL")],

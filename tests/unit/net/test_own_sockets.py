@@ -201,6 +201,7 @@ def test_libzmq_reads_a_request_of_the_fast_path(listener, route):
         assert unpack_task(theirs.recv_multipart()) == task
 
 
+@pytest.mark.slow
 def test_libzmq_can_be_the_req_end(listener):
     with beside_libzmq(listener, OwnRep, zmq.REQ) as (ours, theirs):
         for frames in messages_of_all_sizes():

@@ -63,6 +63,7 @@ def kill_launcher(process: subprocess.Popen[str]) -> None:
         process.kill()
 
 
+@pytest.mark.slow
 @LINUX_ONLY
 def test_the_kernel_kills_a_child_that_holds_the_gil(pids: list[int]) -> None:
     launcher = launch(
@@ -165,6 +166,7 @@ def test_the_death_of_the_launcher_kills_a_process_and_its_children(pids: list[i
         wait_until_gone(pid)
 
 
+@pytest.mark.slow
 def test_a_worker_dies_when_its_launcher_hangs_up() -> None:
     with serving("tests.support.handlers.worker_jobs:start_child") as (worker, req):
         child = msgpack.unpackb(ask(req, "x").value)
@@ -210,6 +212,7 @@ def test_no_worker_outlives_a_launcher_that_is_killed(
     wait_until_gone(pids[0])
 
 
+@pytest.mark.slow
 def test_a_signal_reaches_the_loop_although_a_thread_has_other_descriptors() -> None:
     """The kernel gives a signal to any thread that can take it. The main thread cannot while it
     starts a process, and after a SIGCONT the thread that wakes first takes it."""

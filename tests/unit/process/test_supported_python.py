@@ -36,6 +36,7 @@ def test_a_command_on_windows_prints_one_line(tmp_path, command):
     assert error_on_windows(tmp_path, *command.split()) == LINE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["Client", "Cluster", "Executor"])
 def test_an_import_on_windows_fails_with_the_line_about_the_platform(tmp_path, name):
     assert error_on_windows(tmp_path, "-c", f"from balancer import {name}").endswith(LINE)
@@ -55,6 +56,7 @@ def test_the_descriptor_limit_stays_below_that_of_macos(monkeypatch, kernel_max,
     assert raise_descriptor_limit() == limits[0] == raised
 
 
+@pytest.mark.slow
 def test_top_needs_no_call_that_macos_lacks(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(
         "import os, select\ndel os.pipe2, os.sched_getaffinity, select.epoll, select.poll"

@@ -39,6 +39,7 @@ def test_the_error_names_the_place_in_an_array_of_objects():
         pack_value({"rows": numpy.array([["a", sys]], object)})
 
 
+@pytest.mark.slow
 def test_numpy_is_needed_only_for_arrays():
     program = f"""
 import sys, balancer.worker.request_loop, balancer.client

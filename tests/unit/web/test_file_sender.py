@@ -63,6 +63,7 @@ def test_the_last_byte_is_left_to_the_event_loop(path):
     assert received + sender.last_byte == CONTENT[START:][:SIZE_BYTES]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after_calls", [0, 3])
 @pytest.mark.parametrize("name", ["EINVAL", "ENOSYS", "EOPNOTSUPP", "EPERM"])
 def test_if_sendfile_is_refused_the_file_is_read_and_written(path, monkeypatch, name, after_calls):

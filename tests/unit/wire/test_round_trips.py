@@ -67,11 +67,13 @@ def test_a_request_reaches_the_balancer(header, value):
     assert client_request.decode_request([b"", *frames]) == (header, msgpack.packb(value))
 
 
+@pytest.mark.slow
 @given(tasks(st.none() | DURATIONS_S))
 def test_a_task_reaches_the_worker(task):
     assert worker_messages.decode_task(worker_messages.encode_task(task)) == task
 
 
+@pytest.mark.slow
 @given(st.one_of(st.lists(tasks(at), min_size=2, max_size=4) for at in (st.none(), DURATIONS_S)))
 def test_a_batch_reaches_the_worker(batch):
     batch = [task._replace(keeps_empty=batch[0].keeps_empty) for task in batch]

@@ -16,12 +16,14 @@ from tests.support.worker_process import (
 )
 
 
+@pytest.mark.slow
 def test_loaded_objects_are_frozen_and_old_and_new_garbage_is_collected() -> None:
     with serving("tests.support.handlers.worker_jobs:Garbage") as (_, req):
         is_frozen, has_old, has_new = msgpack.unpackb(ask(req, "x").value)
         assert (is_frozen, has_old, has_new) == (True, False, False)
 
 
+@pytest.mark.slow
 def test_user_code_finds_a_command_line_without_options() -> None:
     with serving("tests.support.handlers.worker_jobs:arguments", "--max-requests", "5") as (_, req):
         assert ask(req, "x").value == msgpack.packb(["tests.support.handlers.worker_jobs"])
@@ -83,6 +85,7 @@ def test_a_report_is_short_enough_to_be_written_while_nobody_reads() -> None:
         assert "ValueError: \N{GRINNING FACE}" in worker.event()["traceback"]
 
 
+@pytest.mark.slow
 def test_an_unknown_handler_ends_with_one_clear_line_and_code_2() -> None:
     with started("workers.demo:ecko") as worker:
         text = "workers.demo:ecko: there is no attribute 'ecko', did you mean 'echo'?"

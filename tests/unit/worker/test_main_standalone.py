@@ -70,6 +70,7 @@ def test_a_standalone_worker_prints_its_address_and_stops_on_a_signal(number: in
         assert process.stderr.read() == ""
 
 
+@pytest.mark.slow
 def test_a_start_imports_nothing_heavy() -> None:
     load = "import balancer.worker.__main__"
     code = f"import sys; old = set(sys.modules); {load}; print(*set(sys.modules) - old)"

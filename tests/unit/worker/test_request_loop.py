@@ -36,6 +36,7 @@ def test_what_arrives_during_a_request_is_handled_next() -> None:
             assert receive(second).status == 200
 
 
+@pytest.mark.slow
 def test_exit_calls_in_a_handler_give_errors_and_the_worker_serves_on() -> None:
     with serving("tests.support.handlers.worker_jobs:end") as (worker, req):
         for request, answer in {
@@ -63,6 +64,7 @@ def test_exit_calls_in_a_handler_give_errors_and_the_worker_serves_on() -> None:
         )
 
 
+@pytest.mark.slow
 def test_a_worker_reports_max_requests_once_and_serves_on() -> None:
     with serving("workers.demo:echo", "--max-requests", "3") as (worker, req):
         req.send_multipart(worker_messages.PING)

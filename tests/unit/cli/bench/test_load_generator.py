@@ -58,6 +58,7 @@ def answering(number):
     return lambda asked: Later(0.05, answered(asked.payload)) if next(numbers) < number else None
 
 
+@pytest.mark.slow
 def test_a_closed_loop_keeps_its_concurrency_and_counts_open_requests_as_interrupted():
     with balancing(answering(8)) as up, running_bench(up.address, concurrency=4) as bench:
         up.wait_for(12)
@@ -106,6 +107,7 @@ def test_a_balancer_that_stops_during_the_run_fails_open_requests_but_is_not_unr
     assert not bench.load.is_unreachable
 
 
+@pytest.mark.slow
 def test_open_requests_are_sent_again_to_a_restarted_balancer():
     with balancing(silence, free_port()) as up, running_bench(up.address, concurrency=4) as bench:
         up.wait_for(4)

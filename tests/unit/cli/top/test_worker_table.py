@@ -113,6 +113,7 @@ def test_wide_characters_keep_the_columns() -> None:
     assert ends[0] == ends[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "height"), [(80, 24), (160, 45)])
 def test_several_pools_are_compared_above_their_workers(width: int, height: int) -> None:
     model = model_of(worker("old-1"), worker("new-1"))

@@ -70,6 +70,7 @@ def test_a_refused_call_ends_as_draining_if_no_new_balancer_comes_in_time(is_gon
     assert is_gone or not reply.may_have_run  # it may have been on its way when the balancer ended
 
 
+@pytest.mark.slow
 def test_a_call_lost_with_a_balancer_may_have_run_although_the_next_one_drains():
     with balancing(silence) as first, closing(Connection(first.address, monotonic())) as connection:
         call = submit(connection)

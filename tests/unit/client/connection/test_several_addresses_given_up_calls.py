@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from balancer.client import AsyncClient, Client, command_line
 from tests.support.fakes.fake_balancer import balancing, held
 from tests.support.ports import free_address, free_port
@@ -19,6 +21,7 @@ def test_a_cancel_goes_to_the_cluster_that_has_the_call():
         assert wait_until(lambda: second.cancelled) == ["unwanted"]
 
 
+@pytest.mark.slow
 def test_a_call_that_was_given_up_is_not_sent_when_a_cluster_appears():
     async def calls():
         async with AsyncClient(
@@ -36,6 +39,7 @@ def test_a_call_that_was_given_up_is_not_sent_when_a_cluster_appears():
     assert asyncio.run(calls()) == ["wanted"]
 
 
+@pytest.mark.slow
 def test_the_command_says_that_no_cluster_answers_only_until_one_address_does():
     port = free_port()
     addresses = [free_address(), f"tcp://127.0.0.1:{port}"]

@@ -169,6 +169,7 @@ def test_pools_with_weights_take_turns_without_bursts():
     assert "".join(turns(7, a=5, b=1, c=1)) == "aabacaa"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("weights", [{"a": 95, "b": 5}, {"a": 3, "b": 1}, {"a": 1, "b": 7, "c": 2}])
 def test_weights_hold_at_every_moment(weights):
     total, given = sum(weights.values()), dict.fromkeys(weights, 0)

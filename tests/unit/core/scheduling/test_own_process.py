@@ -30,6 +30,7 @@ def test_the_search_leaves_the_last_running_process_of_several_to_other_requests
     assert story.at(1002.0, *successor("b")) == ["2 -> b (attempt 3)"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("job_s", "only_poison_fails"), [(0.2, True), (2.0, False)])
 def test_a_crash_among_41_calls_costs_at_most_its_slow_neighbours(job_s, only_poison_fails) -> None:
     failed = []

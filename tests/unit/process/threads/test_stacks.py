@@ -101,6 +101,7 @@ print(phases.count("start"))"""
     assert int(output_of(program)) < 15
 
 
+@pytest.mark.slow
 def test_no_other_thread_sees_the_pause():
     program = """
 def read():
@@ -119,6 +120,7 @@ print(seen)"""
     assert output_of(program) == "{(True, 5000)}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "meanwhile", "after"),
     [

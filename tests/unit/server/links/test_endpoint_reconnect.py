@@ -3,6 +3,8 @@
 from itertools import count, pairwise
 from pathlib import Path
 
+import pytest
+
 from balancer.core.events import WorkerConnected, WorkerLost, WorkerReady
 from balancer.core.vocabulary import WorkerId
 from balancer.wire import worker_messages
@@ -12,6 +14,7 @@ from tests.support.waiting import wait_until
 from tests.unit.server.transport_loop import Clock, Loop
 
 
+@pytest.mark.slow
 def test_an_endpoint_is_dialed_again_with_a_new_number_each_time(loop: Loop) -> None:
     worker = Peer(free_address())
     loop.transport.links.endpoints.add("static-1", worker.address, probe=False)

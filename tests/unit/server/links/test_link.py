@@ -199,6 +199,7 @@ def test_a_task_for_a_worker_that_is_known_to_be_dead_is_undelivered(dial: Dial)
     assert not link.send(TASK)
 
 
+@pytest.mark.slow
 def test_a_task_of_a_lost_link_does_not_reach_a_later_worker_at_the_address(dial: Dial) -> None:
     """libzmq keeps it, and would deliver it to whoever binds the address, if it tried again."""
     address = free_address()

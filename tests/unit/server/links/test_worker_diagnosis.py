@@ -98,6 +98,7 @@ def test_a_security_mechanism_is_named(mechanism):
         assert f"requires {mechanism}" in diagnose(socket.last_endpoint.decode())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("handler", "reason"),
     [

@@ -15,6 +15,7 @@ from tests.support.link_events import read_until
 from tests.unit.server.links.linking import TASK, WORKER, Dial, lost, ready
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_busy", [False, True])
 def test_a_killed_process_is_lost_without_a_timeout(dial: Dial, is_busy: bool) -> None:
     with peer_process() as worker:

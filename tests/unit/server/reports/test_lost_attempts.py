@@ -54,6 +54,7 @@ def test_many_lost_attempts_are_spread_over_the_following_requests(route):
     assert sorted(recorded) == [*range(100)]
 
 
+@pytest.mark.slow
 def test_only_the_latest_lost_attempts_wait():
     lost, _ = after_deaths(WAITING_MAX + 5, None)
     traces = iter(lost.trace_for_ping, None)

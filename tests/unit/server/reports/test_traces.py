@@ -61,6 +61,7 @@ def test_a_trace_lists_every_attempt(story: Story) -> None:
     assert stories(story, NOW + 60, request="boot-8") == []
 
 
+@pytest.mark.slow
 def test_good_requests_do_not_displace_the_traces_of_failed_ones(story: Story) -> None:
     story.at(NOW, arrived(), Refuse(R, Reason.NO_WORKERS))
     for number in range(100, 100 + 2 * TRACES_MAX):

@@ -70,6 +70,7 @@ def test_an_outage_costs_one_line_a_minute(story: Story) -> None:
     assert story.totals()["by_reason"] == {"no_workers": 130}
 
 
+@pytest.mark.slow
 def test_a_storm_of_failures_costs_a_bounded_number_of_lines(story: Story) -> None:
     lines: list[LogMessage] = []
     for number in range(10_000):

@@ -162,6 +162,7 @@ def test_each_answer_is_counted_once() -> None:
     assert sum(counted.values()) == found["totals"]["answered"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_whatever_was_answered_the_sum_is_exact(seed: int) -> None:
     dice = random.Random(seed)
@@ -331,6 +332,7 @@ def test_the_statuses_of_a_web_application_are_counted():
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("deadline_max_s", "last_s"), [(1, 250), (1800, 2500), (1e9, 1e9)])
 def test_the_buckets_reach_the_longest_deadline(deadline_max_s, last_s) -> None:
     found = busy_status()

@@ -57,6 +57,7 @@ def test_every_file_of_the_page_is_served_and_no_other(dashboard: Dashboard) -> 
         assert dashboard.get(path).status == 404
 
 
+@pytest.mark.slow
 def test_status_json_matches_the_cluster_and_omits_private_fields(
     cluster: FakeCluster, dashboard: Dashboard
 ) -> None:

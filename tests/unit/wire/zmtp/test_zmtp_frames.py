@@ -83,6 +83,7 @@ ALMOST = [[b"", b"", b"body"], [b"name", b"", b"h", b"p"], [b"name", b"no", b"",
 ALMOST_OLD = [[b"", b"\0\0\x03abcdef", b"which would be usual with the heads of today"]]
 
 
+@pytest.mark.slow
 @BOTH
 @pytest.mark.parametrize("most", [1, 2, 64])
 def test_a_message_is_whole_wherever_it_is_cut(framing: Framing, most: int) -> None:
@@ -241,6 +242,7 @@ def test_frames_above_the_maximum_count_are_dropped(size_bytes: int) -> None:
         assert [kept for kept, _ in found] == [wanted, [b"", b"next"]]
 
 
+@pytest.mark.slow
 def test_a_large_frame_that_is_dropped_or_arrives_in_small_pieces_takes_bounded_memory() -> None:
     size_bytes = 80_000
     head = FRAMING.write(0, size_bytes)

@@ -235,6 +235,7 @@ def test_other_properties_of_a_peer_are_ignored(kind: bytes) -> None:
     assert Talk(GREETING + said + REQUEST).messages == [MESSAGE]
 
 
+@pytest.mark.slow
 @given(
     st.sampled_from([*BY_VERSION.values(), *OTHER_PROTOCOLS]).flatmap(damaged),
     st.binary(),

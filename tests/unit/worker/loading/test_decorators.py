@@ -24,6 +24,7 @@ def wrappers_of(function):
     return wrappers
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_trusted", "names"), [(False, ["passing"]), (True, ["passing", "supplying", "storing"])]
 )

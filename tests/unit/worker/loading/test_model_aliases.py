@@ -43,6 +43,7 @@ def test_a_field_keeps_its_value(model):
     assert answer(**model) == "ann"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "model",
     [

@@ -161,6 +161,7 @@ def call(name, request):
     return load(f"{__name__}:{name}").for_route("marked").handle(request, about)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("request_", [[1, 2], {"b": 2, "a": 1}])
 @pytest.mark.parametrize(
     "name",

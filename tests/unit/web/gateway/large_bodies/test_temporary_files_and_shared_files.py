@@ -43,6 +43,7 @@ def as_worker(use):
         asyncio.run(serve(directory))
 
 
+@pytest.mark.slow
 def test_two_workers_read_one_body_each_at_its_own_position():
     def read(request, files):
         with open_body(request) as first, open_body(request) as second:
