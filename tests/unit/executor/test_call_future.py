@@ -63,3 +63,16 @@ def test_a_killed_call_is_not_retried_and_costs_no_other(tmp_path: Path) -> None
         assert waiting[0].cancelled()
         assert not waiting[1].kill()
     assert runs.read_text() == "run\n"
+
+
+@pytest.mark.slow
+def test_a_future_that_the_program_has_completed_keeps_its_result(tmp_path: Path) -> None:
+    """The call still runs, so the Executor meets the finished future at its start and its end."""
+    release = tmp_path / "release"
+    with Executor(1) as executor:
+        executor.submit(calls.wait_for, release)
+        completed = executor.submit(calls.double, 1)
+        completed.set_result("set by the program")
+        release.touch()
+        assert executor.submit(calls.double, 2).result(PATIENCE_S) == 4
+    assert completed.result() == "set by the program"
