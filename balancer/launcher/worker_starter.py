@@ -25,3 +25,6 @@ class WorkerStarter(Protocol):
 
     def is_starting_on_demand(self, slot: str, /) -> bool:
         """Return True if this slot's worker starts because it is needed, not after a failure."""
+
+    def has_stopping_worker(self, slot: str, /) -> bool:
+        """Return True if this slot is spare, but its last worker has not ended yet."""

@@ -26,6 +26,8 @@ class DaskSpares:
         """The slots that have just stopped being spare. A slot stays here until the balancer uses
         its new worker, or that worker has failed.
         """
+        self.stopping: set[str] = set()
+        """The slots that have become spare after they were in use, and are not free yet."""
         self._free: set[str] = set()
         self._pools: dict[str, PoolConfig] = {}
         """The pool of every configured slot, by the slot's name."""
@@ -43,6 +45,7 @@ class DaskSpares:
         self._pools = {slot: pool for pool in pools for slot in pool.slots}
         self.names.intersection_update(self._pools)
         self.starting.intersection_update(self._pools)
+        self.stopping &= self.names
         self._free &= self.names
 
     def tell_balancer(self) -> None:
@@ -69,6 +72,7 @@ class DaskSpares:
             return False
         self.names.add(slot)
         self.starting.discard(slot)
+        self.stopping.add(slot)
         self._tell_slot_state(slot)
         return True
 
@@ -81,6 +85,7 @@ class DaskSpares:
         """Record that these spare slots have no process."""
         for slot in slots:
             if slot in self.names and slot not in self._free:
+                self.stopping.discard(slot)
                 self._free.add(slot)
                 self._tell_slot_state(slot)
 

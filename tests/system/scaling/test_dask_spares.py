@@ -59,7 +59,10 @@ def cluster_on(dask, folder: Path, workers: str) -> LaunchedCluster:
 
 
 def wait_for_zero(dask, cluster: LaunchedCluster) -> None:
-    wait_until(lambda: not cluster.look()["workers"] and not processes(dask))
+    """Wait until every slot is free. A worker's process ends some time before the cluster learns of
+    that, and the worker keeps its row in the status until then."""
+    wait_until(lambda: not cluster.look()["workers"])
+    assert not processes(dask)
 
 
 def command(cluster: LaunchedCluster, *arguments: str):
@@ -81,6 +84,18 @@ def test_a_pool_grows_from_zero_with_free_numbers_and_shrinks_quietly(dask, tmp_
         log = cluster.log()
     assert (log.count("ready after"), log.count("in rotation")) == (1, 1)
     assert not re.search("is lost|cannot be used|restarting", log)
+
+
+def test_the_status_shows_a_worker_as_stopping_until_it_has_ended(dask, tmp_path):
+    with cluster_on(dask, tmp_path, "0..2") as cluster:
+        wait_until((tmp_path / "closes-1").exists)
+        status = cluster.look()
+        [worker] = status["workers"]
+        assert (worker["name"], worker["state"]) == ("Work-1", "stopping")
+        assert (worker["why"], worker["is_scaling"]) == ("is not needed for now", True)
+        assert status["pools"][0]["workers"] == 0
+        (tmp_path / "may-close").touch()
+        wait_for_zero(dask, cluster)
 
 
 def test_at_zero_new_code_is_proved_and_a_failing_start_is_given_up(dask, tmp_path):
