@@ -26,7 +26,7 @@ pytestmark = pytest.mark.real_limits
 HANDLER = "tests.system.operations.large_answers:answer"
 SIZE_BYTES, BYTES_PER_S = 12_000_000, 2_000_000
 """The answer takes longer than STALLED_AFTER_S, and more than the kernel's queue holds."""
-STALLED = "has read no byte of its last answers"
+STALLED = "no byte of the last answers was read"
 
 
 @pytest.fixture
