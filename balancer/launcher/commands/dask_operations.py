@@ -68,7 +68,7 @@ class DaskOperations(Operations):
 
     def kill(self, worker: str) -> CommandResult:
         self._check_worker(worker)
-        if self._dask.is_spare(worker):
+        if self._dask.is_spare(worker) and not self._dask.has_stopping_worker(worker):
             return CommandResult(f"{worker} is down already", False)
         self._dask.send({"op": "kill", "worker": worker})
         return CommandResult(f"{worker} is killed")

@@ -93,9 +93,18 @@ def test_the_status_shows_a_worker_as_stopping_until_it_has_ended(dask, tmp_path
         [worker] = status["workers"]
         assert (worker["name"], worker["state"]) == ("Work-1", "stopping")
         assert (worker["why"], worker["is_scaling"]) == ("is not needed for now", True)
-        assert status["pools"][0]["workers"] == 0
+        assert {pool["name"]: pool["workers"] for pool in status["pools"]}["Work"] == 0
         (tmp_path / "may-close").touch()
         wait_for_zero(dask, cluster)
+
+
+def test_the_command_kill_ends_a_stopping_worker_whose_close_hangs(dask, tmp_path):
+    with cluster_on(dask, tmp_path, "0..2") as cluster:
+        wait_until((tmp_path / "closes-1").exists)
+        assert "Work-1 is killed" in command(cluster, "kill", "Work-1").stdout
+        wait_for_zero(dask, cluster)
+        assert "Work-1 is down already" in command(cluster, "kill", "Work-1").stdout
+        assert "restarting" not in cluster.log()
 
 
 def test_at_zero_new_code_is_proved_and_a_failing_start_is_given_up(dask, tmp_path):
