@@ -1,14 +1,20 @@
-"""The client and the worker that need only pyzmq and msgpack."""
+"""The clients and the worker that need only pyzmq and msgpack."""
 
 import ast
 import subprocess
 import sys
 
+import msgpack
+import pytest
+import zmq
+
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.ports import free_address
 from tests.support.processes import PROJECT, running
+from tests.support.waiting import PATIENCE_S
 
 ASK, PLAIN_REP = PROJECT / "balancer/examples/ask.py", PROJECT / "workers/plain_rep.py"
+RETRY, WINDOW = ASK.with_name("retry.py"), ASK.with_name("window.py")
 
 
 def ask(*arguments):
@@ -28,9 +34,44 @@ def test_the_client_says_that_nobody_answers():
     assert done.stderr.decode().startswith(f"nobody answered at {address} within 0 s")
 
 
-def test_the_plain_worker_answers_or_declines(tmp_path):
+@pytest.mark.short_limit
+def test_the_client_with_a_retry_sends_its_request_again():
+    address = free_address()
+    impatient = RETRY.read_text().replace("TIMEOUT_MS = 35_000", "TIMEOUT_MS = 3_000")
+    with zmq.Context() as context, context.socket(zmq.ROUTER) as server:
+        server.linger, server.rcvtimeo = 0, int(PATIENCE_S * 1000)
+        server.bind(address)
+        command = [sys.executable, "-c", impatient, "word", address]
+        with running(command, stdout=subprocess.PIPE) as client:
+            ignored, (*envelope, payload) = server.recv_multipart(), server.recv_multipart()
+            server.send_multipart([*envelope, msgpack.packb("at last")])
+            assert client.stdout.read() == b"at last\n"
+    assert ignored[-1] == payload == msgpack.packb("word")
+
+
+def test_the_client_with_a_retry_asks_a_cluster_or_says_that_nobody_answers():
+    with LaunchedCluster("workers.demo:echo", "-w", "1", *LONG_TIMEOUTS) as cluster:
+        output = subprocess.check_output([sys.executable, RETRY, "a", cluster.address], text=True)
+    assert ast.literal_eval(output)["body"] == "a"
+    impatient = RETRY.read_text().replace("TIMEOUT_MS = 35_000", "TIMEOUT_MS = 0")
+    command = [sys.executable, "-c", impatient, "a", cluster.address]
+    done = subprocess.run(command, capture_output=True, text=True)
+    assert done.returncode == 1
+    assert done.stderr.startswith(f"nobody answered at {cluster.address}")
+
+
+def test_the_client_with_a_window_stays_within_the_client_limit():
+    options = "-w", "1", "--client-limit", "16", *LONG_TIMEOUTS
+    with LaunchedCluster("workers.demo:echo", *options) as cluster:
+        output = subprocess.check_output([sys.executable, WINDOW, cluster.address], text=True)
+    bodies = {one["id"]: one.get("body") for one in map(ast.literal_eval, output.splitlines())}
+    assert bodies == {str(number): number for number in range(5000)}
+
+
+@pytest.mark.parametrize("setting", ["", "header = false"])
+def test_the_plain_worker_answers_or_declines(tmp_path, setting):
     address, file = free_address(), tmp_path / "cluster.toml"
-    file.write_text(f'[[pool]]\nname = "plain"\nendpoints = ["{address}"]\n')
+    file.write_text(f'[[pool]]\nname = "plain"\nendpoints = ["{address}"]\n{setting}')
     with (
         running([sys.executable, PLAIN_REP, address]),
         LaunchedCluster("--config", str(file), *LONG_TIMEOUTS) as cluster,

@@ -30,6 +30,7 @@ RELEASES = {
     "0.36.0": "efc9825b",
     "0.41.0": "e300ad86",
     "0.46.0": "511f5701",
+    "0.52.0": "a8f8e551",
 }
 RELEASES_WHOSE_EXECUTORS_MIX = [*RELEASES][[*RELEASES].index("0.36.0") :]
 """The releases whose running Executor must work with today's workers, and the reverse. The page
@@ -154,9 +155,10 @@ def test_clients_and_clusters_mix_across_a_stop(release, is_client_older):
         for _ in range(2):
             with LaunchedCluster(
                 "jobs:echo", "-w", "1", project=of_cluster, cwd=folder, bind=address
-            ):
+            ) as cluster:
                 print(file=calls.stdin, flush=True)
                 assert calls.stdout.readline() == "1 2 3\n"
+            assert "unknown key" not in cluster.log()
 
 
 @pytest.mark.parametrize("use", outlives_upgrade.USES)

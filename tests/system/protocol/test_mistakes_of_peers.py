@@ -5,7 +5,7 @@ import pytest
 import zmq
 
 from balancer.net.keys.curve import new_secret
-from tests.support.clients import asker
+from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, totals, wait_for_queue
 from tests.support.machines.key_files import write_keys
@@ -82,3 +82,34 @@ def test_the_log_says_once_that_clients_have_left_with_waiting_requests(gate):
         leave_with(1, gone=4)
         gate.open()
     assert cluster.log().count("has disconnected, so its waiting requests were dropped") == 1
+
+
+def test_an_unknown_key_of_a_header_is_logged_once_and_only_so_many_are():
+    with (
+        LaunchedCluster("workers.demo:echo", "-w", "1", *LONG_TIMEOUTS) as cluster,
+        asker(cluster.address) as client,
+    ):
+        unset = {"hello": False, "stream": None, "own": None}
+        headers = [unset, {"timeout": 500}, {"timeout": 5}, {"hello": True, "cancle": True}]
+        for header in [*headers, *({f"own{number}": 1} for number in range(40))]:
+            assert client.ask(1, **header).status == 200
+        cluster.launcher.terminate()
+        cluster.launcher.wait(PATIENCE_S)
+        lines = [line for line in cluster.log().splitlines() if "unknown key" in line]
+    assert len(lines) == 16
+    assert lines[0].endswith(
+        "'timeout' in a client's header is ignored; did you mean 'timeout_ms'?"
+    )
+    assert lines[1].endswith("did you mean 'cancel'?")
+
+
+def test_json_and_text_get_a_400_unless_they_are_one_ascii_character():
+    with (
+        LaunchedCluster("workers.demo:echo", "-w", "1", *LONG_TIMEOUTS) as cluster,
+        plain_client(cluster.address) as client,
+    ):
+        client.socket.send_json(5)
+        assert client.receive()["body"] == 53
+        for value in (55, "5", {"a": 5}):
+            client.socket.send_json(value)
+            assert client.receive()["status"] == 400
