@@ -8,6 +8,7 @@ import zmq
 address, deed = sys.argv[1], "answer" if len(sys.argv) < 3 else sys.argv[2]
 replies = {
     "nothing": [b""],
+    "nil": [msgpack.packb(None)],
     "no msgpack": [b"\xc1"],
     "two values": [msgpack.packb(1) + msgpack.packb(2)],
     "three frames": [b"a", b"b", b"c"],

@@ -89,7 +89,8 @@ def test_an_unknown_key_of_a_header_is_logged_once_and_only_so_many_are():
         LaunchedCluster("workers.demo:echo", "-w", "1", *LONG_TIMEOUTS) as cluster,
         asker(cluster.address) as client,
     ):
-        unset = {"hello": False, "stream": None, "own": None}
+        documented = "stream next close keep silent delivered cancel withdraw recall goodbye"
+        unset = {"hello": False, "own": None, **dict.fromkeys(documented.split(), False)}
         headers = [unset, {"timeout": 500}, {"timeout": 5}, {"hello": True, "cancle": True}]
         for header in [*headers, *({f"own{number}": 1} for number in range(40))]:
             assert client.ask(1, **header).status == 200

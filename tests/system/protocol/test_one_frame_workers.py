@@ -107,6 +107,14 @@ def test_with_on_empty_answer_only_zero_bytes_decline_the_request(stack, launch)
         assert client.ask({"reply": b""}).status == 503
 
 
+def test_in_a_pool_with_the_header_an_empty_result_is_an_answer(stack, launch):
+    address = start(stack, [sys.executable, Path(__file__).with_name("pyzmq_worker.py")], "nil")
+    cluster = launch(one_frame_pool("p", address).replace("false", "true"), 1)
+    with asker(cluster.address) as client:
+        reply = client.ask(0)
+    assert (reply.status, reply.body) == (200, None)
+
+
 def test_a_reload_changes_the_framing_of_a_connected_worker(stack, launch, config):
     pool = one_frame_pool("p", start_counter(stack))
     cluster = launch(pool.replace("header = false", ""), 1)

@@ -114,7 +114,7 @@ def test_an_array_that_is_too_large_as_a_list_arrives_by_each_advice(tmp_path):
     with running([sys.executable, "-m", "workers", f"{__name__}:size", "--bind", address]):
         refused = reply_with()
         assert refused.status == 413
-        assert re.search("raise max_body, or .* probe = true", refused.error)
+        assert re.search("raise max_body. .* probe = true", refused.error)
         needed_bytes = int(re.search(r"payload of (\d+) bytes", refused.error)[1])
         assert reply_with(max_body=needed_bytes).body == len(array)
         assert reply_with(probe=True).body == len(array)
