@@ -13,6 +13,12 @@ LANES: dict[str, Slips] = {
         ),
         "lanes: a reply puts a closing process back into rotation": (" or self.is_closing", ""),
     },
+    "scheduling/crashed_slots.py": {
+        "lanes: a request never avoids a slot that keeps crashing": (
+            "if worker.slot in pool.workers and",
+            "if not worker.is_lane and worker.slot in pool.workers and",
+        ),
+    },
     "pools/pool.py": {
         "lanes: one late lane has its process replaced": (
             "self.load == self.lanes.limit or",

@@ -102,7 +102,7 @@ def _cluster(options: tuple[str, ...], *, has_http: bool) -> Iterator[tuple[Laun
 def _run_load(row: Row, seconds: float, send: Send, injector: Injector, record: Record) -> Load:
     """Send the row's load, and inject each fault at its time."""
     traffic = row.traffic
-    job = {"sleep_s": traffic.job_s, "record": record.path}
+    job = {"sleep_s": traffic.job_s, "record": record.path, "broken_worker": traffic.broken_worker}
     count = math.ceil(traffic.rate_per_s * seconds) if traffic.rate_per_s else math.inf
     schedule = [(at_s, fault) for fault in row.faults for at_s in fault.times_s(seconds)]
     ended_at_last_fault = 0

@@ -66,6 +66,13 @@ _ONE_KIND_OF_FAULT = [
         latency_max_s=0.2,
     ),
     Row(
+        "broken-worker",
+        "one worker crashes on every request, and the jobs outlast its restart",
+        traffic=Traffic(job_s=3.0, rate_per_s=None, open_max=2 * WORKERS, broken_worker=1),
+        options=(),
+        replaces_workers=True,
+    ),
+    Row(
         "kill-balancer",
         "SIGKILL to the balancer",
         [Fault(Injector.kill_balancer, 3)],

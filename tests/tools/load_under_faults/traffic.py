@@ -72,3 +72,6 @@ class Traffic:
     def __str__(self) -> str:
         amount = f"{self.rate_per_s}/s" if self.rate_per_s else f"{self.open_max} at a time"
         return f"{self.client.__name__}, {amount} of {self.job_s * 1000:g} ms"
+
+    broken_worker: int | None = None
+    """The number of a worker in which every request crashes."""

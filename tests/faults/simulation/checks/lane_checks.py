@@ -49,11 +49,13 @@ class LaneCheckers(StreamChecks):
         model = self.lane_model
         model.note_event(now, event)
         model.note_needs(now)
+        model.review_crashed_slots()
         for action in actions:
             if (check := _CHECKS.get(type(action))) is not None:
                 check(model, now, action)
             model.note_action(now, action)
             model.note_needs(now)
+            model.review_crashed_slots()
             self._count(now, action)
         if event is None:
             model.note_time(now)
@@ -86,6 +88,8 @@ def _check_forward(model: LaneModel, now: float, action: Forward | Hedge) -> Non
         raise Violation("P4 failover", f"{action}, and {request.current} still have it")
     if worker.id in map(process_of, request.current | request.overdue):
         raise Violation("P4 untried", f"{action}, and this process still runs it")
+    if worker.id.slot in request.crashed_slots:
+        raise Violation("P4 untried", f"{action}, and another worker has not crashed")
     if (
         request.strikes_min >= model.limits.strikes
         and model.has_first_limits

@@ -149,9 +149,17 @@ def _wrong_between(
     if rank == others:
         return "overtakes" if model.turns.has_had_its_turn(request, other, pool) else ""
     if rank < others:
-        return "starves" if model.turns.is_starved(other, pool) else ""
+        return "starves" if _is_starved(model, other, pool) else ""
     is_lower = others[0] < rank[0] == request.arrived.priority
     return _LOWER if is_lower else "overtakes"
+
+
+def _is_starved(model: CoreModel, request: OpenRequest, pool: str) -> bool:
+    """Whether the request's priority was passed over too often. It loses each turn that falls to
+    a crashed slot which its first request avoids. In a simulation, that slot may restart so
+    regularly that it gets all those turns."""
+    peers = (one for one in model.queued.values() if rank_of(one)[0] == request.arrived.priority)
+    return model.turns.is_starved(request, pool) and not any(one.crashed_slots for one in peers)
 
 
 def _came_with_it(
