@@ -7,7 +7,6 @@ import time
 import pytest
 from distributed import Client
 
-from balancer.executor.on_dask.annotations import NO_ANNOTATIONS
 from balancer.executor.on_dask.scheduler_link import SchedulerLink
 from balancer.executor.pickling import Deferred, plain_dumps
 from tests.support.machines.dask_site import dask_site
@@ -41,14 +40,14 @@ def test_a_result_arrives_whenever_another_task_is_released(site):
     with Client(site.on, set_as_default=False) as watcher:
         for iterations in range(12):
             released, wanted = f"released-{iterations}", f"wanted-{iterations}"
-            link.submit({released: plain_dumps(Deferred(time.sleep, 0.2))}, NO_ANNOTATIONS)
+            link.submit({released: plain_dumps(Deferred(time.sleep, 0.2))}, {})
             run_until(lambda key=released: key in str((watcher.processing(), watcher.has_what())))
             wait_until(lambda key=released: key in str(dict(watcher.has_what())))
             time.sleep(0.05)  # the scheduler collects its messages to a client for some time
             for _ in range(iterations):
                 run_once(loop)
             link.release(released)
-            link.submit({wanted: plain_dumps(Deferred(os.fspath, "whole"))}, NO_ANNOTATIONS)
+            link.submit({wanted: plain_dumps(Deferred(os.fspath, "whole"))}, {})
             run_until(lambda key=wanted: key in results)
             assert results[wanted] == "whole"
             link.release(wanted)

@@ -1,0 +1,50 @@
+"""Choose the Dask workers, called *machines*, on which a call of an Executor may run.
+
+Dask cannot be told to avoid a machine, only to use the others. So a call that must avoid one is
+restricted to a list of machines, and is submitted again if that list changes while it waits.
+
+This module does no I/O, and ``dask_manager.py`` carries out its decisions.
+"""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+from balancer.executor.on_dask.annotations import Annotations
+
+
+@dataclass
+class Placement:
+    """What an Executor knows of the machines, by their addresses."""
+
+    present: dict[str, dict[str, Any]] = field(default_factory=dict)
+    """The scheduler's description of each machine, as of the latest check."""
+    unfit: set[str] = field(default_factory=set)
+    """The machines that cannot start workers."""
+    suspects: set[str] = field(default_factory=set)
+    """The machines whose latest call has crashed or timed out."""
+
+    def choose(self, annotations: Annotations, avoided: str = "") -> frozenset[str]:
+        """Return the machines to which a call is restricted. For a last retry, ``avoided`` is the
+        machine of the earlier attempts. It is chosen only if there is no other. The result is empty
+        if there is no machine to avoid, or if no fit machine satisfies the annotations."""
+        if not avoided and self.unfit.isdisjoint(self.present):
+            return frozenset()
+        others = frozenset(
+            address
+            for address in self.present.keys() - self.unfit - {avoided}
+            if _satisfies(address, self.present[address], annotations.values)
+        )
+        if avoided:
+            return others - self.suspects or others or self.choose(annotations)
+        return others
+
+
+def _satisfies(address: str, machine: dict[str, Any], annotations: dict[str, Any]) -> bool:
+    """Return True if the annotations ``workers`` and ``resources`` allow this machine."""
+    named = annotations.get("workers") or ()
+    if named and not annotations.get("allow_other_workers"):
+        names = {address, address.partition("://")[2], machine["name"], machine["host"]}
+        if names.isdisjoint([named] if isinstance(named, str) else named):
+            return False
+    has, needs = machine["resources"], annotations.get("resources") or {}
+    return all(name in has and has[name] >= amount for name, amount in needs.items())
