@@ -152,6 +152,12 @@ def test_a_function_may_use_lazy_imports(tmp_path, has_guard):
     assert results_and_warnings(tmp_path, top, body, has_guard=has_guard) == (["&lt;1", "2"], [])
 
 
+def test_a_lazy_import_in_a_workers_later_call_gives_no_warning(tmp_path):
+    top = "__lazy_modules__ = ['statistics']\nimport statistics"
+    body = "run(abs, -1)\nrun(lambda: statistics.mean([1, 3]))"
+    assert results_and_warnings(tmp_path, top, body) == (["1", "2"], [])
+
+
 def test_what_the_initializer_stores_in_a_lazy_import_stays(tmp_path):
     (tmp_path / "prices.py").write_text("rates = {}")
     top = "__lazy_modules__ = ['prices']\nfrom prices import rates\ndef load(): rates['tea'] = 5"

@@ -1,6 +1,7 @@
 """When a thread's job counts as late. The threads are real, and the test moves the clock."""
 
 import asyncio
+import sys
 import threading
 from contextlib import closing
 from types import SimpleNamespace
@@ -96,3 +97,21 @@ def test_a_request_that_has_waited_in_the_queue_is_not_logged_earlier(worker):
         assert worker.look_at(30) == ["queued"]
 
     worker.play(story)
+
+
+@pytest.mark.parametrize(
+    ("has_gil", "timeout_s", "looks"),
+    [(True, None, True), (False, None, False), (False, 9.0, True)],
+)
+def test_without_the_gil_stacks_are_read_only_for_a_limit(monkeypatch, has_gil, timeout_s, looks):
+    readings = []
+    monkeypatch.setattr(sys, "_is_gil_enabled", lambda: has_gil, raising=False)
+    monkeypatch.setattr(late_threads, "LOOK_EVERY_S", 0.0)
+    monkeypatch.setattr(late_threads, "stacks_of_other_threads", lambda: readings.append(1) or {})
+
+    async def run():
+        with closing(LateThreads(RecycleLimits(None, None, print, background_timeout_s=timeout_s))):
+            await asyncio.sleep(0.001)  # this timer is due after that of the first look
+
+    asyncio.run(run())
+    assert bool(readings) == looks
