@@ -1,9 +1,11 @@
 """What GET tells of the handlers, as their workers describe them."""
 
+import re
 import signal
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import urljoin
 
 import pytest
 
@@ -41,6 +43,9 @@ def test_a_browser_gets_an_escaped_html_page(api: Gateway) -> None:
         assert "/a &lt;b&gt;&#x27;/*" in text
         assert "<request>" not in text
         assert "<b>" not in text
+        links = re.findall(r"href=([^>]+)>", text)
+        below_prefix = [urljoin(f"/api{path}", link) for link in links]
+        assert below_prefix == ["/api/docs.css", "/api/openapi.json"]
     assert "script-src 'self'" in page.headers["content-security-policy"]
     assert api.get("/docs.css").headers["content-type"] == "text/css; charset=utf-8"
 

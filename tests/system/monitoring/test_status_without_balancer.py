@@ -73,3 +73,14 @@ def test_what_the_launcher_knows_is_still_said() -> None:
         cluster.kill(killed)
         wait_until(lambda: "restart is off" in cluster.worker(killed)["why"])
         assert states(status_without_balancer(cluster)) == states(cluster.look())
+
+
+def test_a_command_says_how_to_continue_a_suspended_launcher() -> None:
+    with LaunchedCluster(WORK, "-w", "1") as cluster:
+        pid = cluster.launcher.pid
+        with paused(pid):
+            done = command_here("status", "--name", cluster.name)
+            assert done.returncode == 1
+            assert f"continue it with 'fg', or with 'kill -CONT {pid}'" in done.stderr
+            os.kill(pid, signal.SIGCONT)
+            assert cluster.look()["workers"]

@@ -151,3 +151,32 @@ def test_a_watcher_without_threads_says_so_and_notices_a_save(project):
     assert (done.returncode, done.stderr) == (0, "")
     assert "no thread can be started; raise `ulimit -u`" in done.stdout
     assert "saved.py" in done.stdout
+
+
+BESIDE_SLOW_DATA = """
+import sys, time
+from pathlib import Path
+from balancer.launcher.reload.saved_files import report_saves
+
+def list_slowly(event, arguments):
+    if event == "os.scandir" and arguments[0].endswith("data"):
+        print("listed")
+        time.sleep(2)
+
+saves = iter(["jobs.py", "shop/orders/new.py", "data/deep/first.py"])
+
+def send(message):
+    print(*message.get("files", [message["op"]]))
+    Path(next(saves, None) or sys.exit()).write_text("saved = True")
+
+sys.addaudithook(list_slowly)
+report_saves(Path.cwd(), [Path.cwd()], send, lambda: None)
+"""
+
+
+def test_a_data_folder_is_listed_for_a_save_only_if_that_save_is_in_it(project):
+    (project / "data/deep").mkdir(parents=True)
+    command = [sys.executable, "-c", BESIDE_SLOW_DATA]
+    output = subprocess.check_output(command, cwd=project, text=True, timeout=PATIENCE_S)
+    saves = ["jobs.py", "shop/orders/new.py", "listed", "data/deep/first.py"]
+    assert output.splitlines() == ["listed", "watching", *saves]

@@ -49,3 +49,34 @@ def test_without_the_option_the_header_counts_and_the_log_warns_once():
         assert seen_by(server, "/a", "/blog") == ["/blog", "/a"]
         assert "--root-path" in server.cluster.wait_for_log(WARNING)
     assert server.cluster.log().count(WARNING) == 1
+
+
+DJANGO_SITE = """
+from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+
+settings.configure(
+    DEBUG=True, ROOT_URLCONF="urls", ALLOWED_HOSTS=["*"], STATIC_URL="static/", MEDIA_URL="media/"
+)
+app = get_wsgi_application()
+"""
+DJANGO_URLS = """
+from django.conf import settings
+from django.conf.urls.static import static
+from django.http import JsonResponse
+from django.urls import path
+
+urlpatterns = [
+    path("links", lambda _: JsonResponse([settings.STATIC_URL, settings.MEDIA_URL], safe=False)),
+    *static(settings.STATIC_URL, document_root="."),
+    *static(settings.MEDIA_URL, document_root="."),
+]
+"""
+
+
+def test_djangos_static_links_have_the_prefix_although_urls_py_reads_them(tmp_path):
+    (tmp_path / "shop.py").write_text(DJANGO_SITE)
+    (tmp_path / "urls.py").write_text(DJANGO_URLS)
+    with cluster("shop:app", "--root-path", "/shop", workers=1, cwd=tmp_path) as server:
+        assert seen_by(server, "/links") == ["/shop/static/", "/shop/media/"]
+        assert server.request("GET", "/static/urls.py").text == DJANGO_URLS
