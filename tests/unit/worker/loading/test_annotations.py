@@ -4,7 +4,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Annotated
 
-from balancer.worker.loading.annotations import evaluate, hint_about_validation, names_of, resolve
+from balancer.worker.loading.annotations import evaluate, names_of, resolve
+from balancer.worker.loading.validation_hint import hint_about_validation
 
 
 @dataclass

@@ -14,10 +14,10 @@ from balancer.errors import BadRequest, HandlerError
 from balancer.web.gateway.documentation import as_text
 from balancer.web.gateway.openapi import Description, Operation
 from balancer.worker.handler import load
-from balancer.worker.loading.annotations import hint_about_validation
 from balancer.worker.loading.descriptions import describe_handler
 from balancer.worker.loading.handler_import import UnknownHandler
 from balancer.worker.loading.pydantic_schemas import pydantic_schema
+from balancer.worker.loading.validation_hint import hint_about_validation
 from tests.support.handlers.validated import Batches, Query, Tree
 from tests.support.processes import PROJECT
 
