@@ -33,11 +33,20 @@ def screenshot(kills: int) -> bytes:
         command = run_cluster_command(*BENCH.split(), "--name", cluster.name)
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as bench:
             try:
-                for count in range(1, kills + 1):
+                for count in range(1, kills):
                     wait_for_replacements(browser, count)
+                wait_until(lambda: not has_failovers(browser), what="a second without a failover")
+                wait_until(lambda: has_failovers(browser), what="the last failover")
+                wait_for_replacements(browser, kills)
+                assert has_failovers(browser), "the rate is 0 again: run this on an idle machine"
                 return browser.driver.get_screenshot_as_png()
             finally:
                 bench.kill()
+
+
+def has_failovers(browser: Browser) -> bool:
+    """Return True if the page shows a rate of failovers above 0."""
+    return float(browser.text("li[data-line=warn]").split()[-1]) > 0
 
 
 def wait_for_replacements(browser: Browser, count: int) -> None:
