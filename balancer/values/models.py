@@ -3,7 +3,9 @@
 pydantic's mode "json" converts these parts. But that mode also turns dates and bytes into strings,
 and refuses arrays and bytes that are not UTF-8. So only the parts that cannot be sent otherwise are
 taken from the JSON dump. If converting just these parts fails, the whole model is dumped in that
-mode.
+mode. That happens if ``model_dump()`` raises, or if a custom serializer puts an unsendable field in
+a different place in JSON mode than in Python mode. If a model with such a serializer also has bytes
+that are not UTF-8, it has no JSON form, and the serializer's JSON mode is not used.
 """
 
 import sys

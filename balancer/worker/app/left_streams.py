@@ -3,6 +3,10 @@
 When a client disconnects, the web framework cancels the task that streams the response. If the
 body's generator is paused at a ``yield`` at that moment, it stays suspended, in a reference cycle.
 The generator keeps its locks and files until a garbage collection, so the worker runs one.
+
+The cancellation misses the generator in this way if the generator reaches no ``await`` within
+GRACE_S or GRACE_PARTS (``asgi_call.py``) after the disconnect. It also misses a generator behind
+Starlette's ``BaseHTTPMiddleware``.
 """
 
 import asyncio
