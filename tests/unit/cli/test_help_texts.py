@@ -74,3 +74,12 @@ def test_each_command_has_its_help(command: str) -> None:
     assert code == 0
     assert "--name NAME" in shown
     assert ("--json" in shown) == (command == "status")
+
+
+def test_key_accepts_the_options_that_select_a_cluster_but_does_not_offer_them() -> None:
+    options = "--config=any.toml", "--name=blue", "--runtime-dir=auto"
+    code, shown, errors = run("key", *options, "--help")
+    assert (code, errors) == (0, "")
+    assert re.findall(r"^  (-[\w-]+)", shown, re.M) == ["-h"]
+    code, secret, errors = run("key", *options)
+    assert (code, len(secret.splitlines()), errors) == (0, 1, "")
