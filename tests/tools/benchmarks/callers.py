@@ -16,6 +16,7 @@ from pathlib import Path
 
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT
+from tests.support.statistics_of_rounds import with_range
 from tests.tools.benchmarks.compare_commits import checkout
 from tests.tools.benchmarks.contestants import ECHO
 
@@ -78,6 +79,9 @@ def main() -> None:
     for (load, name), rounds in rates.items():
         ratio = statistics.median(a / b for a, b in zip(rates[load, "here"], rounds, strict=True))
         print(f"{load:11} {name:9} {statistics.median(rounds):7,.0f} a second  ratio {ratio:.2f}")
+    if {"threads 16", "map 64"} <= set(arguments.loads):
+        turns = zip(rates["threads 16", "here"], rates["map 64", "here"], strict=True)
+        print(f"threads, relative to map: {with_range([a / b for a, b in turns])}")
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ from statistics import median
 
 from balancer.client import Client
 from tests.support.cluster import LaunchedCluster
-from tests.support.statistics_of_rounds import median_of_ratios
+from tests.support.statistics_of_rounds import median_of_ratios, with_range
 from tests.support.waiting import wait_until
 from tests.tools.benchmarks.scaling.clusters import (
     IMPORT_S,
@@ -48,6 +48,8 @@ def _burst(rounds: int, import_s: float, jobs: int) -> Figure:
             turns.reverse()
     print(f"{jobs} jobs of {JOB_S:g} s, -w {WORKERS_MAX}: {_spread(fixed_s)}")
     print(f"{jobs} jobs of {JOB_S:g} s, -w 1..{WORKERS_MAX}: {_spread(growing_s)}")
+    ratios = [theirs / ours for theirs, ours in zip(fixed_s, growing_s, strict=True)]
+    print(f"ratio of the speeds: {with_range(ratios)}")
     speed = median_of_ratios(fixed_s, growing_s)
     assert speed is not None
     return Figure("speed, as a share of the fixed pool's", speed, SPEED_MIN, is_lower_bound=True)
