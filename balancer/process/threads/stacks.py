@@ -8,7 +8,7 @@ So the collector is paused for these calls. The pause, the calls and the end of 
 iterators over C functions, and a single call consumes them all. No bytecode runs in between, so no
 other thread can run and see the pause.
 
-``balancer/README.md`` lists the other faults of CPython that this module avoids.
+``balancer/python-internals.md`` lists the other faults of CPython that this module avoids.
 """
 
 import gc
