@@ -4,6 +4,7 @@ from balancer.config.pools import workers_meant
 from balancer.launcher.balancer_config import BalancerConfig
 from balancer.launcher.commands.worker_commands import (
     IN_TURN,
+    IS_SPARE,
     CommandRefused,
     CommandResult,
     Operations,
@@ -46,9 +47,7 @@ class DaskOperations(Operations):
     def restart(self, worker: str | None) -> CommandResult:
         is_pool = self._check_worker_or_pool(worker)
         if worker is not None and self._dask.is_spare(worker):
-            return CommandResult(
-                f"nothing to do: {worker} is not running, and starts when a request needs it", False
-            )
+            return CommandResult(IS_SPARE.format(worker), False)
         self._dask.restart(worker)
         if is_pool:
             return CommandResult(f"the workers of pool {worker} are {IN_TURN}")

@@ -11,6 +11,7 @@ _FRAMING_BYTES = 16
 """The most bytes that msgpack adds around one header, or around the status and the body. It is used
 to estimate whether a response fits into one reply."""
 _BODY_BY_PROXY = {b"x-accel-redirect", b"x-sendfile"}
+_NOT_BEGUN = "the application has not begun a response by sending its status and headers"
 _is_name = re.compile(rb"[\w!#$%&'*+.^`|~-]+").fullmatch
 _has_control_character = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]").search
 
@@ -59,9 +60,7 @@ class AppResponse:
         """Append a part to the body. Drop bytes beyond the Content-Length, and all bytes of a
         response that must have no body, such as the response to HEAD."""
         if not self.status:
-            raise RuntimeError(
-                "the application has not begun a response by sending its status and headers"
-            )
+            raise RuntimeError(_NOT_BEGUN)
         if type(part) is not bytes:
             # Copy the part, because the application may reuse its buffer.
             part = bytes(memoryview(part))
@@ -89,9 +88,7 @@ class AppResponse:
         """Note the end of the body. Raise RuntimeError if the body is shorter than its
         Content-Length, unless a header such as X-Sendfile tells a proxy to supply the body."""
         if not self.status:
-            raise RuntimeError(
-                "the application has not begun a response by sending its status and headers"
-            )
+            raise RuntimeError(_NOT_BEGUN)
         if self._missing_bytes and not _BODY_BY_PROXY & {name.lower() for name, _ in self.headers}:
             raise RuntimeError(
                 f"the response's body is {self._missing_bytes} bytes shorter than its "
