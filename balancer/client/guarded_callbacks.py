@@ -1,8 +1,8 @@
 """A future whose done-callbacks cannot end the thread that sets its result."""
 
-import threading
 from collections.abc import Callable
 from concurrent.futures import Future
+from threading import current_thread, main_thread
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -22,13 +22,9 @@ class GuardedFuture(Future[T]):
                 fn(future)
             except BaseException as error:
                 # In the main thread, SystemExit and Ctrl-C end the program.
-                if isinstance(error, Exception) or _is_main_thread():
+                if isinstance(error, Exception) or current_thread() is main_thread():
                     raise
                 # ``Future`` catches and logs an ordinary exception such as this one.
                 raise RuntimeError(f"a callback raised {error!r}") from error
 
         super().add_done_callback(call_back)
-
-
-def _is_main_thread() -> bool:
-    return threading.current_thread() is threading.main_thread()
