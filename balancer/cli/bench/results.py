@@ -40,8 +40,7 @@ class Latencies:
         self._counts[microseconds] += 1
         self._sum_s += latency_s
         self.count += 1
-        if latency_s > self.max_s:
-            self.max_s = latency_s
+        self.max_s = max(self.max_s, latency_s)
 
     def mean_s(self) -> float:
         return self._sum_s / self.count if self.count else 0.0
@@ -99,8 +98,7 @@ class Timeline:
         """Record the end of a request. ``is_ok`` means an answer with status 200."""
         slot = self._slot(at_s)
         (self._answered if is_ok else self._failed)[slot] += 1
-        if latency_s > self._longest_s[slot]:
-            self._longest_s[slot] = latency_s
+        self._longest_s[slot] = max(self._longest_s[slot], latency_s)
 
     def record_kill(self, at_s: float) -> None:
         self._kills[self._slot(at_s)] += 1
