@@ -48,6 +48,19 @@ PROGRAMS = {
         job = make()
         """,
     ),
+    "undefined bounds": (
+        (3, 12),
+        """
+        @dataclasses.dataclass
+        class Box[T: Sequence]:
+            items: T
+        def job[T: (Sequence, int)](items: T): return sum(Box(items).items)
+        """,
+    ),
+    "submodule that is not imported": (
+        (3, 14),
+        "import wsgiref\ndef job(items: wsgiref.types.WSGIEnvironment): return sum(items)",
+    ),
     "undefined name in a recursive function": (
         (3, 14),
         """

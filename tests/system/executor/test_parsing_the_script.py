@@ -1,6 +1,10 @@
 """An Executor parses the program's script, which may fail while another thread parses, too."""
 
+import pytest
+
 from tests.system.executor.scripts import output_of
+
+pytestmark = pytest.mark.newest_python
 
 SCRIPT = """
 import ast, balancer

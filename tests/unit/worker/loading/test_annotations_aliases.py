@@ -135,3 +135,12 @@ if sys.version_info >= (3, 12):
             argument_validator(load(source).find, unpacks=True)
         find = load(f"from collections.abc import Sequence\n{source}").find
         assert argument_validator(find, unpacks=True)(["7"])[0] == ([7],)
+
+
+if sys.version_info >= (3, 13):
+
+    def test_an_alias_without_arguments_takes_its_defaults(load):
+        load("type Ints[T = int] = list[T]\ndef a(ids: Ints): ...\ndef b(ids: list[int]): ...")
+        with_alias, plain = described("a", "b")
+        assert with_alias["request"] == plain["request"]
+        assert plain["request"]["items"] == {"type": "integer"}
