@@ -96,6 +96,12 @@ def test_a_cluster_ends_with_its_owner_however_that_ends(end: str) -> None:
         wait_until(lambda: not path_of(name).exists(), what="its directory is removed last")
 
 
+def test_a_child_that_is_forked_without_the_hooks_of_python_exits_and_leaves_the_cluster() -> None:
+    with program("-m", "tests.system.python.forking_server") as server:
+        output, errors = server.communicate(timeout=PATIENCE_S)
+    assert output == "42\n0 2\n", errors
+
+
 def test_a_script_without_a_guard_is_told_so() -> None:
     with program("tests/system/python/unguarded.py") as script:
         _, errors = script.communicate(timeout=PATIENCE_S)
