@@ -3,6 +3,7 @@
 import array
 from datetime import date
 
+import numpy
 import pydantic
 import pytest
 
@@ -28,6 +29,40 @@ class Series:
 class Broken:
     def tolist(self):
         raise RuntimeError("no data")
+
+
+class EagerTensor:
+    """Like a tensor of TensorFlow, it has no ``tolist()``, and its items are tensors again."""
+
+    def __init__(self, values):
+        self.values = numpy.array(values)
+
+    def numpy(self):
+        return self.values
+
+    def __iter__(self):
+        return map(EagerTensor, self.values)
+
+
+class TensorWithGradient(EagerTensor):
+    """Like a tensor of PyTorch that needs ``detach()`` or ``cpu()`` before ``numpy()``."""
+
+    def numpy(self):
+        raise RuntimeError("detach it first")
+
+    def tolist(self):
+        return self.values.tolist()
+
+
+def test_the_advice_for_a_tensor_without_tolist_works():
+    tensor = EagerTensor([[0.25, 0.75]])
+    with pytest.raises(Unsendable, match=r"EagerTensor; send numpy\(\),"):
+        pack_value(tensor)
+    assert unpack_value(pack_value(tensor.numpy())).tolist() == [[0.25, 0.75]]
+
+
+def test_a_tensor_with_tolist_is_sent_even_if_its_numpy_fails():
+    assert unpack_value(pack_value(TensorWithGradient([[0.25, 0.75]]))) == [[0.25, 0.75]]
 
 
 def test_models_and_tensors_may_be_nested():
