@@ -2,7 +2,7 @@
 
 Each worker gets 2 threads. With the option, the results must be the same, and the workers must
 compute with 2 threads or the log must say why they are not forked. Needs:
-pip install threadpoolctl scikit-learn xgboost-cpu onnx onnxruntime torch gunicorn
+pip install threadpoolctl scikit-learn xgboost-cpu onnx onnxruntime torch numba h5py gunicorn
 
 The results may differ by 1e-6. "Hangs" means no answer within 10 s. Threads are counted by the
 processor time that they use.

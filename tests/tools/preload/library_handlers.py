@@ -3,6 +3,7 @@
 Each imports its library itself, so this module needs none of them.
 """
 
+import io
 import json
 import os
 import random
@@ -155,6 +156,28 @@ class PyTorchWithTwoThreads(PyTorch):
 
         torch.set_num_threads(2)
         super().build()
+
+
+class Numba(Model):
+    package, threads = "numba", 1
+
+    def build(self):
+        import numba
+
+        self.sum_squares = numba.njit(lambda rows: (rows * rows).sum(axis=1))
+
+    def compute(self):
+        return self.sum_squares(self.rows)
+
+
+class H5py(Model):
+    package, threads = "h5py", 1
+
+    def compute(self):
+        import h5py
+
+        with h5py.File(io.BytesIO(), "w") as file:
+            return file.create_dataset("rows", data=self.rows)[:]
 
 
 def count_threads(compute):
