@@ -3,7 +3,6 @@
 from collections.abc import AsyncGenerator, Generator, Iterator
 from concurrent.futures import Future
 from contextlib import aclosing
-from types import TracebackType
 from typing import Any, TypeVar
 
 from opentelemetry.trace import SpanKind, StatusCode, set_span_in_context
@@ -44,12 +43,7 @@ class CallSpan:
     def __enter__(self) -> "CallSpan":
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
         self.end(error)
 
     def end(self, error: BaseException | None = None) -> None:
