@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -11,9 +12,9 @@ import zmq
 
 from balancer.control.readiness import why_not_ready
 from balancer.control.status_text import render
-from tests.support.cluster import LaunchedCluster, command_here
+from tests.support.cluster import LaunchedCluster, command_here, run_cluster_command
 from tests.support.clusters.steps import WORK, balancer_pid, paused, wait_until_all
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 SILENT = "the balancer does not answer"
 
@@ -75,12 +76,13 @@ def test_what_the_launcher_knows_is_still_said() -> None:
         assert states(status_without_balancer(cluster)) == states(cluster.look())
 
 
-def test_a_command_says_how_to_continue_a_suspended_launcher() -> None:
+@pytest.mark.parametrize("command", ["status", "events", WORK], ids=["status", "events", "start"])
+def test_a_command_says_how_to_continue_a_suspended_launcher(command: str) -> None:
     with LaunchedCluster(WORK, "-w", "1") as cluster:
-        pid = cluster.launcher.pid
+        pid, words = cluster.launcher.pid, run_cluster_command(command, "--name", cluster.name)
         with paused(pid):
-            done = command_here("status", "--name", cluster.name)
-            assert done.returncode == 1
-            assert f"continue it with 'fg', or with 'kill -CONT {pid}'" in done.stderr
+            done = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S)
+            assert done.returncode != 0
+            assert f"continue it with 'fg' or 'kill -CONT {pid}'" in done.stderr
             os.kill(pid, signal.SIGCONT)
             assert cluster.look()["workers"]
