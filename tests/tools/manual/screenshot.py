@@ -2,6 +2,7 @@
 
 import argparse
 import os
+import re
 import subprocess
 import tempfile
 from pathlib import Path
@@ -33,20 +34,21 @@ def screenshot(kills: int) -> bytes:
         command = run_cluster_command(*BENCH.split(), "--name", cluster.name)
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as bench:
             try:
-                for count in range(1, kills):
+                for count in range(1, kills + 1):
                     wait_for_replacements(browser, count)
-                wait_until(lambda: not has_failovers(browser), what="a second without a failover")
-                wait_until(lambda: has_failovers(browser), what="the last failover")
-                wait_for_replacements(browser, kills)
-                assert has_failovers(browser), "the rate is 0 again: run this on an idle machine"
-                return browser.driver.get_screenshot_as_png()
+                return wait_until(lambda: picture_with_failovers(browser), what="a failover")
             finally:
                 bench.kill()
 
 
-def has_failovers(browser: Browser) -> bool:
-    """Return True if the page shows a rate of failovers above 0."""
-    return float(browser.text("li[data-line=warn]").split()[-1]) > 0
+def picture_with_failovers(browser: Browser) -> bytes | None:
+    """Return a picture in which the rate of failovers is above 0, or None if it is 0 now."""
+
+    def has_failovers() -> bool:
+        return bool(re.search("[1-9]", browser.text("li[data-line=warn]")))
+
+    picture = browser.driver.get_screenshot_as_png() if has_failovers() else None
+    return picture if has_failovers() else None
 
 
 def wait_for_replacements(browser: Browser, count: int) -> None:
