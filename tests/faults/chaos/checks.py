@@ -18,11 +18,11 @@ from tests.faults.chaos.allowed_failures import (
     Faults,
     is_allowed,
 )
-from tests.support.history import STRIKES, History, Operation, Outcome, Run
+from tests.support.history import STRIKES, Fault, History, Operation, Outcome, Run
 from tests.support.waiting import PATIENCE_S
 
 TIMER_MARGIN_S = 0.05
-"""More than the balancer rounds its timers."""
+"""More than the balancer rounds its timers, or delays them after a freeze (SETTLE_MAX_S)."""
 SHARED_DEATHS_MAX = 2
 """After so many a request runs alone. It shares again if it waits for long, or if another request
 is found to kill workers."""
@@ -115,13 +115,23 @@ def in_time(history: History) -> Found:
             yield operation.op, f"{outcome.label} came over {PATIENCE_S:g} s past its deadline"
         elif outcome.status is not None and operation.shell == "dealer":
             dealers[operation.client].append((operation, outcome))
+    freezes = [fault for fault in history.faults if fault.kind == "stop-balancer"]
     for endings in dealers.values():
-        yield from _overtaken_after_deadline(endings)
+        yield from _overtaken_after_deadline(endings, freezes)
 
 
-def _overtaken_after_deadline(endings: list[tuple[Operation, Outcome]]) -> Found:
-    """The balancer counts a timeout from the request's arrival. The request has certainly arrived
-    when a later one of the same connection is answered."""
+def _overtaken_after_deadline(
+    endings: list[tuple[Operation, Outcome]], freezes: list[Fault]
+) -> Found:
+    """Find the outcomes of one DEALER that came after the answer to a call past their deadline.
+
+    The balancer counts a timeout from the request's arrival. The request has certainly arrived
+    when a later one of the same connection is answered.
+
+    After a freeze, the balancer handles its waiting input before it fires its timers, so that a
+    worker that has replied in time does not count as late. An outcome is therefore not due before
+    the balancer has answered a call that was sent after the freeze.
+    """
     answered = sorted((one.invoked_at, end.at) for one, end in endings if end.status == 200)
     sent_at = [at for at, _ in answered]
     earliest = [*accumulate((at for _, at in reversed(answered)), min, initial=math.inf)][::-1]
@@ -131,7 +141,9 @@ def _overtaken_after_deadline(endings: list[tuple[Operation, Outcome]]) -> Found
 
     for operation, outcome in endings:
         arrived_by = first_answer_of_calls_after(operation.invoked_at)
-        due_by = arrived_by + operation.timeout_s + TIMER_MARGIN_S
+        freeze_ends = [freeze.ended_at for freeze in freezes if freeze.began_at < outcome.at]
+        resumed_by = first_answer_of_calls_after(max(freeze_ends, default=-math.inf))
+        due_by = max(arrived_by + operation.timeout_s, resumed_by) + TIMER_MARGIN_S
         if first_answer_of_calls_after(due_by) < outcome.at:
             yield operation.op, f"{outcome.label} came after the answer to a call past its deadline"
 

@@ -211,6 +211,36 @@ def test_a_reply_that_is_overtaken_after_its_deadline_is_found(
 
 
 @pytest.mark.parametrize(
+    ("fault", "begin", "end", "found"),
+    [
+        ("stop-balancer", 0.2, 0.9, []),
+        ("stop-balancer", 0.01, 0.02, ["C7"]),
+        ("stop-balancer", 1.1, 1.2, ["C7"]),
+        ("stop", 0.2, 0.9, ["C7"]),
+    ],
+)
+def test_only_a_balancer_that_has_just_been_frozen_may_answer_a_later_call_first(
+    history, fault, begin, end, found
+) -> None:
+    history.asked(kind="hurried", timeout_s=0.2, shell="dealer")
+    history.served("next", 0.05, 0.1, "dealer")
+    history.broke(fault, begin, end)
+    history.served("past the deadline", 0.5, 0.95, "dealer")
+    history.replied("a", 504, "deadline", at=1.0)
+    assert history.found() == found
+
+
+def test_a_reply_that_is_still_overtaken_after_a_freeze_is_found(history) -> None:
+    history.asked(kind="hurried", timeout_s=0.2, shell="dealer")
+    history.served("next", 0.05, 0.1, "dealer")
+    history.broke("stop-balancer", 0.2, 0.5)
+    history.served("after the freeze", 0.55, 0.6, "dealer")
+    history.served("later", 0.7, 0.8, "dealer")
+    history.replied("a", 504, "deadline", at=1.0)
+    assert history.found() == ["C7"]
+
+
+@pytest.mark.parametrize(
     ("freezes", "found"),
     [
         ([(7, -0.1, 1.0)], ["C8"]),
