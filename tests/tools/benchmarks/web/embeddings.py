@@ -7,7 +7,7 @@ runs in threads, and with an async def view, which blocks the event loop.
 
 32 callers share the cores with the servers. Each POST has one sentence and a new connection,
 because lasting connections may all go to one worker of uvicorn. The servers take turns. A rate is
-the median of the rounds, and a ratio is that of the medians, with the range of the rounds' ratios.
+the median of the rounds, and a ratio is the median of the rounds' ratios, with their range.
 Memory is the proportional set size of all processes after the rounds, so each server counts half
 of the libraries that both have mapped.
 
@@ -32,6 +32,7 @@ import psutil
 
 from tests.support.http import HttpClient
 from tests.support.processes import PROJECT, is_alive, process_tree, python_path
+from tests.support.statistics_of_rounds import with_range
 from tests.support.waiting import wait_until
 from tests.support.web import embedding_service as service
 from tests.support.web.gateway import gateway
@@ -124,8 +125,7 @@ def lost_in_kills(server):
 
 
 def ratio_with_range(ours, theirs):
-    ratios = [one / other for one, other in zip(ours, theirs, strict=True)]
-    return f"{median(ours) / median(theirs):.2f} ({min(ratios):.2f}\N{EN DASH}{max(ratios):.2f})"
+    return with_range([one / other for one, other in zip(ours, theirs, strict=True)])
 
 
 def print_table(rates, memories_mb, losses):

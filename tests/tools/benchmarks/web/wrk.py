@@ -5,7 +5,7 @@ Both sides run the same code in the same number of processes. ``apt-get install 
 
 gunicorn has its default kind of workers (sync). uvicorn uses uvloop if that is installed. mosec
 waits 1 ms for a batch, its shortest time. wrk shares the cores with the servers. The rates are
-medians of the rounds, and the ratio is that of these medians, with the range of the rounds' ratios.
+medians of the rounds, and the ratio is the median of the rounds' ratios, with their range.
 For them, the code returns at once. During the kills, each request takes 20 ms.
 """
 
@@ -31,6 +31,7 @@ from tests.support.http import HttpClient
 from tests.support.measured_processes import cpu_s_of
 from tests.support.ports import free_port
 from tests.support.processes import PROJECT, process_tree, running
+from tests.support.statistics_of_rounds import with_range
 from tests.support.waiting import wait_until
 from tests.support.web.gateway import API, gateway
 from tests.support.web.servers import other_server
@@ -138,9 +139,7 @@ def print_rates(name, peer, rounds):
     for place, server in enumerate(("cluster", peer)):
         p99_ms = median(pair[place]["p99_ms"] for pair in rounds)
         print(f"{name}, {server}: {medians[place]:,.0f} answers a second, p99 {p99_ms:.1f} ms")
-    ratios = [ours / theirs for ours, theirs in rates]
-    spread = f"{min(ratios):.2f} to {max(ratios):.2f}"
-    print(f"{name}: ratio {medians[0] / medians[1]:.2f} ({spread})", flush=True)
+    print(f"{name}: ratio {with_range([ours / theirs for ours, theirs in rates])}", flush=True)
 
 
 # --- killing ------------------------------------------------------------------------------------
