@@ -144,3 +144,15 @@ if sys.version_info >= (3, 13):
         with_alias, plain = described("a", "b")
         assert with_alias["request"] == plain["request"]
         assert plain["request"]["items"] == {"type": "integer"}
+
+    @pytest.mark.parametrize(
+        "parameter", ['T = "Item"', 'T = Maybe["Item"]', 'T: "Item"', 'T: ("Item", bytes)']
+    )
+    def test_validation_finds_a_quoted_name_in_a_type_parameter(load, parameter):
+        module = load(
+            f"type Items[{parameter}] = list[T]\n"
+            "@dataclass\nclass Item:\n    size: int\n"
+            "def find(items: Items): ..."
+        )
+        validate = argument_validator(module.find, unpacks=True)
+        assert validate([{"size": "7"}])[0] == ([module.Item(7)],)
