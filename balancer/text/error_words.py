@@ -1,7 +1,7 @@
 """Phrases that a client, the HTTP gateway or the balancer looks for in the error of a reply.
 
-They are part of the wire format: peers of other versions write and read them, so they must not be
-reworded. They are not in ``wire/``, because ``core/`` writes some of them and must not import from
+They are part of the wire format: programs on other machines read them, so a new wording changes the
+protocol. They are not in ``wire/``, because ``core/`` writes some of them and must not import from
 ``wire/``.
 """
 

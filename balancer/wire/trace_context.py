@@ -58,11 +58,8 @@ def size_bytes_of(lost: LostAttempt) -> int:
 
 
 def fields_for(lost: Sequence[LostAttempt]) -> dict[str, Any]:
-    """Return the fields of ``trace`` that carry these lost attempts to a worker.
-
-    The ``tracestate`` of each attempt goes into the separate list ``lost_states``, because older
-    workers would ignore an entry of ``lost`` that had one more item.
-    """
+    """Return the fields of ``trace`` that carry these lost attempts to a worker. The list
+    ``lost_states`` has the ``tracestate`` of each attempt, and is left out if none has one."""
     fields: dict[str, Any] = {"lost": [one[: len(_LOST_TYPES)] for one in lost]}
     if any(one.tracestate for one in lost):
         fields["lost_states"] = [one.tracestate for one in lost]

@@ -1,9 +1,9 @@
-"""The texts that processes of different versions compare keep their wording."""
+"""The texts that programs on other machines compare keep their wording."""
 
 from balancer.text import error_words
 
 
-def test_each_text_is_as_released():
+def test_each_text_has_its_wording():
     texts = {name: text for name, text in vars(error_words).items() if name.isupper()}
     assert texts == {
         "NO_WORKER_IS_UP": "no worker is up",

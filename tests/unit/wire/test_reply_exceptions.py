@@ -48,7 +48,7 @@ def test_a_result_that_looks_like_a_traceback_must_still_fit_into_max_body() -> 
         {"error_type": b"x"},
         {"traceback": "x" * EXCEPTION_BYTES_MAX},
     ],
-    ids=["older worker", "no map", "number", "bytes", "too long"],
+    ids=["nil", "no map", "number", "bytes", "too long"],
 )
 def test_any_other_value_leaves_an_error_without_them(value: object) -> None:
     reply = decode_worker_reply([FRAMES[0], msgpack.packb(value)], 1 << 20, is_trusted=False)

@@ -48,7 +48,7 @@ def test_an_overdue_remote_worker_is_killed_when_its_request_has_ended(end):
 
 
 @pytest.mark.parametrize("end", ENDS)
-def test_an_older_supervisor_gets_no_kill_order(end):
+def test_a_supervisor_that_takes_no_kill_orders_gets_none(end):
     assert kills(story_with("a", "b", takes_kill_orders=False), ENDS[end][0]) == []
 
 

@@ -27,8 +27,8 @@ def test_the_command_waits_for_the_local_workers_and_is_repeated_until_its_resul
 
 def test_a_worker_that_takes_no_orders_is_left_out_and_a_failure_is_kept():
     restart = EndpointRestart(Mock(config=Config(key="key")), lambda: False)
-    restart.why_no_orders["a-2"] = "too old"
+    restart.why_no_orders["a-2"] = "no supervisor"
     assert restart.request(["a-1", "a-2"]) == 1
-    assert (restart.pending, restart.note) == (["a-1"], "; left out a-2 (too old)")
+    assert (restart.pending, restart.note) == (["a-1"], "; left out a-2 (no supervisor)")
     restart.on_result({"since": restart.since, "left_out": {}, "slot": "a-1", "trouble": "gone"})
     assert restart.failure.startswith("a-1 cannot be restarted (gone)")
