@@ -31,9 +31,9 @@ WITHOUT_TIMEOUTS = f"""
 import runpy
 from balancer.worker.sockets import inbox, rep_socket
 inbox.POLL_TIMEOUT_MS = rep_socket.LINGER_MS = rep_socket.HANDSHAKE_IVL_MS = {NEVER_S * 1000:.0f}
-runpy.run_module("workers", run_name="__main__")
+runpy.run_module("balancer.worker", run_name="__main__")
 """
-"""``python -m workers``, but no reply has to beat a timeout, and none hides a missed wake-up."""
+"""A worker in which no reply has to beat a timeout, and no timeout hides a missed wake-up."""
 
 
 @dataclass
@@ -78,7 +78,7 @@ def started(
     """A worker that is tied to us; killed in the end, with its whole group if it leads one."""
     ours, theirs = map(roomy, socket.socketpair())  # a test may read a report only later
     ours.settimeout(PATIENCE_S)
-    program = ["-m", "workers"] if has_timeouts else ["-c", WITHOUT_TIMEOUTS]
+    program = ["-m", "balancer.worker"] if has_timeouts else ["-c", WITHOUT_TIMEOUTS]
     command = [sys.executable, *program, handler, "--bind", bind, *options]
     command += ["--launcher-fd", str(theirs.fileno()), "--launcher-pid", str(os.getpid())]
     with (

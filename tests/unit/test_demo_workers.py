@@ -7,8 +7,9 @@ import time
 import msgpack
 import pytest
 
+from balancer import Decline
 from tests.support.worker_process import ask, send, serving, wait_until_spinning
-from workers import Decline, demo
+from workers import demo
 
 
 def test_each_server_knows_its_word() -> None:

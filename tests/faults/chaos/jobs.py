@@ -17,8 +17,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
+from balancer import Decline, current
 from tests.support.history import Journal, digest
-from workers import Decline, current
 
 RUNS_VARIABLE = "CHAOS_RUNS"
 LOCKS_VARIABLE = "CHAOS_LOCKS"

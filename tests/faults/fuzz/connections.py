@@ -37,7 +37,15 @@ MODULE = re.compile(r"workers|balancer\.\w+")
 
 @contextmanager
 def remote_worker(address, key, log):
-    command = ["-m", "workers", "tests.faults.fuzz.jobs:echo", "--bind", address, "--key", key]
+    command = [
+        "-m",
+        "balancer.worker",
+        "tests.faults.fuzz.jobs:echo",
+        "--bind",
+        address,
+        "--key",
+        key,
+    ]
     with (
         open(log, "w") as file,
         running([sys.executable, *command], stdout=file, stderr=file) as worker,

@@ -89,7 +89,15 @@ class Box(Machine):
     def join(self, head):
         variables = [f"{name}={value}" for name, value in self.variables.items()]
         options = ["-w", str(len(PORTS)), "--bind", f"tcp://*:{PORTS[0]}", *self.site.key_option]
-        command = ["env", *variables, sys.executable, "-m", "workers", "model:work", *options]
+        command = [
+            "env",
+            *variables,
+            sys.executable,
+            "-m",
+            "balancer.worker",
+            "model:work",
+            *options,
+        ]
         with open(self.site.folder / "box.log", "a") as log:
             self._process = self.host.start(command, cwd=self.project, stdout=log, stderr=log)
         head.run("endpoints", "work", f"tcp://{self.host.address}:{PORTS[0]}-{PORTS[-1]}")

@@ -29,7 +29,7 @@ class Worker:
     def command(self):
         variables = [f"SITE_FOLDER={self.site.folder}", f"SITE_WORKER={self.label}"]
         options = ["--bind", self.bind, *self.site.key_option]
-        return ["env", *variables, sys.executable, "-m", "workers", HANDLER, *options]
+        return ["env", *variables, sys.executable, "-m", "balancer.worker", HANDLER, *options]
 
     def start(self):
         with open(self.file("log"), "w") as log:

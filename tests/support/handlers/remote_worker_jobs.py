@@ -8,8 +8,7 @@ import sys
 import time
 from pathlib import Path
 
-from balancer import task
-from workers import current
+from balancer import current, task
 
 
 class Jobs:

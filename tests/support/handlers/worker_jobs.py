@@ -18,10 +18,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import workers
-from balancer import errors
+import balancer
+from balancer import BadRequest, Decline, errors
 from balancer.wire.reply import Reply
-from workers import BadRequest, Decline
 
 NOT_CALLABLE = 1
 
@@ -112,7 +111,7 @@ class Raising(dict[str, int]):
 
 class Curious(Exception):
     def __str__(self) -> str:
-        return f"about {workers.current().id}"
+        return f"about {balancer.current().id}"
 
 
 class Awkward(Exception):
@@ -200,7 +199,7 @@ def fail(request: Any) -> Any:
 
 
 def about(request: Any) -> Any:
-    current = workers.current()
+    current = balancer.current()
     return [current.id, current.attempt, current.remaining_s()]
 
 
@@ -525,7 +524,7 @@ def interrupt_children(request: Any) -> list[int]:
 
 
 def name_temp_dir(request: Any) -> str:
-    return str(workers.current().temp_dir)
+    return str(balancer.current().temp_dir)
 
 
 def fork_and_say_so(request: Any) -> int:

@@ -28,7 +28,7 @@ class Worker:
     ):
         self.key, self._log = folder / "worker.key", folder / "worker.log"
         options = ["--key", write_keys(self.key, *secrets)] if secrets else []
-        command = [sys.executable, "-m", "workers", handler, *arguments]
+        command = [sys.executable, "-m", "balancer.worker", handler, *arguments]
         self._shown_log = shown_file(self._log)
         self._shown_log.close()  # without ``with``, the worker belongs to one test
         with self._log.open("w") as log:

@@ -91,7 +91,15 @@ class RemoteSite(ClusterSite):
 
     def _start(self, pool, flags):
         key = "--key", write_keys(self.folder / "key", SECRET)
-        command = [sys.executable, "-m", "workers", *pool, *key, "--bind", "tcp://127.0.0.1:*"]
+        command = [
+            sys.executable,
+            "-m",
+            "balancer.worker",
+            *pool,
+            *key,
+            "--bind",
+            "tcp://127.0.0.1:*",
+        ]
         place = {"cwd": self._current, "env": os.environ | {"PWD": str(self._current)}}
         log = self._stack.enter_context(log_file(self.folder / "log"))
         self.owner = self._stack.enter_context(running(command, stdout=log, stderr=log, **place))

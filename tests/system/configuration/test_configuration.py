@@ -124,7 +124,7 @@ def test_a_folder_called_balancer_does_not_stop_the_cluster(here: Path) -> None:
     for name in ("__init__", "__main__", "handler", "wire"):
         (here / "balancer" / f"{name}.py").write_text("raise SystemExit('the wrong package')\n")
     (here / "mine.py").write_text(
-        "import workers\n\ndef handle(request):\n    return workers.current().attempt\n"
+        "import balancer\n\ndef handle(request):\n    return balancer.current().attempt\n"
     )
     with (
         LaunchedCluster("mine:handle", "-w", "1", cwd=here) as cluster,

@@ -44,7 +44,7 @@ def test_a_pool_follows_its_name_and_outlasts_a_failed_look_up(host, tmp_path):
     a, b, c = (f"tcp://127.0.0.{number}:6001" for number in (2, 3, 4))
     with cluster_on(host, tmp_path, ["dns://jobs.test:6001"], "--key", "key") as cluster:
         worker = ["tests.support.handlers.jobs:work", "--bind", b, "--key", tmp_path / "key"]
-        host.start([sys.executable, "-m", "workers", *worker])
+        host.start([sys.executable, "-m", "balancer.worker", *worker])
         (tmp_path / "hosts").write_text("127.0.0.2 jobs.test\n127.0.0.3 jobs.test\n::1 jobs.test\n")
         wait_until(lambda: slots(cluster) == {"jobs-1": a, "jobs-2": b})
         (tmp_path / "hosts").write_text("127.0.0.4 jobs.test\n127.0.0.3 jobs.test\n")

@@ -19,7 +19,13 @@ from tests.system.engines.endpoint_steps import EMPTY_POOL, is_listening, set_en
 @pytest.fixture(scope="module")
 def addresses():
     addresses = [free_address() for _ in range(3)]
-    command = [sys.executable, "-m", "workers", "tests.support.handlers.jobs:work", "--bind"]
+    command = [
+        sys.executable,
+        "-m",
+        "balancer.worker",
+        "tests.support.handlers.jobs:work",
+        "--bind",
+    ]
     with ExitStack() as stack:
         for address in addresses:
             stack.enter_context(running([*command, address]))

@@ -55,7 +55,7 @@ def ports(folder):
     addresses = [f"tcp://127.0.0.1:{port}" for port in (first, first + 1)]
     with ExitStack() as stack:
         for address in addresses:
-            command = [sys.executable, "-m", "workers", "jobs:Jobs", "--bind", address]
+            command = [sys.executable, "-m", "balancer.worker", "jobs:Jobs", "--bind", address]
             stack.enter_context(running(command, cwd=folder))
         wait_until(lambda: all(map(is_listening, addresses)))
         yield f"{first}-{first + 1}"
@@ -157,7 +157,7 @@ def test_a_cluster_is_refused_as_an_endpoint(tmp_path, has_key):
 
 def test_an_upload_that_waits_when_the_first_endpoint_joins_stays_on_its_machine(folder):
     http, address = f"127.0.0.1:{free_port()}", free_address()
-    command = [sys.executable, "-m", "workers", "--app", "jobs:app", "--bind", address]
+    command = [sys.executable, "-m", "balancer.worker", "--app", "jobs:app", "--bind", address]
     options = "--app", "jobs:app", "-w", "1", "--http", http, *LONG_TIMEOUTS
     # As on another machine, this worker does not find the gateway's socket.
     hide = "import balancer.worker.app.request_body as b, runpy; b.FILES_SOCKET = 'none'; "

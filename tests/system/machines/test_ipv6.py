@@ -25,7 +25,9 @@ def _needs_ipv6():
 def test_a_cluster_can_have_ipv6_addresses_alone():
     worker_address, address = (f"tcp://[::1]:{free_port()}" for _ in range(2))
     with (
-        running([sys.executable, "-m", "workers", "workers.demo:echo", "--bind", worker_address]),
+        running(
+            [sys.executable, "-m", "balancer.worker", "workers.demo:echo", "--bind", worker_address]
+        ),
         balancer.Cluster({"endpoints": [worker_address]}, bind=address) as cluster,
     ):
         assert cluster.address == address

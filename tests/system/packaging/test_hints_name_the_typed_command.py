@@ -19,16 +19,15 @@ NAMES = {
     "failover-cluster": [str(Path(sys.executable).with_name("failover-cluster"))],
     "run_cluster.py": [sys.executable, str(PROJECT / "run_cluster.py")],
     "python -m balancer": [sys.executable, "-m", "balancer"],
-    "python -m run_cluster": [sys.executable, "-m", "run_cluster"],
 }
 
 
 BIN = Path(sys.executable).parent
 OTHER_PROGRAMS = {
     "client": "-m balancer.client --key missing.key hello",
-    "worker": "-m workers workers.demo:echo --bind tcp://127.0.0.1:* --key missing.key",
-    "command worker": "-m run_cluster worker workers.demo:echo --bind tcp://127.0.0.1:* --key none",
-    "worker without a key": "-m workers workers.demo:echo --bind nonsense",
+    "worker": "-m balancer.worker workers.demo:echo --bind tcp://127.0.0.1:* --key missing.key",
+    "command worker": "-m balancer worker workers.demo:echo --bind tcp://127.0.0.1:* --key none",
+    "worker without a key": "-m balancer.worker workers.demo:echo --bind nonsense",
 }
 
 
@@ -109,8 +108,6 @@ def test_the_help_of_a_worker_names_its_command_and_describes_its_options(tmp_pa
     assert usage.startswith("usage: failover-cluster worker ")
     for flag in ("--bind ADDR", "--key FILE", "--max-body SIZE"):
         assert re.search(rf"^  {flag}  +\w+ ", usage, re.M), flag
-    older = output_of([sys.executable, "-m", "workers", "--help"], tmp_path)
-    assert older.startswith("usage: python -m workers ")
 
 
 def test_a_suffix_of_the_command_is_kept() -> None:

@@ -175,7 +175,7 @@ def test_our_own_runtime_started_by_hand_is_an_endpoint(
     start: Start, cluster_of: Callable[..., LaunchedCluster]
 ) -> None:
     address = free_address()
-    worker = start("-m", "workers", "workers.demo:echo", "--bind", address)
+    worker = start("-m", "balancer.worker", "workers.demo:echo", "--bind", address)
     cluster = cluster_of(static_pool(address, probe=True), workers=1)
     with plain_client(cluster.address) as client:
         assert client.ask("by hand")["body"] == "by hand"
@@ -207,7 +207,7 @@ def test_workers_of_both_kinds_serve_side_by_side(
 def test_a_reload_that_moves_endpoints_loses_nothing(start, cluster_of, tmp_path, gate):
     first, second = free_address(), free_address()
     for address in (first, second):
-        start("-m", "workers", "tests.support.handlers.jobs:work", "--bind", address)
+        start("-m", "balancer.worker", "tests.support.handlers.jobs:work", "--bind", address)
     cluster = cluster_of(static_pool(first), workers=1)
     with asker(cluster.address) as client:
         asked = [client.send({"until": gate.path}) for _ in range(8)]

@@ -111,7 +111,7 @@ def test_an_array_that_is_too_large_as_a_list_arrives_by_each_advice(tmp_path):
         with Cluster(pool, max_body=max_body) as cluster:
             return cluster.send(array, timeout=PATIENCE_S)
 
-    with running([sys.executable, "-m", "workers", f"{__name__}:size", "--bind", address]):
+    with running([sys.executable, "-m", "balancer.worker", f"{__name__}:size", "--bind", address]):
         refused = reply_with()
         assert refused.status == 413
         assert re.search("raise max_body. .* probe = true", refused.error)

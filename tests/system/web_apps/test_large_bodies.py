@@ -282,7 +282,7 @@ def test_downloads_end_if_disk_and_memory_are_full(with_small_disk):
 def with_endpoint(folder, *arguments):
     endpoint, file = free_address(), folder / "cluster.toml"
     file.write_text(f'[[pool]]\nname = "far"\nendpoints = ["{endpoint}"]\n')
-    command = [sys.executable, "-m", "run_cluster", "worker", "--app", APP, "--bind", endpoint]
+    command = [sys.executable, "-m", "balancer", "worker", "--app", APP, "--bind", endpoint]
     with subprocess.Popen(command, cwd=PROJECT) as worker:
         try:
             arguments = "--app", APP, "--config", str(file), *arguments

@@ -25,8 +25,6 @@ def start(project: str, records: str) -> None:
 
     def on_start(code: "CodeType", offset: int) -> object:
         path = code.co_filename
-        if path.endswith("/_failover_cluster.py"):  # it runs as a copy in site-packages
-            path = f"{project}/balancer/import_names/_failover_cluster.py"
         if path.startswith(product):
             module = path.removeprefix(f"{project}/").removesuffix(".py").replace("/", ".")
             function = code.co_qualname.replace(".<locals>", "")

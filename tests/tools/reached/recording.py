@@ -9,8 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 MODULE = "_record_reached"
-"""The recorder's name in site-packages. Python reads .pth files in the order of their names, and
-this one must come before the product's own."""
+"""The recorder's name in site-packages."""
 
 
 def record(project: Path, log: Path, command: list[str]) -> int:

@@ -201,7 +201,15 @@ def test_no_worker_outlives_a_launcher_that_is_killed(
     moment: str, options: list[str], tmp_path: Path, pids: list[int]
 ) -> None:
     address = f"ipc://{tmp_path}/w"
-    command = [sys.executable, "-m", "workers", "workers.demo:echo", "--bind", address, *options]
+    command = [
+        sys.executable,
+        "-m",
+        "balancer.worker",
+        "workers.demo:echo",
+        "--bind",
+        address,
+        *options,
+    ]
     launcher = launch(
         f"import os; print(os.getpid(), flush=True); os.execv({sys.executable!r}, {command})", pids
     )

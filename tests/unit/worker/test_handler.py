@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-import workers
+import balancer
 from balancer.worker.current_request import Current
 from balancer.worker.handler import Handler, load
 from tests.support.waiting import NEVER_S, PATIENCE_S
@@ -33,7 +33,7 @@ def test_a_class_is_set_up_once_serves_the_routes_of_its_methods_and_is_closed()
     handler.for_route("add").handle("pear", about)
     stock = handler.for_route("add").handle("plum", about)
     assert stock == ["apple", "pear", "plum"]
-    with pytest.raises(workers.Decline):
+    with pytest.raises(balancer.Decline):
         handler.for_route("sell").handle("pear", about)
     handler.close()
     assert stock == []
@@ -50,12 +50,12 @@ def test_a_function_that_yields_gives_a_list_or_a_stream() -> None:
 
 def test_there_is_no_current_request_outside_of_one() -> None:
     with pytest.raises(RuntimeError, match="only be called while"):
-        workers.current()
-    assert Handler(lambda _: workers.current().id, None).handle(0, about) == "r1"
+        balancer.current()
+    assert Handler(lambda _: balancer.current().id, None).handle(0, about) == "r1"
     with pytest.raises(ZeroDivisionError):
         Handler(lambda _: 1 / 0, None).handle(0, about)
     with pytest.raises(RuntimeError, match="only be called while"):
-        workers.current()
+        balancer.current()
 
 
 def test_the_remaining_time_runs_down_to_0() -> None:

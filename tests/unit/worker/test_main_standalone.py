@@ -15,7 +15,7 @@ from tests.support.waiting import PATIENCE_S
 
 def run_by_hand(*arguments: str, cwd: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [sys.executable, "-m", "workers", *arguments],
+        [sys.executable, "-m", "balancer.worker", *arguments],
         env=os.environ | {"PYTHONPATH": str(PROJECT)},
         cwd=cwd,
         capture_output=True,
@@ -61,7 +61,7 @@ def test_a_standalone_worker_without_a_key_refuses_an_address_that_is_not_local(
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_standalone_worker_prints_its_address_and_stops_on_a_signal(number: int) -> None:
-    command = [sys.executable, "-m", "workers", "workers.demo:echo"]
+    command = [sys.executable, "-m", "balancer.worker", "workers.demo:echo"]
     command += ["--bind", "tcp://127.0.0.1:*", "--name", "mine"]
     with running(command, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr.readline().startswith("worker mine is ready on tcp://127.0.0.1:")

@@ -66,7 +66,7 @@ class Command:
 @contextmanager
 def running(folder, port, *options, workers=2):
     (folder / "numbered.py").write_text(JOBS)
-    command = [sys.executable, "-m", "workers", "numbered:work", f"-w{workers}", *options]
+    command = [sys.executable, "-m", "balancer.worker", "numbered:work", f"-w{workers}", *options]
     command += [f"--bind=tcp://127.0.0.1:{port}", "--key", write_keys(folder / "key", SECRET)]
     left_out = (*THREAD_VARIABLES, "PYTHONUNBUFFERED")
     variables = {name: value for name, value in os.environ.items() if name not in left_out}

@@ -48,7 +48,7 @@ def test_the_worker_answers_and_ends_with_ssh(tmp_path):
     subprocess.run(["sh", "-c", block.text], cwd=tmp_path, check=True)
     write_ssh(tmp_path)
     program = tmp_path / "venv/failover-cluster"
-    write_program(program, f"env PYTHONPATH={python_path(PROJECT)} {sys.executable} -m run_cluster")
+    write_program(program, f"env PYTHONPATH={python_path(PROJECT)} {sys.executable} -m balancer")
     write_keys(tmp_path / "cluster.key", SECRET)
     port = free_port()
     command = [

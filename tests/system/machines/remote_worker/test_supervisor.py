@@ -80,7 +80,7 @@ def test_a_worker_that_dies_just_after_its_start_gets_backoff(tmp_path):
 )
 def test_a_mistake_ends_the_program_with_its_cause(tmp_path, arguments, text):
     arguments = arguments.format(key=write_keys(tmp_path / "key", SECRET)).split()
-    command = [sys.executable, "-m", "workers", *arguments]
+    command = [sys.executable, "-m", "balancer.worker", *arguments]
     done = subprocess.run(
         command, cwd=PROJECT, capture_output=True, text=True, timeout=PATIENCE_S, check=False
     )

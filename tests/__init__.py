@@ -1,1 +1,0 @@
-"""Every promise of the project has its test here."""
