@@ -180,7 +180,7 @@ def test_the_projects_own_run_cluster_wins(python: Path, tmp_path: Path) -> None
 def test_the_projects_own_tests_wins(editable_python: Path, tmp_path: Path, is_package) -> None:
     """The project uses the names of the checkout's own folders, such as ``tests/unit``."""
     folders = {path.parent.name for path in PROJECT.glob("tests/*/*.py")}
-    modules = ["tests.conftest", *(f"tests.{folder}.helpers" for folder in folders)]
+    modules = ["tests.helpers", *(f"tests.{folder}.helpers" for folder in folders)]
     write(tmp_path, {f"{name.replace('.', '/')}.py": "print('mine')" for name in modules})
     if is_package:
         write(tmp_path, {"tests/__init__.py": ""})

@@ -64,7 +64,7 @@ def test_types_are_kept_with_our_worker_at_an_endpoint(tmp_path):
     command = [
         sys.executable,
         "-m",
-        "workers",
+        "balancer.worker",
         "tests.support.values.samples:Values",
         "--bind",
         address,
