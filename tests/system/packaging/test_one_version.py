@@ -63,8 +63,10 @@ def test_a_cluster_serves_on_and_its_restart_and_its_log_name_the_fix(project):
         assert FIX in http.cluster.wait_for_log(CAUSE)
         restart = command_here("restart", "--wait", "--name", http.cluster.name)
         assert restart.returncode != 0
-        assert CAUSE in restart.stderr and FIX in restart.stderr
+        assert CAUSE in restart.stderr
+        assert FIX in restart.stderr
         assert http.post("/", 21).json == 42
+        assert "--stop-first" not in http.cluster.log()
 
 
 @pytest.mark.parametrize("count", ["1", "2"])
