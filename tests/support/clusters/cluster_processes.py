@@ -15,8 +15,8 @@ FORKED_WITHOUT_EXEC = 0x40
 
 
 def children_of(pid: int, module: str) -> list[int]:
-    """The processes that ``pid`` has started as ``python -m module``, the oldest first."""
-    return [child for child in all_children_of(pid) if module in arguments_of(child)[:4]]
+    """The processes that ``pid`` has started to run this module, the oldest first."""
+    return [child for child in all_children_of(pid) if module in arguments_of(child)[:5]]
 
 
 def all_children_of(pid: int) -> list[int]:
