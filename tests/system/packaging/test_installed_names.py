@@ -179,7 +179,8 @@ def test_the_projects_own_run_cluster_wins(python: Path, tmp_path: Path) -> None
 @pytest.mark.parametrize("is_package", [False, True], ids=["folder", "package"])
 def test_the_projects_own_tests_wins(editable_python: Path, tmp_path: Path, is_package) -> None:
     """The project uses the names of the checkout's own folders, such as ``tests/unit``."""
-    folders = {path.parent.name for path in PROJECT.glob("tests/*/*.py")}
+    files = [*PROJECT.glob("tests/*/*.py"), *PROJECT.glob("tests/unit/*/*.py")]
+    folders = {".".join(path.parent.relative_to(PROJECT / "tests").parts) for path in files}
     modules = ["tests.helpers", *(f"tests.{folder}.helpers" for folder in folders)]
     write(tmp_path, {f"{name.replace('.', '/')}.py": "print('mine')" for name in modules})
     if is_package:
