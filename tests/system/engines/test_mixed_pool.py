@@ -161,7 +161,7 @@ def test_an_upload_that_waits_when_the_first_endpoint_joins_stays_on_its_machine
     options = "--app", "jobs:app", "-w", "1", "--http", http, *LONG_TIMEOUTS
     # As on another machine, this worker does not find the gateway's socket.
     hide = "import balancer.worker.app.request_body as b, runpy; b.FILES_SOCKET = 'none'; "
-    command[1:3] = ["-c", hide + "runpy.run_module('workers', run_name='__main__')"]
+    command[1:3] = ["-c", hide + "runpy.run_module('balancer.worker', run_name='__main__')"]
     with (
         running(command, cwd=folder),
         ThreadPoolExecutor() as threads,
