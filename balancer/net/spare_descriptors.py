@@ -5,7 +5,7 @@ import os
 from contextlib import ExitStack
 
 OF_CONNECTION = 4
-"""How many file descriptors a client's connection through libzmq needs on Linux."""
+"""How many file descriptors a client's connection needs on Linux."""
 OF_FIRST_CONNECTION = 9
 """The same with a new ZeroMQ context. The context alone needs 5 on Linux, and 8 on macOS."""
 OF_WORKER = 8
@@ -18,7 +18,8 @@ def check_spare(count: int) -> None:
     """Raise OSError unless this process can open ``count`` more files."""
     with ExitStack() as spare:
         for _ in range(count):
-            spare.callback(os.close, os.open(os.devnull, os.O_RDONLY))
+            # not os.open: gevent replaces os.close with one that closes later
+            spare.enter_context(open(os.devnull, "rb", buffering=0))
 
 
 def as_shortage(error: OSError) -> OSError | None:

@@ -1,10 +1,9 @@
 """Wait for sockets that have either a high or a low priority.
 
-Client sockets have the low priority, so that the balancer can leave them unread while all workers
+The clients' ROUTER has the low priority, so that the balancer can leave it unread while all workers
 are busy, and still wake up for a worker's reply.
 """
 
-import math
 import os
 import select
 import selectors
@@ -24,11 +23,6 @@ class PrioritySelector(selectors.BaseSelector):
     def __init__(self) -> None:
         self._all = selectors.DefaultSelector()
         self._high_priority = selectors.DefaultSelector()
-        # The descriptor of an epoll object is readable when any descriptor in it is ready.
-        # ``wait_high_priority`` only needs to know that, and polling this one descriptor costs less
-        # than half of asking which descriptors are ready.
-        self._high_priority_poll = select.poll()
-        self._high_priority_poll.register(self._high_priority, select.POLLIN)
         self._callbacks: dict[int, Callable[[], object]] = {}
         if sys.platform == "linux":
             self._epoll_all = select.epoll.fromfd(os.dup(self._all.fileno()))
@@ -39,8 +33,8 @@ class PrioritySelector(selectors.BaseSelector):
         return self.register_low_priority(fileobj, events, data)
 
     def register_low_priority(self, fileobj: Any, events: int, data: Any) -> selectors.SelectorKey:
-        """Register a descriptor with low priority. It does not wake up ``wait_high_priority``, or
-        ``run_callbacks`` with ``urgent_only``."""
+        """Register a descriptor with low priority. It does not wake up ``run_callbacks`` with
+        ``urgent_only``."""
         key = self._all.register(fileobj, events, data)
         self._callbacks[key.fd] = data
         return key
@@ -79,13 +73,6 @@ class PrioritySelector(selectors.BaseSelector):
             if callback is not None:  # an earlier callback may have unregistered it
                 callback()
         return bool(ready)
-
-    def wait_high_priority(self, timeout_s: float) -> bool:
-        """Wait until a high-priority descriptor is ready, without running callbacks. Return True if
-        one is."""
-        if sys.platform != "linux":  # a kqueue stays readable until it is asked for its events
-            return bool(self._high_priority.select(timeout_s))
-        return bool(self._high_priority_poll.poll(math.ceil(timeout_s * 1000)))
 
     def get_map(self) -> Mapping[Any, selectors.SelectorKey]:
         return self._all.get_map()

@@ -281,7 +281,7 @@ class LimitedProtocol(HttpProtocol):
         # kernel's queue is counted only while we have more to write, because it then shows whether
         # a slow reader makes progress.
         if unsent_bytes or self._socket.family != socket.AF_UNIX:
-            unsent_bytes += queued_bytes(self._socket) or 0
+            unsent_bytes += queued_bytes(self._socket.fileno()) or 0
         delivered_bytes = self._written_bytes - unsent_bytes
         if not unsent_bytes:
             self.delivered_bytes = delivered_bytes

@@ -4,13 +4,7 @@
 """
 
 HEADER_BYTES_MAX = 4096
-FRAME_BYTES_MAX_LEAST = 2 * HEADER_BYTES_MAX
-"""The lower bound for the result of ``frame_bytes_max``. A client's handshake and headers must fit
-into a frame, even if ``max_body`` is very small."""
-READ_BYTES = 120 * 1024
-"""The size of an ordinary read from a socket. Python allocates a buffer of this size for each read.
-It is below 128 KiB, because from that size on, malloc by default needs system calls for each
-allocation."""
+CLIENT_FRAME_BYTES_LEAST = 1024**3
 LANES_MAX = 4096
 """The most requests that a worker takes at once."""
 BATCH_MAX = 1024
@@ -37,10 +31,11 @@ worker. A request with a longer route arrives without a route. No method of a ha
 name, and the header of a batch must stay small."""
 
 
-def frame_bytes_max(max_body_bytes: int) -> int:
-    """Return the size above which the balancer need not keep a client's frame. The content of a
-    larger frame is discarded, if it has at least 64 KiB and arrives in several reads."""
-    return max(2 * max_body_bytes, FRAME_BYTES_MAX_LEAST)
+def client_frame_bytes_max(max_body_bytes: int) -> int:
+    """Return the size of the largest frame that the balancer takes from a client. libzmq
+    disconnects the sender of a larger one without a reply, so the limit is far above
+    ``max_body``."""
+    return max(2 * max_body_bytes, CLIENT_FRAME_BYTES_LEAST)
 
 
 def batch_header_bytes_max(count: int) -> int:

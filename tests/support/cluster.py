@@ -29,11 +29,6 @@ LONG_TIMEOUTS = (
 _numbers = count(1)
 
 
-def is_req_rep_only() -> bool:
-    """Return True in a run with ``pytest --req-rep-only``."""
-    return "CLUSTER_REQ_REP_ONLY" in os.environ
-
-
 def run_cluster_command(*arguments: str, project: Path = PROJECT) -> list[str]:
     return [sys.executable, str(project / "run_cluster.py"), *arguments]
 

@@ -32,7 +32,7 @@ class LoadGenerator:
         # The connection keeps a value of our choice with each call, as ``call.owner``. Here that is
         # the time at which the request was due, from which its latency is measured.
         self._connection: Connection[float] | SeveralAddresses[float] = connect(
-            Target(address, key), started_at, may_be_plain=False
+            Target(address, key), started_at
         )
         self._next_tick_s = 0.0
         self.is_interrupted = False

@@ -61,8 +61,7 @@ class GreenPoll:
 
     def register(self, descriptor: int, events: int) -> None:
         if self._epoll is not None:
-            change = self._epoll.modify if descriptor in self._events else self._epoll.register
-            change(descriptor, events)
+            self._epoll.register(descriptor, events)
         self._events[descriptor] = events
 
     def poll(self, timeout_ms: float) -> list[tuple[int, int]]:

@@ -11,7 +11,7 @@ If the handler takes one request at a time, a batch should take at most ``batch_
 duration is estimated from the pool's recent requests, with a margin for the slow ones. So requests
 are sent alone if they take more than half of that budget on average, or if some of them take long.
 The estimate lags: after thousands of quick requests, the first slow requests may share a batch. If
-three or more requests arrive together, and their work takes at most 0.2 ms in all, one worker gets
+three or more requests arrive together, and their work takes at most 0.5 ms in all, one worker gets
 them as a batch even if other workers are idle.
 """
 

@@ -75,14 +75,15 @@ class Authenticator:
 
     def answer(self) -> None:
         """Answer libzmq's pending authentication requests: accept each client with a current
-        secret, and refuse the others."""
+        secret, and refuse the others. Accept each client of an unencrypted endpoint, too. libzmq
+        asks about these if the endpoint was bound after an encrypted one of the same socket."""
         while True:
             try:
                 version, id, _, _, _, *credentials = self._socket.recv_multipart(zmq.NOBLOCK)
             except zmq.Again:
                 return
             known = [[b"CURVE", z85.decode(public_key(secret))] for secret in self._secrets()]
-            status = b"200" if credentials in known else b"400"
+            status = b"200" if credentials in known or credentials == [b"NULL"] else b"400"
             self._socket.send_multipart([version, id, status, b"", b"", b""])
 
     def close(self) -> None:

@@ -1,10 +1,9 @@
-"""The gateway process, which accepts encrypted connections from clients that have the cluster's
-secret key (``--key``), and connects each client to the balancer.
+"""The gateway process, which accepts the connections of clients that have the cluster's secret key
+(``--key``), and relays their bytes to the balancer.
 
-    client ──tcp── tunnel ──ipc── ROUTER with CURVE (libzmq) ── tunnel ──ipc── balancer
+    client ──tcp── gateway ──ipc── the balancer's ROUTER, at the endpoint for the client's key
 
-libzmq does all the cryptography (CURVE), but our own code owns the TCP connections. libzmq could
-not limit what a peer sends before its handshake, accept two keys on one port, or disconnect a
-single client. Each client has its own ROUTER socket and its own connection to the balancer, so the
-balancer treats it like a local client.
+The balancer's libzmq does all the cryptography (CURVE), but the gateway owns the TCP connections.
+libzmq could not limit what a peer sends before its handshake, accept two keys on one port, or say
+why it has refused a peer. The other end is ``server/clients/keyed_endpoints.py``.
 """

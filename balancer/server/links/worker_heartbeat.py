@@ -4,7 +4,8 @@ libzmq sends a PING of ZeroMQ's protocol on the connection to each worker that s
 worker, libzmq's I/O thread answers it, not the handler. So a handler that is stuck in a loop still
 passes the heartbeat, and only the timeout of its request detects it. A connection that stays silent
 for too long counts as lost. If the worker is local and its process is frozen, the launcher, which
-has started it, then kills it.
+has started it, then kills it. A PING cannot overtake a large request that a frozen worker does not
+read, so the launcher also looks for frozen workers by itself.
 
 If the balancer gives up a busy remote worker, the work that the worker has done so far is wasted.
 So the longer the time limit of its current request, the longer such a worker may be silent.

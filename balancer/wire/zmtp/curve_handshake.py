@@ -9,14 +9,13 @@ that name its protocol version and its security mechanism.
 """
 
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp.zmtp_frames import FRAMING, encode_command
+from balancer.wire.zmtp.zmtp_frames import SIGNATURE, encode_command, read_head
 
-_SIGNATURE = b"\xff\x00\x00\x00\x00\x00\x00\x00\x01\x7f"
 _VERSION_AT, _MECHANISM_AT = 10, 12
 _MECHANISM = b"CURVE".ljust(20, b"\0")
 _MECHANISM_END = _MECHANISM_AT + len(_MECHANISM)
-GREETING = _SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
-CLUSTER_GREETING = b"\xffbalancer\x7f" + GREETING[len(_SIGNATURE) :]
+GREETING = SIGNATURE + b"\x03\x01" + _MECHANISM + bytes(32)
+CLUSTER_GREETING = b"\xffbalancer\x7f" + GREETING[len(SIGNATURE) :]
 """The greeting that a cluster sends its clients. It has the word "balancer" in eight padding bytes,
 which ZeroMQ libraries ignore. If another cluster is given this address as a worker by mistake, it
 recognizes the word and can report the mistake."""
@@ -137,7 +136,7 @@ def check_opening(data: bytes) -> None:
 def command_names(data: bytes) -> list[bytes]:
     """Return the names of the handshake commands, such as READY, in a ZeroMQ server's bytes."""
     names, at = [], len(GREETING)
-    while at < len(data) and (head := FRAMING.read(data, at)) is not None:
+    while at < len(data) and (head := read_head(data, at)) is not None:
         at = head.start + head.size_bytes
         if head.start < at <= len(data):
             names.append(data[head.start + 1 : head.start + 1 + data[head.start]])

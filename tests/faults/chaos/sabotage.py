@@ -56,9 +56,9 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FRONTEND,
-                "\n        if connection.queue_reply(envelope, body):\n",
-                "\n        if connection.queue_reply(envelope, body) and "
-                "connection.queue_reply(envelope, body):\n",
+                "        body = reply_encoding.encode_refusal(action, header.id, name)\n",
+                "        body = reply_encoding.encode_refusal(action, header.id, name)\n"
+                "        self.router.send(client, envelope, body)\n",
             ),
         ),
     ),
@@ -81,16 +81,14 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FRONTEND,
-                "            if connection.queue_reply(envelope, body):\n",
+                "            if not self.router.send(client, envelope, body):\n",
                 "            held, self._held = getattr(self, '_held', None), None\n"
                 "            if held is not None:\n"
-                "                self._queue_reply(*held[0], body)\n"
-                "                self._queue_reply(connection, envelope, held[1])\n"
+                "                self._send(held[0], body)\n"
+                "                self._send(request, held[1])\n"
                 "            elif self.open_requests:\n"
-                "                self._held = ((connection, envelope), body)\n"
-                "            else:\n"
-                "                self._queue_reply(connection, envelope, body)\n"
-                "            if not connection.has_ended:\n",
+                "                self._held = request, body\n"
+                "            elif not self.router.send(client, envelope, body):\n",
             ),
             *_GIVE_UP,  # the last reply that is held may never be sent
         ),
@@ -121,7 +119,7 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FRONTEND,
-                "reply_encoding.encode_refusal(action, id, self._name_for(action.request, header))",
+                "reply_encoding.encode_refusal(action, header.id, name)",
                 "reply_encoding.msgpack.packb({'status': 200, 'body': 'made up'})",
             ),
         ),
@@ -154,7 +152,6 @@ SABOTAGES: dict[str, Sabotage] = {
         "stop",
         (
             Edit("balancer/worker/calls/decoding.py", "now >= expires_at:", "False:"),
-            Edit("balancer/worker/calls/fast_path.py", "now >= expires_at:", "False:"),
             # Only a worker that is frozen before it begins a request shows the bug.
             Edit("tests/faults/chaos/schedule.py", '"stop": 0.12', '"stop": 0.3'),
             Edit("tests/faults/chaos/request_kinds.py", "throw < 0.02", "True"),
@@ -186,7 +183,7 @@ SABOTAGES: dict[str, Sabotage] = {
             Edit(
                 _FRONTEND,
                 "            header.once,\n",
-                "            header.once or len(envelope) != 12,\n",
+                "            header.once or len(envelope[0]) != 8,\n",
             ),
         ),
     ),

@@ -11,11 +11,11 @@ from zmq.utils.monitor import recv_monitor_message
 
 from balancer.net.keys.curve import new_secret, protect_client, public_key
 from balancer.wire.zmtp.curve_handshake import GREETING
-from balancer.wire.zmtp.zmtp_client import OPENING, encode_message
-from balancer.wire.zmtp.zmtp_frames import COMMAND, FRAMING, MORE
+from balancer.wire.zmtp.zmtp_frames import COMMAND, MORE, encode_head
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.damage import cut, damage_bytes, damage_message
 from tests.faults.fuzz.jobs import FORBIDDEN
+from tests.support.fakes.zmtp_dealer import OPENING, encode_message
 from tests.support.waiting import PATIENCE_S
 
 LEFT_OPEN_MAX = 300
@@ -38,9 +38,9 @@ OPENINGS = {
     "half a handshake": lambda dice: samples.CURVE_OPENING[: dice.randrange(266)],
     "damaged handshake": lambda dice: damage_bytes(dice, samples.CURVE_OPENING),
     "huge command": lambda dice: (
-        GREETING + FRAMING.write(COMMAND, 1 << dice.choice((20, 24, 40, 63))) + bytes(100_000)
+        GREETING + encode_head(COMMAND, 1 << dice.choice((20, 24, 40, 63))) + bytes(100_000)
     ),
-    "endless message": lambda dice: GREETING + FRAMING.write(MORE, 0) * 20_000,
+    "endless message": lambda dice: GREETING + encode_head(MORE, 0) * 20_000,
 }
 KINDS = [*OPENINGS, "wrong key", "only the public key", "wrong socket type", "damaged messages"]
 

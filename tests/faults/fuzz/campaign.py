@@ -10,14 +10,12 @@ from dataclasses import dataclass, field
 from random import Random
 
 from tests.faults.fuzz import samples
-from tests.faults.fuzz.byte_targets import handshakes, req_rep, zmtp
+from tests.faults.fuzz.byte_targets import handshakes
 from tests.faults.fuzz.http_target import http
 from tests.faults.fuzz.message_targets import replies, requests, workers
 from tests.support.waiting import PATIENCE_S
 
-TARGETS = {
-    one.__name__: one for one in (zmtp, req_rep, handshakes, requests, workers, replies, http)
-}
+TARGETS = {one.__name__: one for one in (handshakes, requests, workers, replies, http)}
 
 
 class TooSlow(BaseException):

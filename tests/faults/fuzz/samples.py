@@ -8,26 +8,17 @@ from balancer.values.payloads import pack_value
 from balancer.wire import worker_messages
 from balancer.wire.client_request import encode_header
 from balancer.wire.task import Task
-from balancer.wire.zmtp import curve_handshake, zmtp_handshake
-from balancer.wire.zmtp.zmtp_client import encode_opening
-from balancer.wire.zmtp.zmtp_frames import FRAMING, OLD_FRAMING, encode_command
+from balancer.wire.zmtp import curve_handshake, zmtp_frames
+from balancer.wire.zmtp.zmtp_frames import encode_command
 
-SIGNATURE = zmtp_handshake.GREETING[:10]
-PING = encode_command(b"PING", b"\x00\x10context")
+SIGNATURE = zmtp_frames.GREETING[:10]
 CURVE_OPENING = curve_handshake.GREETING + encode_command(b"HELLO", b"\x01" + bytes(193))
-CLIENT_OPENINGS = [
-    (encode_opening(b""), FRAMING),
-    (encode_opening(b"name") + PING, FRAMING),
-    (SIGNATURE + b"\x01\x05\x00\x00", FRAMING),
-    (b"\x01\x00", OLD_FRAMING),
-]
-"""ZMTP 3, 2 and 1."""
-_READY = zmtp_handshake.encode_ready(b"REP")
+_READY = zmtp_frames.encode_ready(b"REP")
 SERVER_OPENINGS = [
-    zmtp_handshake.GREETING + _READY,
-    zmtp_handshake.GREETING + b"\x06" + bytes(7) + _READY[1:],  # its size in 8 bytes
-    zmtp_handshake.GREETING.replace(b"\x03\x01", b"\x03\x00") + _READY + encode_command(b"PONG"),
-    zmtp_handshake.GREETING + curve_handshake.REFUSAL,
+    zmtp_frames.GREETING + _READY,
+    zmtp_frames.GREETING + b"\x06" + bytes(7) + _READY[1:],  # its size in 8 bytes
+    zmtp_frames.GREETING.replace(b"\x03\x01", b"\x03\x00") + _READY + encode_command(b"PONG"),
+    zmtp_frames.GREETING + curve_handshake.REFUSAL,
     curve_handshake.GREETING + encode_command(b"WELCOME", bytes(160)) + _READY,
     SIGNATURE + b"\x01\x04",
     b"\x05\x00name",

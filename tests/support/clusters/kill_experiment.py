@@ -23,7 +23,6 @@ class Experiment(NamedTuple):
     signal: str
     order: str
     restart: str
-    transport: str
 
     def __str__(self):
         return " ".join(map(str, self))
@@ -48,7 +47,7 @@ class Experiment(NamedTuple):
 
 def play(experiment: Experiment, folder: Path):
     record, gate = Record(folder / "runs"), Gate(folder / "gate")
-    options = ["-w", str(experiment.workers), experiment.restart, experiment.transport]
+    options = ["-w", str(experiment.workers), experiment.restart]
     with (
         LaunchedCluster("tests.support.handlers.jobs:work", *options, *LONG_TIMEOUTS) as cluster,
         plain_client(cluster.address) as client,

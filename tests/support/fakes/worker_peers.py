@@ -2,7 +2,6 @@
 
 import os
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,12 +10,9 @@ from dataclasses import dataclass
 
 import zmq
 
-from balancer.net.own_sockets import OwnRep
-from balancer.wire.size_limits import READ_BYTES
 from tests.support.processes import running
 from tests.support.waiting import PATIENCE_S
 
-BODY_BYTES_MAX = 1_000_000
 _PROCESS = """
 import sys, zmq
 socket = zmq.Context().socket(zmq.REP)
@@ -52,31 +48,6 @@ class Peer:
         """End the connections when all that was sent has left."""
         self._socket.close(linger_ms)
         self._context.term()
-
-
-class OwnSocketPeer:
-    """Listens for our own REQ socket, as a local worker does beside its socket of libzmq."""
-
-    def __init__(self, path: str) -> None:
-        self.path = path
-        self._listener = socket.socket(socket.AF_UNIX)
-        self._listener.bind(path)
-        self._listener.listen()
-        self._listener.settimeout(PATIENCE_S)
-
-    def accept(self) -> OwnRep:
-        """Accept the next connection, and complete its handshake. The caller must close it."""
-        connection, _ = self._listener.accept()
-        connection.settimeout(PATIENCE_S)
-        # Read before OwnRep sends our READY. After that, a balancer in another thread may send its
-        # first message at any moment, and the message is the caller's to receive.
-        handshake = connection.recv(READ_BYTES)
-        own = OwnRep(connection, BODY_BYTES_MAX)
-        assert own.receiver.take(handshake) is None, "no message may come before our READY"
-        return own
-
-    def close(self) -> None:
-        self._listener.close()
 
 
 @contextmanager

@@ -552,36 +552,6 @@ def say(request: Any) -> str:
     return "said"
 
 
-def hold_descriptors(request: Any) -> int:
-    """Take all that there are, or with False give them back; how many that is."""
-    import resource
-
-    resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
-    while request:
-        try:
-            _held.append(os.dup(0))
-        except OSError:
-            break
-    for descriptor in () if request else _held:
-        os.close(descriptor)
-    return len(_held)
-
-
-_held: list[int] = []
-
-
-def leave_an_alarm(request: Any) -> Any:
-    """Answer with much, and raise TimeoutError at the next SIGALRM. False gets a short answer."""
-
-    def too_late(*_: Any) -> None:
-        raise TimeoutError("too late")
-
-    if not request:
-        return "no alarm"
-    signal.signal(signal.SIGALRM, too_late)
-    return bytes(10_000_000)
-
-
 def check_size(request: Any) -> Any:
     if request == "ask another cluster":
         raise errors.BadRequest(Reply(400, error="not yours"))

@@ -11,8 +11,6 @@ from tests.support.clusters.stream import stream
 from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.req_rep
-
 JOBS = "tests.support.handlers.jobs:work"
 
 LEAK = """

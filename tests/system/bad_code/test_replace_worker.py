@@ -11,8 +11,6 @@ from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.machines.remote_worker import Worker, linked
 from tests.support.waiting import PATIENCE_S, Gate, wait_until
 
-pytestmark = pytest.mark.req_rep
-
 JOBS = "tests.system.bad_code.failing_handlers"
 WHY = r"its handler asked to be replaced: the device\nis gone"
 LARGE = bytes(500_000)

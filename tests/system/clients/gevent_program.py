@@ -92,7 +92,7 @@ def use_client(patch):
     ask_in_thread_pool(client)
     client.close()
     close_as_a_greenlet_begins_to_wait([ADDRESS])
-    close_as_a_greenlet_begins_to_wait([ADDRESS, "ipc://nobody"])  # with sockets of libzmq
+    close_as_a_greenlet_begins_to_wait([ADDRESS, "ipc://nobody"])
 
 
 def works(patch):

@@ -89,7 +89,7 @@ for n in range(20):
 """
 
 
-@pytest.mark.parametrize("others", [[], ["ipc://nobody"]], ids=["plain socket", "libzmq"])
+@pytest.mark.parametrize("others", [[], ["ipc://nobody"]], ids=["one address", "two addresses"])
 def test_ended_threads_of_the_pool_leave_no_connections_behind(tmp_path, monkeypatch, others):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "green_jobs.py").write_text(JOBS)

@@ -34,7 +34,6 @@ def namespace():
 
 
 @pytest.mark.gate_takes_each_value
-@pytest.mark.usefixtures("both_sockets")
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "[::1]"])
 def test_the_port_stays_free_while_a_call_waits(host):
     with ExitStack() as stack:
@@ -47,13 +46,13 @@ def test_the_port_stays_free_while_a_call_waits(host):
 
 @pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize("host", ["127.0.0.1", "[::1]"])
-@pytest.mark.parametrize("kind", ["plain", "libzmq", "key"])
+@pytest.mark.parametrize("kind", ["one address", "two addresses", "key"])
 def test_a_cluster_starts_there_and_answers_the_call(kind, host, tmp_path):
     address = f"tcp://{host}:{PORT}"
     key = write_keys(tmp_path / "cluster.key", new_secret()) if kind == "key" else None
     options = ["-w", "1", *(["--key", key] if key else [])]
     with ExitStack() as stack:
-        client = Client([address] * (1 + (kind == "libzmq")), timeout=NEVER_S, key=key)
+        client = Client([address] * (1 + (kind == "two addresses")), timeout=NEVER_S, key=key)
         stack.callback(client.close)
         call = client.submit(1)
         wait_for_tries()
@@ -80,7 +79,6 @@ def test_the_command_line_client_leaves_the_port_free():
             assert process.communicate(timeout=PATIENCE_S)[0] == "hello\n"
 
 
-@pytest.mark.usefixtures("both_sockets")
 def test_a_client_waits_while_that_port_is_the_only_one():
     set_source_ports(PORT, PORT)
     with Client(ADDRESS) as client:

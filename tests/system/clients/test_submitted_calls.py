@@ -10,8 +10,6 @@ from tests.support.handlers import embedded_jobs as jobs
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.system.clients.held_requests import Requests
 
-pytestmark = pytest.mark.req_rep
-
 
 def start(**options):
     return Cluster(jobs.note_and_wait, **jobs.LONG_LIMITS, **options)

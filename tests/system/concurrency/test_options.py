@@ -31,7 +31,7 @@ def answers(client, numbers):
     return {reply.body for reply in replies}
 
 
-@pytest.mark.parametrize("options", [(), ("--preload",), ("--req-rep-only",)], ids=str)
+@pytest.mark.parametrize("options", [(), ("--preload",)], ids=str)
 def test_each_worker_takes_so_many_requests_and_so_does_its_replacement(gate, options):
     cluster = LaunchedCluster(WAIT, "-w", "2", *EIGHT, *LONG_TIMEOUTS, *options)
     with cluster, asker(cluster.address) as client:

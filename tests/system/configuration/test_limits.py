@@ -13,8 +13,6 @@ from tests.support.clusters.steps import NEVER_MS, WORK, wait_for_queue, wait_un
 from tests.support.fakes.zmtp_dealer import GREETING, READY
 from tests.support.waiting import NEVER_S, PATIENCE_S
 
-pytestmark = pytest.mark.req_rep
-
 ONE_WORKER = (WORK, "-w", "1", *LONG_TIMEOUTS, "--hang-kill-after", f"{NEVER_S}s")
 UNLIMITED = {"timeout_ms": NEVER_MS, "try_timeout_ms": NEVER_MS}
 

@@ -15,7 +15,7 @@ def work(request: Any) -> int:
     """``cut`` the connection now or again and again, then wait for the file ``until``."""
     if request.get("cut") == "now":
         connections = cut()
-        assert connections == request["connections"], connections
+        assert connections == 1, connections
     elif request.get("cut") == "always":
         threading.Thread(target=cut_always, daemon=True).start()
     if "until" in request:
@@ -24,8 +24,7 @@ def work(request: Any) -> int:
 
 
 def cut() -> int:
-    """How many connections to our own socket files were shut down. All are found before the first
-    ends: that is the end of the others, too, as soon as the balancer sees it."""
+    """Shut down the connections to this worker's socket file, and return how many there were."""
     ours = [one for one in map(int, os.listdir("/proc/self/fd")) if _is_ours(one)]
     copies: list[socket.socket] = []
     for descriptor in ours:

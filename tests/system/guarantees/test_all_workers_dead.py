@@ -3,14 +3,10 @@
 import os
 import signal
 
-import pytest
-
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, balancer_pid, wait_until_all, worker_pids
 from tests.support.waiting import NEVER_S, wait_until
-
-pytestmark = pytest.mark.req_rep
 
 
 def kill_all(cluster):

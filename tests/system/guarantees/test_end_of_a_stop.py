@@ -93,7 +93,7 @@ def test_the_gateway_knows_that_an_exclusive_request_has_not_run():
         return GatewayRequest(msgpack.packb(payload), NEVER_S, exclusive=True)
 
     async def main(cluster, proxy):
-        connection = LoopConnection(Target(proxy.address), may_be_plain=True)
+        connection = LoopConnection(Target(proxy.address))
         await connection.submit(request({})).owner
         proxy.is_losing = True
         call = connection.submit(request({"record": ""}))

@@ -14,22 +14,20 @@ from tests.support.processes import is_stopped
 from tests.support.waiting import wait_until
 
 WORK = "tests.support.handlers.jobs:work"
-OURS, LIBZMQ = "--no-req-rep-only", "--req-rep-only"
 ROWS = [
-    Experiment(1, "KILL", "one by one", "--restart", OURS),
-    Experiment(1, "TERM", "at once", "--no-restart", LIBZMQ),
-    Experiment(1, "STOP", "one by one", "--no-restart", LIBZMQ),
-    Experiment(2, "KILL", "at once", "--no-restart", LIBZMQ),
-    Experiment(2, "TERM", "one by one", "--restart", OURS),
-    Experiment(2, "STOP", "one by one", "--restart", OURS),
-    Experiment(3, "KILL", "one by one", "--no-restart", LIBZMQ),
-    Experiment(3, "KILL", "one by one", "--restart", OURS),
-    Experiment(3, "TERM", "at once", "--restart", LIBZMQ),
-    Experiment(3, "STOP", "at once", "--no-restart", OURS),
-    Experiment(4, "KILL", "one by one", "--no-restart", OURS),
-    Experiment(4, "KILL", "at once", "--restart", LIBZMQ),
-    Experiment(4, "TERM", "one by one", "--no-restart", OURS),
-    Experiment(4, "STOP", "at once", "--restart", LIBZMQ),
+    Experiment(1, "KILL", "one by one", "--restart"),
+    Experiment(1, "TERM", "at once", "--no-restart"),
+    Experiment(1, "STOP", "one by one", "--no-restart"),
+    Experiment(2, "KILL", "at once", "--no-restart"),
+    Experiment(2, "TERM", "one by one", "--restart"),
+    Experiment(2, "STOP", "one by one", "--restart"),
+    Experiment(3, "KILL", "one by one", "--no-restart"),
+    Experiment(3, "TERM", "at once", "--restart"),
+    Experiment(3, "STOP", "at once", "--no-restart"),
+    Experiment(4, "KILL", "one by one", "--no-restart"),
+    Experiment(4, "KILL", "at once", "--restart"),
+    Experiment(4, "TERM", "one by one", "--no-restart"),
+    Experiment(4, "STOP", "at once", "--restart"),
 ]
 
 
@@ -49,10 +47,9 @@ def test_the_answer_after_freezes_is_that_of_the_manual(experiment, tmp_path):
     play(experiment, tmp_path)
 
 
-@pytest.mark.parametrize("transport", [OURS, LIBZMQ])
-def test_a_worker_that_dies_before_it_answers_the_ping_is_no_strike(transport, gate, tmp_path):
+def test_a_worker_that_dies_before_it_answers_the_ping_is_no_strike(gate, tmp_path):
     record = Record(tmp_path / "runs")
-    options = ["-w", "4", "--no-restart", transport, *LONG_TIMEOUTS]
+    options = ["-w", "4", "--no-restart", *LONG_TIMEOUTS]
     with LaunchedCluster(WORK, *options) as cluster, asker(cluster.address) as client:
         cluster.wait_for_workers(4)
         number = client.send({"record": record.path, "until": gate.path})

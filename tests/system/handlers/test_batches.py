@@ -2,16 +2,12 @@
 
 import time
 
-import pytest
-
 from balancer import Client
 from balancer.errors import HandlerError, Poisoned
 from tests.support.clients import asker
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import totals
 from tests.support.waiting import PATIENCE_S
-
-pytestmark = pytest.mark.req_rep
 
 TOGETHER = "tests.support.handlers.jobs:Together"
 

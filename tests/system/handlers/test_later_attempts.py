@@ -10,8 +10,6 @@ from balancer.errors import Unavailable
 from tests.support.handlers import embedded_jobs as jobs
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.req_rep
-
 
 @pytest.mark.parametrize("workers", [0, 1])
 def test_a_handler_is_asked_again_until_it_can_answer(tmp_path: Path, workers: int) -> None:

@@ -29,11 +29,8 @@ assert not Template(build, is_app=False).hazard"""
 THREAD_JOBS = """
 from balancer.worker.lanes.thread_jobs import ThreadJobs
 ThreadJobs(loop, 2)"""
-LISTEN = """
-from balancer.worker.sockets.inbox import _listen
-_listen("socket").close()"""
 BEFORE = """
-import _socket, asyncio, multiprocessing.resource_tracker, os
+import asyncio, multiprocessing.resource_tracker, os
 from concurrent.futures import process, thread
 loop = asyncio.new_event_loop()
 loop.set_default_executor(pool := thread.ThreadPoolExecutor())
@@ -44,7 +41,6 @@ CHANGES = {
     "thread of a process pool": ("del process._ExecutorManagerThread", IDLE),
     "default executor": ("del loop._default_executor", THREAD_JOBS),
     "name of an executor": ("del pool._thread_name_prefix", THREAD_JOBS),
-    "accept": ("_socket.socket = object", LISTEN),
     "resource tracker": ("del multiprocessing.resource_tracker._resource_tracker", TEMPLATE),
     "finalizer": ("del multiprocessing.util.Finalize(os, int)._callback", TEMPLATE),
     "environment": ("os.getenv = dict(os.environ).get", TEMPLATE),

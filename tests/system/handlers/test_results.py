@@ -12,8 +12,6 @@ from tests.support.machines.remote_worker import SECRET, Worker, cluster_for, wa
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.req_rep
-
 JOBS = "tests.system.handlers.empty_results"
 EMPTY = [None, "", b""]
 OPTIONS = {"on_empty": "answer", "timeout": PATIENCE_S}

@@ -122,7 +122,7 @@ def test_each_way_gives_the_value_of_a_direct_call_or_names_the_fix(shape):
 @pytest.mark.gate_takes_each_value
 @pytest.mark.parametrize(
     "options",
-    [{"concurrency": 2}, {"preload": True}, {"req_rep_only": True, "batch_max": 8}],
+    [{"concurrency": 2}, {"preload": True}, {"batch_max": 8}],
     ids=lambda options: next(iter(options)),
 )
 def test_the_only_method_gets_chunks_batches_and_streams_without_a_route(options):

@@ -22,8 +22,6 @@ from tests.support.handlers.streaming_jobs import Jobs
 from tests.support.processes import running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until, wait_until_async
 
-pytestmark = pytest.mark.req_rep
-
 ROOM_BYTES = 20_000_000
 
 

@@ -6,8 +6,6 @@ import balancer
 from balancer import Cluster, errors
 from tests.support.handlers import worker_jobs as jobs
 
-pytestmark = pytest.mark.req_rep
-
 
 @pytest.mark.parametrize("workers", [0, 2])
 def test_a_handler_that_raises_bad_request_gives_a_400_with_its_text_after_one_attempt(

@@ -3,14 +3,13 @@
 import json
 import os
 import shutil
-import socket
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from balancer.net.keys.key_file import create_key_file
-from tests.support.clients import plain_client
+from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster, command_here, run_cluster_command
 from tests.support.cluster_logs import log_file
 from tests.support.http import HttpClient
@@ -145,7 +144,7 @@ def test_a_later_configuration_hides_no_error_and_gets_each(project):
     assert (project / "own.log").read_text().count("in fail_inside") == 1
 
 
-@pytest.mark.parametrize("options", [[], ["--req-rep-only"], ["--concurrency=2"]])
+@pytest.mark.parametrize("options", [[], ["--concurrency=2"]])
 def test_a_filter_can_ask_for_the_request_of_an_error(project, options):
     with (
         cluster_of(project, *options, logging="imported") as cluster,
@@ -186,11 +185,9 @@ def test_an_http_error_has_the_id_of_the_log_and_of_trace(project):
         assert answer.json["request"].endswith("@mine")
 
 
-def test_a_refused_client_is_a_warning_of_the_balancer(project):
-    with cluster_of(project, *JSON) as cluster:
-        port = int(cluster.address.rpartition(":")[2])
-        with socket.create_connection(("127.0.0.1", port)) as connection:
-            connection.sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            record = json.loads(cluster.wait_for_log("a client was refused"))
+def test_a_mistake_of_a_client_is_a_warning_of_the_balancer(project):
+    with cluster_of(project, *JSON) as cluster, asker(cluster.address) as client:
+        client.send(None, misspelt=True)
+        record = json.loads(cluster.wait_for_log("the unknown key"))
     assert (record["level"], record["source"]) == ("warning", "balancer")
     assert "output" not in record

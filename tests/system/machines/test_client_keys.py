@@ -84,7 +84,7 @@ def test_the_other_addresses_are_tried_after_a_refusal(keyed, plain, wrong, capl
 
 def test_a_call_waits_for_an_address_that_has_not_refused(keyed, caplog):
     addresses = [keyed.address, free_address()]
-    with closing(connect(Target(addresses), monotonic(), may_be_plain=False)) as connection:
+    with closing(connect(Target(addresses), monotonic())) as connection:
         call = submit(connection)
         advance_until(connection, lambda: "needs a key" in caplog.text)
         reply = reply_at_the_deadline(connection, call)

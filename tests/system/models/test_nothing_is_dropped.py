@@ -11,7 +11,7 @@ from tests.support.cluster import LaunchedCluster, run_cluster_command
 COMPLETE, ROWS = "tests.system.models.handlers:complete", "tests.system.models.rows:Rows"
 
 
-@pytest.mark.parametrize("options", [(), ("--concurrency", "2"), ("--req-rep-only",)])
+@pytest.mark.parametrize("options", [(), ("--concurrency", "2")])
 def test_a_generator_gives_what_it_returns_before_a_chunk_and_reports_a_later_value(options):
     with (
         LaunchedCluster(COMPLETE, "-w", "1", *options) as cluster,

@@ -13,8 +13,6 @@ from tests.support.http import HttpClient
 from tests.support.ports import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.req_rep
-
 STREAMS = ("tests.support.handlers.streaming_jobs:Jobs", "-w", "1", *LONG_TIMEOUTS)
 
 

@@ -63,7 +63,7 @@ def test_trace_has_the_route_of_a_refused_an_open_and_a_cancelled_request():
 
 def test_a_request_that_did_not_reach_its_worker_was_not_held_by_it():
     with (
-        LaunchedCluster("workers.demo:echo", "-w1", "--no-req-rep-only", *LONG_TIMEOUTS) as cluster,
+        LaunchedCluster("workers.demo:echo", "-w1", *LONG_TIMEOUTS) as cluster,
         Client(cluster.address, timeout=NEVER_S) as client,
     ):
         pid = cluster.kill("echo-1", signal.SIGSTOP)
@@ -72,10 +72,9 @@ def test_a_request_that_did_not_reach_its_worker_was_not_held_by_it():
         cluster.wait_for_holder()
         cluster.kill("echo-1")
         assert call.result() == 1
-        # If the heartbeat's socket reports the death first, the request may have been read.
         cluster.wait_for_log("answered 200")
-        was_held = "held request" in cluster.wait_for_log("killed by SIGKILL")
-        assert was_held != ("was not reached" in cluster.log())
+        assert "held request" not in cluster.wait_for_log("killed by SIGKILL")
+        assert "was not reached" in cluster.log()
 
 
 @contextmanager

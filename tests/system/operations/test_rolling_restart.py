@@ -14,8 +14,6 @@ from tests.support.clusters.stream import stream
 from tests.support.processes import is_alive
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.req_rep
-
 WORKERS = 2
 SLOW_START = """
 import os, pathlib, time

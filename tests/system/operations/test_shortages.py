@@ -74,12 +74,12 @@ def assert_answers(cluster):
 @pytest.mark.parametrize("options", [[], ["--preload"], ["--concurrency", "2"]], ids=str)
 def test_the_number_of_open_files_that_the_error_names_is_enough(options):
     options = ["-w", "3", *options]
-    error = error_of_start(*options, prefix=("prlimit", "--nofile=26"))
+    error = error_of_start(*options, prefix=("prlimit", "--nofile=36"))
     needed = error.partition("the balancer needs at least ")[2].partition(" ")[0]
     assert "but the hard limit" in log_of_serving_cluster(options, needed)
 
 
-@pytest.mark.parametrize("limit", [*range(39, 44)])
+@pytest.mark.parametrize("limit", [*range(49, 54)])
 def test_a_command_with_too_few_open_files_for_all_workers_warns_and_serves(limit):
     assert f"but the hard limit is {limit}" in log_of_serving_cluster(["-w", "5"], limit)
 

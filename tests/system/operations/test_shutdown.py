@@ -16,8 +16,6 @@ from tests.support.clusters.steps import WORK, balancer_pid, wait_for_queue
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.req_rep
-
 
 @contextmanager
 def ending_cluster(*options, exit_code=0):

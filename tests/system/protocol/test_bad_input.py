@@ -14,15 +14,14 @@ import zmq
 
 from tests.support.clients import PlainClient, plain_client
 from tests.support.cluster import LaunchedCluster
-from tests.support.clusters.steps import balancer_pid
-from tests.support.fakes.zmtp_dealer import GREETING, READY
+from tests.support.fakes.zmtp_dealer import greet
 from tests.support.waiting import PATIENCE_S, wait_until
 
 MEMORY_MARGIN_BYTES = 64 << 20
 """A leak of one large payload per message would be several times as much."""
 GOOD = msgpack.packb("good")
 LARGE = b"\xc6" + struct.pack(">I", 20_000_000) + bytes(20_000_000)
-OVER_THE_HARD_LIMIT = b"\xc6" + struct.pack(">I", 40_000_000) + bytes(40_000_000)
+HUGE = b"\xc6" + struct.pack(">I", 40_000_000) + bytes(40_000_000)
 
 
 def header(**fields: Any) -> list[bytes]:
@@ -70,13 +69,7 @@ MALFORMED: dict[str, Sequence[bytes]] = {
 TOO_LARGE: dict[str, Sequence[bytes]] = {
     "a payload of 20 MB": [b"", LARGE],
     "a header and a payload of 20 MB": [b"", msgpack.packb({"id": "big"}), LARGE],
-    "a payload of 40 MB": [b"", OVER_THE_HARD_LIMIT],
-    "a header and two payloads of 40 MB": [
-        b"a",
-        b"",
-        msgpack.packb({}),
-        *[OVER_THE_HARD_LIMIT] * 2,
-    ],
+    "a payload of 40 MB": [b"", HUGE],
 }
 
 
@@ -150,39 +143,36 @@ def test_a_request_above_the_size_limit_gets_a_413(cluster: LaunchedCluster, nam
             assert (reply["status"], reply["reason"]) == (413, "too_large")
 
 
-def test_others_are_served_while_a_frame_is_read_and_not_kept(
+def test_others_are_served_while_a_large_frame_arrives(
     cluster: LaunchedCluster, other: PlainClient
 ) -> None:
     with connection(cluster) as raw:
-        raw.sendall(GREETING + READY + b"\x01\0\x02" + (1 << 32).to_bytes(8, "big"))
-        pid = balancer_pid(cluster)
-        memory_bytes = resident_bytes(pid)
+        greet(raw)
+        raw.sendall(b"\x01\0\x02" + (1 << 29).to_bytes(8, "big"))
         for number in range(50):
             raw.sendall(bytes(2 << 20))
             assert other.ask(number)["body"] == number
-        assert resident_bytes(pid) < memory_bytes + MEMORY_MARGIN_BYTES
 
 
-def test_an_impossible_frame_size_ends_the_connection_and_is_logged(
-    cluster: LaunchedCluster,
-) -> None:
+def test_a_frame_above_1_gib_ends_the_connection(cluster: LaunchedCluster) -> None:
     with connection(cluster) as raw:
-        raw.sendall(GREETING + READY + b"\x01\0\x02" + (1 << 63).to_bytes(8, "big"))
-        while raw.recv(1 << 16):
-            pass
-    assert "max_body" in cluster.wait_for_log(f"a frame of {1 << 63} bytes")
+        greet(raw)
+        raw.sendall(b"\x01\0\x02" + ((1 << 30) + 1).to_bytes(8, "big"))
+        assert raw.recv(1 << 16) == b""
 
 
-def test_random_bytes_on_the_port_end_their_connection(cluster: LaunchedCluster) -> None:
+def test_random_bytes_on_the_port_harm_nobody(cluster: LaunchedCluster) -> None:
     """Some of them happen to be an old version of the protocol, and are answered in it."""
     for seed in range(20):
         with connection(cluster) as raw:
             try:
                 raw.sendall(random.Random(seed).randbytes(1_000_000))
+                raw.shutdown(socket.SHUT_WR)
                 while raw.recv(1 << 16):
                     pass
-            except ConnectionError:
-                pass  # closed with some of it unread
+            except OSError as error:
+                if isinstance(error, TimeoutError):
+                    raise  # otherwise it was closed with some of it unread
 
 
 def test_a_client_that_speaks_an_old_version_is_answered(cluster: LaunchedCluster) -> None:

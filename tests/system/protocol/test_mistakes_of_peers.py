@@ -52,13 +52,10 @@ def test_the_log_and_the_503_say_what_was_wrong_with_a_reply(rep, tmp_path, repl
         assert client.reply(number).body == 42
 
 
-@pytest.mark.parametrize("has_key", [False, True])
-def test_a_worker_that_connects_to_the_clients_address_is_told_to_bind(rep, tmp_path, has_key):
-    key = ()
-    if has_key:
-        key = "--key", write_keys(tmp_path / "key", secret := new_secret())
-        rep.curve_serverkey = rep.curve_publickey = zmq.curve_public(secret)
-        rep.curve_secretkey = secret
+def test_a_worker_with_a_key_that_connects_to_the_clients_address_is_told_to_bind(rep, tmp_path):
+    key = "--key", write_keys(tmp_path / "key", secret := new_secret())
+    rep.curve_serverkey = rep.curve_publickey = zmq.curve_public(secret)
+    rep.curve_secretkey = secret
     with LaunchedCluster(WORK, "-w", "1", *key) as cluster:
         rep.connect(cluster.address)
         line = cluster.wait_for_log("was refused")

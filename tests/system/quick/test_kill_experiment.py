@@ -5,9 +5,9 @@ import pytest
 from tests.support.clusters.kill_experiment import Experiment, play
 
 ROWS = [
-    Experiment(2, "KILL", "only one", "--no-restart", "--no-req-rep-only"),
-    Experiment(3, "KILL", "one by one", "--no-restart", "--no-req-rep-only"),
-    Experiment(2, "TERM", "at once", "--no-restart", "--req-rep-only"),
+    Experiment(2, "KILL", "only one", "--no-restart"),
+    Experiment(3, "KILL", "one by one", "--no-restart"),
+    Experiment(2, "TERM", "at once", "--no-restart"),
 ]
 
 

@@ -8,8 +8,6 @@ from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import WORK, full_status, totals, wait_until_all
 from tests.support.waiting import Gate, wait_until
 
-pytestmark = pytest.mark.req_rep
-
 TRIES_PER_HEDGE = Limits().tries_per_hedge
 
 

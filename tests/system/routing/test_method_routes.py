@@ -11,8 +11,6 @@ from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.steps import balancer_pid, totals
 from tests.support.waiting import PATIENCE_S
 
-pytestmark = pytest.mark.req_rep
-
 PICTURES = "tests.support.handlers.jobs:Pictures"
 
 

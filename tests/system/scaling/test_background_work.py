@@ -105,7 +105,6 @@ def shared(tmp_path_factory):
     ("name", "start", "work", "options"),
     [
         ("Plain", "thread", "thread mail", ()),
-        ("Plain", "thread", "thread mail", ("--req-rep-only",)),
         ("Plain", "thread", "thread mail", LANES),
         ("Plain", "pool_job", "thread module_0", ()),
         ("Plain", "process_job", "thread ", ()),

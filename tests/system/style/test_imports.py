@@ -18,7 +18,6 @@ pytestmark = pytest.mark.style
 ON_THE_PATH_OF_A_REQUEST = (
     "server",
     "net.zmq_socket",
-    "net.own_sockets",
     "net.listener",
     "wire",
     "core",

@@ -14,8 +14,6 @@ from tests.support.clusters.steps import WORK, totals, wait_for_queue, wait_unti
 from tests.support.processes import is_alive
 from tests.support.waiting import NEVER_S, Gate, wait_until
 
-pytestmark = pytest.mark.req_rep
-
 TRY_TIMEOUT_S = 0.3
 SHORT_TRIES = (*LONG_TIMEOUTS, "--try-timeout", f"{TRY_TIMEOUT_S}s", "--overtime")
 GATED_START = "tests.support.handlers.gated_start:work"

@@ -53,7 +53,7 @@ def app(environ, start_response):
 """
 
 
-@pytest.mark.parametrize("options", [[], ["--preload"], ["--req-rep-only"], ["--concurrency", "4"]])
+@pytest.mark.parametrize("options", [[], ["--preload"], ["--concurrency", "4"]])
 @pytest.mark.parametrize("library", PATCHES)
 def test_greenlets_run_between_requests_and_hold_back_no_part(library, options, tmp_path):
     (tmp_path / "shop.py").write_text(PATCHES[library] + APP)

@@ -16,10 +16,10 @@ APPS = "tests.system.web_apps.waiting_apps"
 APP = f"{APPS}:app"
 
 
-@pytest.mark.parametrize("link", ["stream", "req-rep", "key"])
+@pytest.mark.parametrize("link", ["local", "key"])
 def test_the_application_gets_a_disconnect_and_its_worker_stays(link, tmp_path):
-    file, options = tmp_path / "steps", ["--req-rep-only"] * (link == "req-rep")
-    local = cluster(APP, *LONG_TIMEOUTS, *options, workers=1)
+    file = tmp_path / "steps"
+    local = cluster(APP, *LONG_TIMEOUTS, workers=1)
     with with_remote_worker(tmp_path, APP) if link == "key" else local as server:
         pid = server.get("/").text
         with server.connect() as client:

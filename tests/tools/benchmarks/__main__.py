@@ -8,9 +8,8 @@ number in flight for 0.8 s. The pools of processes get their load inside their o
 in flight, their caller waits for each answer. multiprocessing.Pool hands out many requests at once.
 CPU is the processor time of all processes, the client included.
 
-The row key compares a cluster with and without CURVE to its client (key, strict), and with and
-without CURVE to workers on tcp (tcp+key, tcp). A client with a key passes through a gateway. For a
-client with 32 or more open requests, the gateway collects frequent replies for 1 ms.
+The row key compares a cluster with and without CURVE to its client (key, cluster), and with and
+without CURVE to workers on tcp (tcp+key, tcp). A client with a key passes through a gateway.
 """
 
 import argparse
@@ -20,10 +19,9 @@ import platform
 import signal
 import sys
 import time
-from pathlib import Path
 from typing import Any
 
-from tests.tools.benchmarks import picture, report, table
+from tests.tools.benchmarks import report, table
 from tests.tools.benchmarks.contestants import usable
 from tests.tools.benchmarks.rounds import Results, Scale, play
 from tests.tools.benchmarks.rows import rows_of_cost, rows_of_echo, rows_of_growth, rows_of_work
@@ -55,8 +53,6 @@ def main() -> int:
     print(f"took {time.monotonic() - began_at:.0f} s", file=say)
     if arguments.json:
         print(json.dumps(_words(list(all_results.values()), missing), indent=1))
-    if arguments.picture:
-        Path(arguments.picture).write_text(picture.draw(all_results["echo"]), encoding="utf-8")
     return int(any(one.troubles or not one.values for one in all_results.values()))
 
 
@@ -90,14 +86,11 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--json", action="store_true", help="print JSON, the tables to stderr")
     parser.add_argument("--rows", help=f"only these, with commas: {', '.join(ROWS)}")
     parser.add_argument("--rounds", type=int, help="turns of each contestant (3; long rows 1)")
-    parser.add_argument("--picture", metavar="FILE.svg", help="draw the row echo as a bar chart")
     arguments = parser.parse_args()
     if unknown := set((arguments.rows or "").split(",")) - {"", *ROWS}:
         parser.error(f"no rows of ours: {', '.join(sorted(unknown))}")
     if arguments.rounds is not None and arguments.rounds < 1:
         parser.error("--rounds must be at least 1")
-    if arguments.picture and "echo" not in _names(arguments):
-        parser.error("--picture needs the row echo")
     return arguments
 
 

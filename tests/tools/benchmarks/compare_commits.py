@@ -79,13 +79,13 @@ def main() -> None:
     )
     parser.add_argument("commits", nargs="+", metavar="COMMIT")
     parser.add_argument("--starts", type=int, default=10, help="at least 2 (default: 10)")
-    parser.add_argument("--only", choices=["strict", "batch"])
+    parser.add_argument("--only", choices=["cluster", "batch"])
     arguments = parser.parse_args()
     if arguments.starts < 2:
         parser.error("--starts must be at least 2")
     with ExitStack() as stack:
         trees = {stack.enter_context(checkout(commit)): commit for commit in arguments.commits}
-        for contestant in [arguments.only] if arguments.only else ["strict", "batch"]:
+        for contestant in [arguments.only] if arguments.only else ["cluster", "batch"]:
             starts = [
                 ratios_of_start([PROJECT, *trees], contestant) for _ in range(arguments.starts)
             ]

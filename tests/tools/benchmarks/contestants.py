@@ -97,7 +97,7 @@ def behind(module: str) -> Open:
         with (
             tempfile.TemporaryDirectory(prefix="bench-") as directory,
             crew(setting, f"ipc://{directory}/{{number}}") as (endpoints, pids),
-            peer(module, json.dumps(endpoints)) as balancer,
+            peer(module, json.dumps(endpoints), "tcp://127.0.0.1:*") as balancer,
         ):
             with deadline(PATIENCE_S, "the balancer's start"):
                 endpoint = balancer.hear()["endpoint"]
@@ -138,7 +138,9 @@ def with_endpoints(*, has_key: bool) -> Open:
         with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
             key = ["--key", write_keys(Path(folder, "key"), new_secret())] if has_key else []
             addresses = [free_address() for _ in range(setting.workers)]
-            workers = [peer("workers", setting.job, "--bind", one, *key) for one in addresses]
+            workers = [
+                peer("balancer.worker", setting.job, "--bind", one, *key) for one in addresses
+            ]
             roots = [stack.enter_context(worker).pid for worker in workers]
             config = Path(folder, "cluster.toml")
             config.write_text(f"[[pool]]\nendpoints = {addresses}")
@@ -216,11 +218,10 @@ CONTESTANTS: dict[str, Open] = {
     "executor": within("executor"),
     "pool": within("pool"),
     "pebble": within("pebble"),
-    "strict": ours(),
+    "cluster": ours(),
     "batch": ours(*BATCH_OPTIONS),
     "client": ours(through_client=True),
     "client+batch": ours(*BATCH_OPTIONS, through_client=True),
-    "req-rep": ours("--req-rep-only"),
     "key": open_with_key,
     "tcp": with_endpoints(has_key=False),
     "tcp+key": with_endpoints(has_key=True),

@@ -22,7 +22,7 @@ CALLS_MS = (1, 10, 100)
 def measure(workers: int, rounds: int, seconds: float) -> Iterator[str]:
     """Yield the lines of the manual's table."""
     plans = [Plan(2 * workers, seconds, cpu_s=ms / 1000, warm_up=2 * workers) for ms in CALLS_MS]
-    with CONTESTANTS["strict"](Setting(workers, SLEEP)) as running:
+    with CONTESTANTS["cluster"](Setting(workers, SLEEP)) as running:
         outcomes = [[running.run(plan) for plan in plans] for _ in range(rounds)]
     yield (
         "| a call takes | the balancer's time for a request | cores that it can feed (computed) "

@@ -4,15 +4,15 @@ from collections.abc import Iterator, Sequence
 
 from tests.tools.benchmarks.rounds import Results
 
-OURS = ("strict", "batch")
+OURS = ("cluster", "batch")
 LEGEND = """\
 direct    a client connected to the workers, nobody between: who is busy or dead is not looked at
 proxy     libzmq's own proxy in C between them, as blind
 loop      the textbook's balancer: one request at a time to each worker, no promises
 executor  concurrent.futures.ProcessPoolExecutor; pool: multiprocessing.Pool; pebble: ProcessPool
-strict    this project; batch: this project with --batch-max 32
-client    strict, called through Client instead of a bare socket; client+batch: the same for batch
-strict/it how many times a contestant's own figure strict's is: more req/s and less CPU are better
+cluster   this project; batch: this project with --batch-max 32
+client    the same through Client instead of a bare socket; client+batch: that with --batch-max 32
+cluster/it  the figure of cluster divided by the contestant's: more req/s and less CPU are better
 """
 
 

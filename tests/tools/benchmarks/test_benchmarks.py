@@ -60,11 +60,11 @@ def test_another_contestant_begins_each_round() -> None:
 
 def test_results_are_medians_of_their_rounds() -> None:
     results = Results(ECHO, 3)
-    for number, (loop, strict) in enumerate([(100, 50), (10, 5), (80, 60)]):
+    for number, (loop, cluster) in enumerate([(100, 50), (10, 5), (80, 60)]):
         results.note(number, "loop", {"8": {"req/s": loop}})
-        results.note(number, "strict", {"8": {"req/s": strict}})
+        results.note(number, "cluster", {"8": {"req/s": cluster}})
     assert results.median("8", "loop", "req/s") == 80
-    assert results.ratio("8", "strict", "loop", "req/s") == 0.5
+    assert results.ratio("8", "cluster", "loop", "req/s") == 0.5
     assert results.ratio("8", "batch", "loop", "req/s") is None
 
 

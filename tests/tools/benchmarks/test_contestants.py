@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-import xml.etree.ElementTree
 from dataclasses import replace
 
 import pytest
@@ -11,7 +10,7 @@ import pytest
 from tests.support.measured_processes import PeerFailed
 from tests.support.processes import is_alive, process_tree
 from tests.support.waiting import wait_until
-from tests.tools.benchmarks import clients, one_balancer, picture, report, table
+from tests.tools.benchmarks import clients, one_balancer, report, table
 from tests.tools.benchmarks.contestants import CONTESTANTS, Setting
 from tests.tools.benchmarks.plans import Plan
 from tests.tools.benchmarks.rounds import Scale, Turn, play
@@ -19,7 +18,7 @@ from tests.tools.benchmarks.rows.rows_of_echo import OUTSTANDING, ROWS, section_
 
 ECHO = replace(next(row for row in ROWS if row.name == "echo"), settings=(Setting(workers=1),))
 FEW = Scale(requests_max=40)
-CHOSEN = ["direct", "loop", "strict", "client"]
+CHOSEN = ["direct", "loop", "cluster", "client"]
 
 
 def test_the_echo_row_has_figures_for_every_contestant() -> None:
@@ -35,10 +34,7 @@ def test_the_echo_row_has_figures_for_every_contestant() -> None:
     lines = list(table.lines(results))
     assert [line.split()[0] for line in lines[3 : 3 + len(CHOSEN)]] == CHOSEN
     words = json.loads(json.dumps(report.to_words(results)))
-    assert words["sections"][sections[0]]["strict"]["req/s"]["strict/it"] == 1.0
-    drawing = xml.etree.ElementTree.fromstring(picture.draw(results))
-    bars = [element for element in drawing.iter() if element.tag.endswith("rect")]
-    assert len(bars) == len(picture.IN_FLIGHT) * len(picture.LABELS.keys() & CHOSEN)
+    assert words["sections"][sections[0]]["cluster"]["req/s"]["cluster/it"] == 1.0
 
 
 def test_the_echo_row_also_measures_process_pools() -> None:

@@ -1,5 +1,5 @@
 """Fixtures for the tests of clients."""
 
-from tests.support.fixtures.clients import both_sockets, no_periodic_wakeup, pool
+from tests.support.fixtures.clients import no_periodic_wakeup, pool
 
-__all__ = ["both_sockets", "no_periodic_wakeup", "pool"]
+__all__ = ["no_periodic_wakeup", "pool"]

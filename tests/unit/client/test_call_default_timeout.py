@@ -112,7 +112,7 @@ def test_a_call_that_is_sent_again_keeps_its_end():
     with (
         with_deadline(7_200_000, silence) as first,
         with_deadline(7_200_000, silence) as second,
-        closing(connect(Target([first.address, second.address]), now, may_be_plain=False)) as link,
+        closing(connect(Target([first.address, second.address]), now)) as link,
     ):
         call = send_default(link, now)
         first.stop()

@@ -20,8 +20,6 @@ from tests.support.fakes.fake_balancer import Later, balancing, echo, held, refu
 from tests.support.ports import free_address
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.usefixtures("both_sockets")
-
 SHORT_DEFAULTS = {"timeout": DefaultTimeout(0.3), "key": None, "otel": False}
 
 
@@ -220,7 +218,7 @@ def test_an_item_that_a_stop_refuses_goes_to_a_cluster_that_had_no_workers_earli
     with (
         balancing(refusing_first(Reason.NO_WORKERS)) as first,
         balancing(stopping_later) as second,
-        closing(connect(Target([first.address, second.address]), 0.0, may_be_plain=False)) as both,
+        closing(connect(Target([first.address, second.address]), 0.0)) as both,
     ):
         call = both.submit(item(once), None, 0.0)
         wait_until(lambda: second.asked, step=lambda: both.advance(0.0))

@@ -36,9 +36,6 @@ from tests.support.ports import free_address, free_port
 from tests.support.processes import descriptors
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.usefixtures("both_sockets")
-
-
 # --- answers ------------------------------------------------------------------------------------
 
 

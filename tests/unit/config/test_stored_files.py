@@ -43,6 +43,7 @@ def test_the_key_file_has_its_two_secrets(key_file):
 @pytest.mark.parametrize("name", ["function", "pools", "endpoints", "application"])
 def test_a_printed_configuration_keeps_each_of_its_values(name, stored_text, tmp_path):
     stored = tomllib.loads(stored_text(name))
+    del stored["req_rep_only"]  # it is accepted, but does nothing and is not printed
     opened = tomllib.loads(to_toml(from_file(tmp_path, stored_text(name))))
     assert {key: opened.get(key) for key in stored} == stored
 

@@ -8,9 +8,9 @@ from balancer.process.descriptor_limit import descriptors_for_clients
 @pytest.mark.parametrize(
     ("all_of_them", "workers", "clients"),
     [
-        (1 << 20, 4, (1 << 20) - 4672),
-        (1 << 20, 1000, (1 << 20) - 18_064),
-        (9344, 4, 4672),
+        (1 << 20, 4, (1 << 20) - 5708),
+        (1 << 20, 1000, (1 << 20) - 19_100),
+        (11_416, 4, 5708),
         (4096, 4, 2048),
         (20, 4, 10),
     ],

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from balancer.server import transport
-from balancer.server.clients import all_connections, client_connection
+from balancer.server.clients import connected_client
 from balancer.server.links import worker_heartbeat, worker_socket
 from tests.support.fakes.worker_peers import Peer, peer
 from tests.support.waiting import NEVER_S
@@ -15,8 +15,7 @@ from tests.unit.server.transport_loop import Clock, Loop
 
 @pytest.fixture(autouse=True)
 def no_timeouts(monkeypatch):
-    monkeypatch.setattr(all_connections, "GREETING_TIMEOUT_S", NEVER_S)
-    monkeypatch.setattr(client_connection, "READS_WITHIN_S", NEVER_S)
+    monkeypatch.setattr(connected_client, "READS_WITHIN_S", NEVER_S)
     monkeypatch.setattr(worker_socket, "HANDSHAKE_IVL_MS", int(NEVER_S * 1000))
     monkeypatch.setattr(worker_heartbeat, "HEARTBEAT_TIMEOUT_MS", int(NEVER_S * 1000))
     monkeypatch.setattr(worker_heartbeat, "SILENCE_MAX_S", NEVER_S)

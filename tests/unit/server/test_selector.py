@@ -44,15 +44,12 @@ def test_ready_descriptors_are_called_back_and_urgent_only_skips_those_of_low_pr
             register = selector.register_low_priority if name == "a" else selector.register
             register(near, EVENT_READ, partial(called.append, name))
             assert called.by(selector) == called.by(selector, urgent_only=True) == []
-            assert not selector.wait_high_priority(0)
         pairs[0][1].send(b"x")
         assert (called.by(selector), called.by(selector, urgent_only=True)) == (["a"], [])
-        assert not selector.wait_high_priority(0)
         for _, far in pairs[1:]:
             far.send(b"x")
         assert called.by(selector) == ["a", "b", "c"]
         assert called.by(selector, urgent_only=True) == ["b", "c"]
-        assert selector.wait_high_priority(0)
         assert {key.fd for key, _ in selector.select(0)} == {near.fileno() for near, _ in pairs}
 
 

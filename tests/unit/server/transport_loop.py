@@ -14,7 +14,6 @@ from balancer.core.default_limits import Limits
 from balancer.core.events import Event, RequestArrived, WorkerConnected, WorkerReady
 from balancer.core.vocabulary import RequestId, WorkerId
 from balancer.server import transport
-from balancer.server.clients.client_connection import ClientConnection
 from balancer.server.links.worker_socket import Target
 from balancer.server.transport import Transport
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -40,7 +39,8 @@ class Loop:
         self._pending: list[Event] = []
 
     def close(self) -> None:
-        self.transport.close()
+        if not self.transport._context.closed:
+            self.transport.close()
         self.close_client()
 
     def _note_once_name(self, name: bytes) -> bool:
@@ -74,14 +74,13 @@ class Loop:
         assert turns < 30, "something wakes the loop again and again"
 
     def wait_for_unread_request(self) -> None:
-        selector = self.transport.selector
-        wait_until(
-            lambda: (
-                self.transport.frontend.connections.readable
-                or any(isinstance(key.fileobj, ClientConnection) for key, _ in selector.select(0))
-            ),
-            what="input from the client",
-        )
+        assert self.transport.frontend.router._socket.poll(PATIENCE_S * 1000)
+        # The poll has consumed the descriptor's signal, as a send would.
+        self.transport.frontend.router._may_have_lost_signal = True
+
+    def wait_for_unread_reply(self, worker: WorkerId = WORKER) -> None:
+        _, replies = self.transport.links.open[worker].filenos()
+        assert select.select([replies], [], [], PATIENCE_S)[0]
 
     def wait_for_unread_death(self, worker: WorkerId = WORKER) -> None:
         monitor, *_ = self.transport.links.open[worker].filenos()
@@ -100,13 +99,11 @@ class Loop:
         worker: WorkerId = WORKER,
         *,
         is_ours: bool = False,
-        own_socket_path: str = "",
+        mark_path: str = "",
     ) -> None:
         """Open a link and wait until it is ready."""
         self.transport.links.dial(
-            Target(
-                worker, address, is_ours or bool(own_socket_path), own_socket_path=own_socket_path
-            )
+            Target(worker, address, is_ours or bool(mark_path), mark_path=mark_path)
         )
         assert [self.next(), self.next()] == [WorkerConnected(worker), WorkerReady(worker)]
 
@@ -135,9 +132,8 @@ class Clock:
     ) -> list[Event]:
         """One turn, in which a wait for descriptors that are not ready takes no real time."""
         with pytest.MonkeyPatch.context() as patch:
-            for name in ("run_callbacks", "wait_high_priority"):
-                wait = getattr(self._transport.selector, name)
-                patch.setattr(self._transport.selector, name, partial(self._skip, wait))
+            selector = self._transport.selector
+            patch.setattr(selector, "run_callbacks", partial(self._skip, selector.run_callbacks))
             until = self.now + timeout_s
             events = self._transport.poll(until, has_no_idle_worker=has_no_idle_worker)
             return list(one_by_one(events))

@@ -1,9 +1,8 @@
-"""The envelope of a client's message, and the placeholder for an oversized frame."""
+"""The envelope of a client's message."""
 
 import pytest
 
 from balancer.wire import client_request
-from balancer.wire.client_frames import TOO_LARGE
 from balancer.wire.client_request import Header, Unreadable
 from tests.unit.wire.samples import PAYLOAD, Incoming, accepted, read, refused
 
@@ -29,7 +28,6 @@ def test_an_envelope_frame_above_the_size_limit_is_refused(extra: int, is_read: 
 
 def test_one_frame_is_a_request_without_an_envelope() -> None:
     assert client_request.decode_request([PAYLOAD]) == (client_request.NO_HEADER, PAYLOAD)
-    assert client_request.decode_request([TOO_LARGE, TOO_LARGE]).is_too_large
 
 
 def test_a_longer_message_without_an_empty_frame_is_unreadable() -> None:
@@ -44,8 +42,3 @@ def test_a_frame_before_a_valid_header_is_ignored():
     header = client_request.encode_header(priority=2)
     found = accepted(b"other", header, PAYLOAD)
     assert found == Incoming(Header(priority=2), PAYLOAD)
-
-
-def test_a_payload_equal_to_the_too_large_marker_is_an_ordinary_payload() -> None:
-    assert accepted(bytes(bytearray(TOO_LARGE))).header == Header()
-    assert not refused(b"x", bytes(bytearray(TOO_LARGE)), b"x").is_too_large

@@ -6,7 +6,6 @@ import msgpack
 import pytest
 
 from balancer.wire import client_request, size_limits
-from balancer.wire.client_frames import TOO_LARGE
 from balancer.wire.client_request import Header, Unreadable
 from tests.unit.wire.samples import PAYLOAD, Incoming, accepted, nested, pack, refused
 
@@ -190,24 +189,6 @@ def test_the_id_is_read_although_the_payload_is_missing() -> None:
 def test_an_id_that_cannot_be_echoed_is_left_out() -> None:
     assert refused(pack({"id": 7, "v": 9}), PAYLOAD).id is None
     assert refused(b"\xc1", PAYLOAD).id is None
-
-
-@pytest.mark.parametrize(
-    ("body", "id"),
-    [
-        ([TOO_LARGE, TOO_LARGE], None),
-        ([pack({"id": "x"}), TOO_LARGE, TOO_LARGE], "x"),
-        ([pack({"id": b"x"}), TOO_LARGE, TOO_LARGE, b"more"], b"x"),
-        ([pack({"id": 7}), TOO_LARGE, TOO_LARGE], None),
-        ([TOO_LARGE, TOO_LARGE, b"payload"], None),
-    ],
-)
-def test_a_too_large_request_keeps_the_id_of_an_earlier_header(
-    body: list[bytes], id: bytes | str | None
-) -> None:
-    for envelope in ([], [b"tag"]):
-        found = refused(*body, envelope=envelope)
-        assert (found.is_too_large, found.id) == (True, id)
 
 
 def test_a_repeated_header_makes_no_invalid_request_valid():

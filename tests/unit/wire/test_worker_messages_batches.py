@@ -1,6 +1,5 @@
 """The messages of batches, both ends: what is said is what is read, and nonsense is garbled."""
 
-import struct
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -55,8 +54,6 @@ def test_any_other_pong_means_that_it_does_not_know_batches(frames: list[bytes])
 HEADERS = [("r-1", 1, 1.5, None), ("r-2", 3, 0.0004, None)]
 ENTRIES = [["r-1", 1, 1500, None], ["r-2", 3, 0, 1001.25]]
 OUR_HEADERS = [("r-1", 1, 1.5, 1001.25), ("r-2", 3, 0.0004, 1002.5)]
-OUR_TASKS = [Task(b"\x01", *OUR_HEADERS[0]), Task(b"\x02", *OUR_HEADERS[1])]
-FIXED_HEADER = batch_frames(OUR_HEADERS, [b"\x01", b"\x02"])[0]
 
 
 def test_a_batch_arrives_as_it_was_sent() -> None:
@@ -68,21 +65,9 @@ def test_a_batch_arrives_as_it_was_sent() -> None:
     ]
 
 
-def test_a_batch_for_our_worker_has_the_fixed_header() -> None:
-    entries = struct.pack("<IddIdd", 1, 1.5, 1001.25, 3, 0.0004, 1002.5)
-    header = b"\xc1\x00" + entries + b"r-1\0r-2"
-    assert batch_frames(OUR_HEADERS, [b"\x01", b"\x02"])[0] == header
-    assert worker_messages.decode_batch([FIXED_HEADER, b"\x01", b"\x02"]) == OUR_TASKS
-
-
-def test_a_fixed_header_for_another_number_of_tasks_is_a_wire_error() -> None:
-    payloads = [b"\x01"] * 3
-    with pytest.raises(WireError, match="does not describe its 3 requests"):
-        worker_messages.decode_batch([FIXED_HEADER, *payloads])
-    headers = [FIXED_HEADER[:end] for end in range(1, len(FIXED_HEADER) - len("\0r-2"))]
-    for header in (*headers, FIXED_HEADER + b"\0"):
-        with pytest.raises(WireError, match="does not describe its 2 requests"):
-            worker_messages.decode_batch([header, *payloads[:2]])
+def test_a_batch_for_our_worker_has_the_expiry_times() -> None:
+    tasks = worker_messages.decode_batch(batch_frames(OUR_HEADERS, [b"\x01", b"\x02"]))
+    assert [task.expires_at for task in tasks] == [1001.25, 1002.5]
 
 
 def test_a_single_task_has_fewer_frames_than_any_batch() -> None:

@@ -9,7 +9,7 @@ from balancer.core.vocabulary import Batching
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import NEVER, TINY_S, OpenRequest, State, Worker
 
-HAND_OVER_S = 0.0002
+HAND_OVER_S = 0.0005
 """Work that takes no longer than this may go to one worker, instead of being shared out."""
 
 

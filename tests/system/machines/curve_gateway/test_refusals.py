@@ -8,11 +8,12 @@ import zmq
 
 from balancer.net.keys.curve import new_secret
 from balancer.remote.curve_gateway.gateway import HANDSHAKES_MAX
-from balancer.wire.zmtp.curve_handshake import GREETING
+from balancer.wire.zmtp.curve_handshake import GREETING, OPENING_BYTES
 from tests.support.fixtures.keyed_cluster import keyed_cluster
 from tests.support.handlers.curve_gateway_jobs import is_served, receive, send
 from tests.support.machines.key_files import write_keys
-from tests.support.waiting import PATIENCE_S
+from tests.support.proxy import Proxy
+from tests.support.waiting import PATIENCE_S, wait_until
 
 
 def raw(cluster, host="127.0.0.1"):
@@ -81,13 +82,22 @@ def test_open_handshakes_keep_no_client_out(cluster, connect):
 
 @pytest.mark.real_limits
 def test_a_slow_handshake_makes_room_if_clients_have_the_other_connections(connect, tmp_path):
-    limited = ("sh", "-c", 'ulimit -n 256; exec "$@"', "sh")  # room for 32 connections
+    limited = ("sh", "-c", 'ulimit -n 256; exec "$@"', "sh")  # room for 64 connections
     with keyed_cluster(tmp_path, prefix=limited) as cluster, ExitStack() as stack:
-        assert all(is_served(connect(cluster)) for _ in range(20))
-        for _ in range(12):
+        assert all(is_served(connect(cluster)) for _ in range(40))
+        for _ in range(24):
             stack.enter_context(raw(cluster))
         assert is_served(connect(cluster))
         cluster.wait_for_log("was ended to make room for another client")
+
+
+def test_an_unfinished_handshake_does_not_hold_up_a_stop(own_cluster, connect):
+    with Proxy(own_cluster.address) as proxy:
+        proxy.hold_back_after(OPENING_BYTES)
+        connect(proxy, own_cluster.secret)
+        wait_until(lambda: proxy.is_holding_back)
+        own_cluster.launcher.terminate()
+        assert own_cluster.launcher.wait(PATIENCE_S) == 0
 
 
 def test_keys_change_while_the_cluster_runs(connect, tmp_path):
@@ -100,7 +110,7 @@ def test_keys_change_while_the_cluster_runs(connect, tmp_path):
         renewed = connect(cluster, new)
         assert all(map(is_served, [idle, renewed, connect(cluster)]))
         write_keys(tmp_path / "cluster.key", new)
-        cluster.wait_for_log("its key was removed")
+        connect(cluster)
         cluster.wait_for_log("a wrong or an old key")
         (tmp_path / "go").touch()
         assert receive(busy)["status"] == 200

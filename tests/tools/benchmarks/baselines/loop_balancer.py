@@ -17,7 +17,7 @@ def main() -> None:
     context = zmq.Context()
     context.max_sockets = 4096
     front = context.socket(zmq.ROUTER)
-    front.bind("tcp://127.0.0.1:*")
+    front.bind(sys.argv[2])
     poller = zmq.Poller()
     poller.register(front, zmq.POLLIN)
     idle = []

@@ -12,7 +12,7 @@ from tests.support.measured_processes import die_with, say
 def main() -> None:
     context = zmq.Context()
     front = context.socket(zmq.ROUTER)
-    front.bind("tcp://127.0.0.1:*")
+    front.bind(sys.argv[2])
     back = context.socket(zmq.DEALER)
     for endpoint in json.loads(sys.argv[1]):
         back.connect(endpoint)

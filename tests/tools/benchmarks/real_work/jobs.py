@@ -4,8 +4,12 @@ import os
 import signal
 import time
 from contextlib import suppress
+from typing import Any
+
+Request = dict[str, Any]
 
 KILL_VARIABLE = "BENCHMARK_KILL_FILE"
+REDIS_VARIABLE = "BENCHMARK_REDIS_SOCKET"
 KILLABLE_MS = 10
 
 
@@ -18,3 +22,8 @@ def compute(work_ms):
             os.remove(os.environ[KILL_VARIABLE])
             os.kill(os.getpid(), signal.SIGKILL)
     return work_ms
+
+
+def answer(request: Request) -> Request:
+    compute(request["ms"])
+    return request

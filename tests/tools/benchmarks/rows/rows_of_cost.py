@@ -102,7 +102,7 @@ ROWS = [
         "from the start of run_cluster.py to its first answer",
         (Column("first answer ms"), Column("all workers ms")),
         measure_start,
-        ("strict", "batch"),
+        ("cluster", "batch"),
     ),
     Row(
         "memory",
@@ -113,7 +113,7 @@ ROWS = [
             Column("everything", 1),
         ),
         measure_memory,
-        ("loop", "strict", "batch"),
+        ("loop", "cluster", "batch"),
         (Setting(has_fresh_workers=True),),
     ),
     Row(
@@ -126,7 +126,7 @@ ROWS = [
             Column("grown KiB"),
         ),
         measure_million,
-        ("strict", "batch"),
+        ("cluster", "batch"),
         rounds=1,
         is_default=False,
     ),

@@ -5,7 +5,7 @@ from tests.tools.benchmarks.contestants import Running
 from tests.tools.benchmarks.plans import Outcome, Plan
 from tests.tools.benchmarks.rounds import Column, Figures, Row, Sections, Turn
 
-EVERYBODY = ("direct", "proxy", "loop", "executor", "pool", "pebble", "strict", "batch")
+EVERYBODY = ("direct", "proxy", "loop", "executor", "pool", "pebble", "cluster", "batch")
 OUTSTANDING = (1, 8, 64, 256)
 
 RATE = Column("req/s", 0, is_compared=True)
@@ -70,20 +70,11 @@ ROWS = [
         EVERYBODY,
     ),
     Row(
-        "req-rep",
-        "echo of 100 bytes, 4 workers, without and with --req-rep-only",
-        (RATE, *LATENCIES, CPU),
-        measure_echo,
-        ("strict", "req-rep"),
-        rounds=7,
-        is_default=False,
-    ),
-    Row(
         "key",
         "echo of 100 bytes, 4 workers, without and with CURVE",
         (RATE, *LATENCIES, CPU),
         measure_echo,
-        ("strict", "key", "tcp", "tcp+key"),
+        ("cluster", "key", "tcp", "tcp+key"),
         rounds=7,
         is_default=False,
     ),

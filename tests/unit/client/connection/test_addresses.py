@@ -7,8 +7,6 @@ import pytest
 from balancer.client import Client
 from tests.support.ports import free_address
 
-pytestmark = pytest.mark.usefixtures("both_sockets")
-
 
 @pytest.mark.parametrize("address", ["nonsense", "tcp://127.0.0.1:port", [], ["tcp://[", "x"]])
 def test_an_invalid_address_is_refused(address: str | list[str]) -> None:

@@ -1,7 +1,6 @@
 """One connection and its pauses, with a clock that the test sets."""
 
 from contextlib import closing
-from select import select
 from time import monotonic
 
 import pytest
@@ -11,7 +10,7 @@ from balancer.client.connection.connection import Connection
 from balancer.core.vocabulary import Reason
 from tests.support.client.connection import advance_until, reply_at_the_deadline, submit
 from tests.support.fakes.fake_balancer import balancing, refused, silence
-from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.waiting import NEVER_S, wait_until
 
 
 def drains(asked):
@@ -34,13 +33,13 @@ def test_a_cancellation_is_sent_although_its_socket_is_retired_first():
 
     with (
         balancing(answer) as up,
-        closing(Connection(up.address, 0.0, may_be_plain=True)) as connection,
+        closing(Connection(up.address, 0.0)) as connection,
     ):
         accepted = connection.submit(PackedRequest(b"\1", NEVER_S), None, 0.0)
         wait_until(lambda: connection.advance(0.0) or up.asked)
         connection.submit(PackedRequest(b"\2", NEVER_S), None, 0.0)
         connection.advance(0.0)
-        assert select(connection.filenos(), [], [], PATIENCE_S)[0]  # the refusal is still unread
+        wait_until(connection.has_news)  # the refusal is still unread
         connection.cancel(accepted)
         assert wait_until(lambda: connection.advance(0.0) or up.cancelled) == [1]
 
@@ -87,6 +86,7 @@ def test_one_stop_costs_a_call_only_one_of_its_three_losses():
     """The stop cuts the call off, and then ends the client's next connection without reading it."""
 
     def cuts_off_and_reads_no_more(asked):
+        stopping._answers_hello = False
         return refused(Reason.DRAINING, may_have_run=True) if len(stopping.asked) == 1 else None
 
     with (
@@ -96,8 +96,8 @@ def test_one_stop_costs_a_call_only_one_of_its_three_losses():
         call = submit(connection)
         advance_until(connection, lambda: killed.asked)
         killed.stop()
-        with balancing(cuts_off_and_reads_no_more, killed.port, hello=False) as stopping:
-            advance_until(connection, lambda: len(stopping.asked) + stopping.hellos == 2)
+        with balancing(cuts_off_and_reads_no_more, killed.port) as stopping:
+            advance_until(connection, lambda: len(stopping.asked) + stopping.hellos == 3)
         with balancing(port=killed.port):
             advance_until(connection, lambda: call.answer is not None)
     assert call.reply().status == 200

@@ -11,6 +11,7 @@ from contextlib import closing, contextmanager
 import pytest
 
 from balancer.client.call import DEFAULT_TIMEOUT_S, PackedRequest
+from balancer.client.connection import dealer
 from balancer.client.connection.connection import Connection
 from balancer.client.connection.dealer import heartbeat_timeout_s
 from balancer.net import listener
@@ -52,20 +53,27 @@ def lost_at(link, call):
     return next(now for now in times if link.advance(now) or call.losses)
 
 
-@pytest.mark.parametrize("is_plain", [True, pytest.param(False, marks=needs_counters)])
+@needs_counters
 @pytest.mark.parametrize(
     ("timeouts_s", "limit_s"),
     [([10], 3), ([30], 3), ([200, 30], 20), ([DEFAULT_TIMEOUT_S], 40), ([3600], 60)],
 )
-def test_silence_may_last_a_tenth_of_the_longest_timeout(balancer, is_plain, timeouts_s, limit_s):
-    with frozen_during_calls(balancer, timeouts_s, may_be_plain=is_plain) as (link, calls):
+def test_silence_may_last_a_tenth_of_the_longest_timeout(balancer, timeouts_s, limit_s):
+    with frozen_during_calls(balancer, timeouts_s) as (link, calls):
         assert limit_s < lost_at(link, calls[0]) <= limit_s + 3
 
 
-def test_one_of_several_addresses_is_left_soon_whatever_the_timeout(balancer):
-    options = {"may_be_plain": True, "is_one_of_several": True}
-    with frozen_during_calls(balancer, [3600], **options) as (link, [call]):
-        assert lost_at(link, call) <= 6
+@pytest.mark.slow
+def test_one_of_several_addresses_is_left_soon_whatever_the_timeout(balancer, monkeypatch):
+    monkeypatch.setattr(dealer, "HEARTBEAT_TIMEOUT_S", 1)
+    monkeypatch.setattr(dealer, "HEARTBEAT_TIMEOUT_MAX_S", 3600)
+    with frozen_during_calls(balancer, [3600], is_one_of_several=True) as (link, [call]):
+        wait_until(lambda: link.advance(0.0) or call.losses)
+
+
+def test_a_single_ipc_address_gets_the_longest_silence():
+    with closing(Connection("ipc://nobody", 0.0)) as link:
+        assert link._dealer._socket.heartbeat_timeout == heartbeat_timeout_s(math.inf) * 1000
 
 
 @needs_counters
@@ -82,5 +90,5 @@ def test_the_kernels_limit_on_retransmissions_follows_the_open_calls(balancer):
 
 
 def test_the_clusters_end_of_a_connection_waits_longer_than_any_client():
-    idle_s, interval_s, count = listener._KEEPALIVE.values()
+    idle_s, interval_s, count = listener.KEEPALIVE.values()
     assert idle_s + interval_s * count > heartbeat_timeout_s(math.inf)

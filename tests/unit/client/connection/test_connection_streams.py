@@ -48,11 +48,11 @@ class Scene:
         self.advance_until(lambda: other.answer)
 
 
-@pytest.fixture(params=[True, False], ids=["plain", "libzmq"])
-def scene(request):
+@pytest.fixture
+def scene():
     with (
         router() as (socket, address),
-        closing(Connection(address, monotonic(), may_be_plain=request.param)) as connection,
+        closing(Connection(address, monotonic())) as connection,
     ):
         yield Scene(socket, connection)
 

@@ -11,7 +11,6 @@ from tests.support.ports import free_address
 from tests.support.waiting import NEVER_S
 
 
-@pytest.mark.usefixtures("both_sockets")
 def test_the_next_address_is_asked_where_nobody_listens_or_a_balancer_dies() -> None:
     with balancing() as first, balancing() as second:
         nobody = free_address()
@@ -24,7 +23,6 @@ def test_the_next_address_is_asked_where_nobody_listens_or_a_balancer_dies() -> 
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("both_sockets")
 def test_a_listener_that_does_not_speak_is_left_for_the_next_address() -> None:
     with (
         socket.create_server(("127.0.0.1", 0)) as mute,

@@ -195,7 +195,7 @@ def test_an_idle_client_tries_an_address_that_was_gone_before_it_gives_up():
     port, now = free_port(), monotonic()
     with refusing(Reason.QUEUE_FULL) as full:
         addresses = [f"tcp://127.0.0.1:{port}", full.address]
-        with closing(several_addresses.connect(Target(addresses), now, may_be_plain=False)) as link:
+        with closing(several_addresses.connect(Target(addresses), now)) as link:
 
             def status_after(idle_s):
                 call = link.submit(PackedRequest(b"\x01", NEVER_S), None, monotonic() + idle_s)

@@ -80,15 +80,15 @@ def test_with_steady_durations_samples_are_rare_and_have_no_short_period(took_s:
 def test_requests_per_dispatch_is_how_many_fit_into_one_round_trip() -> None:
     service = ServiceTime()
     assert service.requests_per_dispatch() == 0
-    service.record(0.00043, 10)
+    service.record(0.00103, 10)
     assert service.requests_per_dispatch() == 4
-    service.record(0.00041, 10)
+    service.record(0.00101, 10)
     assert service.requests_per_dispatch() == 4
     service = ServiceTime()
-    service.record(0.00041, 10)
+    service.record(0.00101, 10)
     assert service.requests_per_dispatch() == 5
     service = ServiceTime()
-    service.record(0.0003, 1)
+    service.record(0.0006, 1)
     assert service.requests_per_dispatch() == 0
 
 
@@ -105,14 +105,14 @@ def test_the_fixed_cost_of_a_batch_does_not_keep_batches_small() -> None:
     assert service.requests_per_dispatch() >= 32
     service = ServiceTime()
     service.record(0.00004, 1)  # at least half counts as its own
-    assert service.requests_per_dispatch() == 10
+    assert service.requests_per_dispatch() == 25
 
 
 def test_one_slow_request_keeps_requests_per_dispatch_at_0_for_long() -> None:
     service = ServiceTime()
     service.record(0.00001, 1)
-    assert service.requests_per_dispatch() == 40
-    service.record(0.02, 1)
+    assert service.requests_per_dispatch() == 100
+    service.record(0.05, 1)
     for _ in range(9000):
         service.record(0.00001, 1)
         assert service.requests_per_dispatch() == 0

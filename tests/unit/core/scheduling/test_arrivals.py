@@ -8,7 +8,7 @@ from balancer.core.events import RequestsArrived
 from balancer.core.vocabulary import Batching, Outcome
 from tests.support.core.story import START, Story, answer, dies, garbled, replies, request
 
-FAST_S = 0.0001
+FAST_S = 0.00025
 
 
 def together(*numbers: int, **wishes: Any) -> RequestsArrived:
@@ -108,7 +108,7 @@ def test_with_batch_max_1_or_batch_wait_a_group_is_scheduled_one_by_one(
 
 
 def test_the_last_idle_worker_leaves_a_share_of_a_group_for_busy_workers() -> None:
-    """0.1 ms each: two are done sooner than dispatched, and three wait for the busy worker."""
+    """0.25 ms each: two are done sooner than dispatched, and three wait for the busy worker."""
     story = idle("a", "b", "c")
     story.at(story.now, request(91), request(92))
     assert story.at(story.now, together(1, 2, 3, 4, 5)) == ["1, 2 -> c together"]

@@ -25,10 +25,12 @@ BOTH = (Batching.EACH, Batching.WHOLE)
 A, E, G, X = Outcome.ANSWER, Outcome.EMPTY, Outcome.GARBLED, Outcome.EXPIRED
 
 
-def busy(*workers: str, batching: Batching = Batching.EACH, **limits: Any) -> Story:
+def busy(
+    *workers: str, batching: Batching = Batching.EACH, service_s: float = FAST_S, **limits: Any
+) -> Story:
     """Workers known to be fast, each with one of the requests 101, 102 … in hand."""
     story = Story(*workers, batching=batching, **{"batch_max": 8, **limits})
-    story.know(FAST_S)
+    story.know(service_s)
     story.at(story.now, *(request(101 + number) for number in range(len(workers))))
     return story
 
@@ -175,7 +177,7 @@ def test_a_whole_batch_leaves_no_share_for_busy_workers() -> None:
 
 
 def test_a_batch_leaves_a_share_of_the_queue_for_a_busy_worker() -> None:
-    story = busy("a", "b")
+    story = busy("a", "b", service_s=0.0003, batch_budget_s=0.01)
     follows(story, *(request(number) for number in (1, 2, 3, 4, 5)))
     assert follows(story, answer("a"))[1:] == ["1, 2, 3 -> a together"]
     assert follows(story, answer("b"))[1:] == ["4 -> b (attempt 1)"]

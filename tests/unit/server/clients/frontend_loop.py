@@ -1,5 +1,6 @@
 """A frontend on a loop of its own, which a test turns by hand."""
 
+import select
 import time
 from collections.abc import Callable
 from typing import Any
@@ -11,7 +12,6 @@ from balancer.core.actions import Answer
 from balancer.core.default_limits import Limits
 from balancer.core.events import Event, RequestArrived
 from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
-from balancer.net.listener import Acceptor
 from balancer.server.clients.frontend import Frontend
 from balancer.server.selector import PrioritySelector
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -29,7 +29,7 @@ class Loop:
         self._later: list[tuple[float, Callable[[], None]]] = []
         self._skipped_s = 0.0
         self.full_at: list[int] = []
-        """How many clients there were when another had to wait."""
+        """The limit of connections, for each line in the log that it was reached."""
         self.refusals: list[str] = []
         self.frontend = Frontend(
             limits,
@@ -51,17 +51,13 @@ class Loop:
     def _after(self, delay_s: float, what: Callable[[], None]) -> None:
         self._later.append((self.now() + delay_s, what))
 
-    @property
-    def has_timers(self) -> bool:
-        """Whether any is set, apart from the listener's, which checks its path for ever."""
-        owners = [getattr(what, "__self__", None) for _, what in self._later]
-        return not all(isinstance(owner, Acceptor) for owner in owners)
-
     def turn(self) -> list[Event]:
         """See once to what has come, and to what is due."""
-        for key, _ in self._selector.select(0 if self.frontend.connections.readable else 0.01):
+        for key, _ in self._selector.select(
+            0 if self.frontend.router.look_for_messages() else 0.01
+        ):
             key.data()
-        events = self.frontend.read()
+        events = self.frontend.read() if self.frontend.router.is_readable else []
         now = self.now()
         due = [what for when, what in self._later if when <= now]
         self._later = [(when, what) for when, what in self._later if when > now]
@@ -82,13 +78,13 @@ class Loop:
 
     def settle(self) -> None:
         """See to all that has come, of which nothing is an event."""
-        while self.frontend.connections.readable or self._selector.select(0):
+        while self.frontend.router.look_for_messages() or self._selector.select(0):
             assert self.turn() == []
 
-    def settle_next(self) -> None:
-        """Wait for something to come, of which nothing is an event: the end of a connection."""
-        assert self._selector.select(PATIENCE_S)
-        self.settle()
+    def wait_for_signal(self, *, urgent_only: bool = False) -> None:
+        """Wait until a message has come, or with ``urgent_only`` an event of a connection."""
+        selector = self._selector._high_priority if urgent_only else self._selector
+        assert select.select([*selector.get_map()], [], [], PATIENCE_S)[0]
 
     def read(self, number: int = 1) -> list[Event]:
         """Wait for so many events."""
@@ -105,9 +101,18 @@ class Loop:
         assert isinstance(event, RequestArrived)
         return event
 
+    def answer(self, request: RequestArrived, value: Any) -> None:
+        self.frontend.answer(answer_to(request, value))
+        self.frontend.flush()
+
     def close(self) -> None:
-        self.frontend.close()
-        self._selector.close()
+        if not self.frontend.router.context.closed:
+            self.frontend.close()
+            self._selector.close()
+
+
+def body_from(client: zmq.Socket[bytes]) -> Any:
+    return msgpack.unpackb(client.recv_multipart()[-1])["body"]
 
 
 def answer_to(request: RequestArrived, value: Any) -> Answer:

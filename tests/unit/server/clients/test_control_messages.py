@@ -1,39 +1,12 @@
 """How a client's message cancels a request: which one, and what the client gets for an answer."""
 
-from collections.abc import Iterator
-from contextlib import ExitStack, closing
 from typing import Any
 
 import msgpack
-import pytest
 import zmq
 
 from balancer.core.events import RequestArrived, RequestCancelled
-from tests.support.waiting import PATIENCE_S
 from tests.unit.server.clients.frontend_loop import Connect, Loop
-
-
-@pytest.fixture
-def loop() -> Iterator[Loop]:
-    with closing(Loop()) as loop:
-        loop.frontend.bind("tcp://127.0.0.1:*")
-        yield loop
-
-
-@pytest.fixture
-def connect(loop: Loop) -> Iterator[Connect]:
-    """Open DEALER sockets."""
-    with ExitStack() as stack:
-        context = stack.enter_context(zmq.Context())
-
-        def open_dealer() -> zmq.Socket[bytes]:
-            client = stack.enter_context(context.socket(zmq.DEALER))
-            client.linger = 0
-            client.rcvtimeo = int(PATIENCE_S * 1000)
-            client.connect(loop.frontend.address)
-            return client
-
-        yield open_dealer
 
 
 def send(client: zmq.Socket[bytes], *envelope: bytes, **header: Any) -> None:
@@ -53,7 +26,7 @@ def test_a_request_is_cancelled_by_its_id_and_the_reply_is_that_of_a_hello(
     assert isinstance(cancelled, RequestCancelled)
     kept = loop.frontend.open_requests[cancelled.request]
     assert kept.header.id == b"\1"
-    assert (kept.connection.id, cancelled.request) in arrived
+    assert (kept.client.id, cancelled.request) in arrived
     loop.frontend.flush()
     answer = msgpack.unpackb(client.recv_multipart()[-1])
     assert (answer["id"], answer["body"]["life"]) == (b"\1", "cafe")

@@ -6,10 +6,7 @@ import msgpack
 
 from balancer.core.events import ReplyArrived, WorkerConnected, WorkerLost, WorkerReady
 from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
-from balancer.net.own_sockets import OwnRep
 from balancer.server.links.link import Link
-from balancer.server.links.local_link import LocalLink
-from tests.support.fakes.worker_peers import OwnSocketPeer, Peer
 from tests.support.link_events import read_until
 
 WORKER = WorkerId("w-1", 1)
@@ -33,9 +30,6 @@ def lost(link: Link) -> WorkerLost:
 
 
 ANSWER = msgpack.packb("done")
-
-
-Linked = tuple[LocalLink, Peer, OwnSocketPeer, OwnRep]
 
 
 def answered(link: Link) -> None:

@@ -15,10 +15,10 @@ import zmq
 from balancer.core.events import ReplyArrived, WorkerConnected, WorkerLost, WorkerReady
 from balancer.core.vocabulary import Outcome, WorkerReply
 from balancer.server.links import worker_socket
-from balancer.server.links.local_link import LocalLink
+from balancer.server.links.marked_link import MarkedLink
 from balancer.server.links.worker_socket import Target
 from balancer.wire import size_limits, worker_messages
-from tests.support.fakes.worker_peers import OwnSocketPeer, Peer, peer
+from tests.support.fakes.worker_peers import Peer, peer
 from tests.support.link_events import read_until
 from tests.support.ports import free_address
 from tests.support.processes import descriptors
@@ -29,8 +29,6 @@ from tests.unit.server.links.linking import (
     TASK,
     WORKER,
     Dial,
-    Linked,
-    answered,
     lost,
     ready,
 )
@@ -218,31 +216,20 @@ def test_a_reply_above_the_hard_limit_ends_the_link(dial: Dial, worker: Peer) ->
     assert lost(link) == WorkerLost(WORKER, "its connection closed")
 
 
-# --- our own socket beside it ---------------------------------------------------------------------
+# --- descriptors ----------------------------------------------------------------------------------
 
 
-def test_no_descriptor_of_a_link_stays_readable_when_all_was_read(linked: Linked) -> None:
-    link, _, _, own = linked
-    link.send(TASK)
-    own.receive()
-    assert list(link.read()) == []
-    assert select.select(link.filenos(), [], [], 0.02)[0] == []
-    own.send([ANSWER])
-    answered(link)
-    assert link.read_reply() is None
-    assert select.select(link.filenos(), [], [], 0.02)[0] == []
-
-
-def test_links_that_come_and_go_leave_no_descriptor_behind(beside: OwnSocketPeer) -> None:
+def test_links_that_come_and_go_leave_no_descriptor_behind(tmp_path: Path) -> None:
     """Ready ones, ones that nobody answers, and ones that are closed in the middle."""
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
+    (mark := tmp_path / "mark").write_bytes(b"\1")
     with context, peer() as worker:
-        nobody = f"ipc://{beside.path}-none"
+        nobody = f"ipc://{tmp_path}/none"
 
         def cycle(number: int) -> None:
             address = nobody if number % 3 == 1 else worker.address
-            target = Target(WORKER, address, is_ours=True, own_socket_path=beside.path)
-            with closing(LocalLink(context, target, 1)) as link, closing(beside.accept()):
+            target = Target(WORKER, address, is_ours=True, mark_path=str(mark))
+            with closing(MarkedLink(context, target, 1)) as link:
                 if number % 3 < 2:
                     read_until(link, WorkerLost if address == nobody else WorkerReady)
 

@@ -3,7 +3,7 @@
 import pytest
 
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp import curve_handshake, zmtp_handshake
+from balancer.wire.zmtp import curve_handshake, zmtp_frames
 from balancer.wire.zmtp.curve_handshake import FIRST_BYTES, GREETING, CurveHandshake
 from balancer.wire.zmtp.zmtp_frames import encode_command
 
@@ -42,7 +42,7 @@ def test_the_refusal_of_a_key_is_passed_on():
 @pytest.mark.parametrize(
     ("data", "cause"),
     [
-        (zmtp_handshake.GREETING, curve_handshake.NO_KEY),
+        (zmtp_frames.GREETING, curve_handshake.NO_KEY),
         (b"GET / HTTP/1.1\r\n", curve_handshake.NOT_CURVE),
         (OPENING + bytes(curve_handshake.BYTES_MAX), curve_handshake.TOO_LONG),
     ],

@@ -4,8 +4,9 @@ import math
 from contextlib import closing
 from pathlib import Path
 
+from balancer.net.keys.socket_paths import socket_path
 from balancer.wire.zmtp.kill_order import TOKEN_BYTES
-from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets, socket_path
+from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_sockets
 
 
 def test_each_side_reads_what_the_other_has_written(tmp_path):
