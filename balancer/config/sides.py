@@ -11,7 +11,6 @@ A *draft* is a dict with the parsed keys of one pool, before the defaults are fi
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from balancer.config.cluster import SLOW_WORKER_OPTIONS
 from balancer.text.app_names import without_arguments
 
 Options = Mapping[str, Any]
@@ -39,11 +38,11 @@ def divide(drafts: Sequence[Options], settings: Options) -> Sides:
         return Sides(own, settings, settings)
     if (concurrency := settings.get("concurrency", 1)) > 1:
         own = [{"concurrency": concurrency, **one} if "handler" in one else one for one in own]
-    # Options such as try_timeout that the user has set for the whole cluster apply only to the
-    # pools of functions. The application keeps its defaults: if it calls a function whose worker
+    # A try_timeout that the user has set for the whole cluster applies only to the pools of
+    # functions. The application keeps its default: if it calls a function whose worker
     # hangs, the HTTP request must not time out before that call has moved to another worker.
     of_cluster = _without(settings, "app", "concurrency")
-    return Sides([*own, *behind], of_cluster, _without(settings, *SLOW_WORKER_OPTIONS))
+    return Sides([*own, *behind], of_cluster, _without(settings, "try_timeout"))
 
 
 def _serves(draft: Options, app: str) -> bool:

@@ -8,7 +8,7 @@ import sys
 import msgpack
 import zmq
 
-TIMEOUT_MS = 35_000  # a cluster answers within its deadline, which is 30 s by default
+TIMEOUT_MS = 105_000  # a cluster answers within its deadline, which is 100 s by default
 
 request = sys.argv[1] if len(sys.argv) > 1 else "hello"
 address = sys.argv[2] if len(sys.argv) > 2 else "tcp://127.0.0.1:5555"

@@ -13,7 +13,7 @@ WINDOW = 16
 requests = range(5000)
 socket = zmq.Context().socket(zmq.DEALER)
 socket.linger = 0
-socket.rcvtimeo = 35_000  # ms; recv raises zmq.Again if the balancer is gone
+socket.rcvtimeo = 105_000  # ms; recv raises zmq.Again if the balancer is gone
 socket.connect(sys.argv[1] if len(sys.argv) > 1 else "tcp://127.0.0.1:5555")
 sent = received = 0
 while received < len(requests):

@@ -51,12 +51,8 @@ class Task(NamedTuple):
     asks_description: bool = False
     """True for a ping that asks the worker for its handler's docstrings and JSON schemas, which the
     HTTP gateway needs."""
-    is_deadline: bool = False
-    """True if ``remaining_s`` ends at the deadline of the whole request, so that no further attempt
-    can follow. Only the supervisor of a remote worker reads this field, with
-    ``worker_messages.time_limit``."""
     move_on_s: float | None = None
-    """The time until this attempt times out and the request fails over, if that is less than
+    """The time until this attempt times out, if that is less than
     ``remaining_s``. Otherwise None. It is set only for a remote worker. The worker's supervisor
     enforces ``remaining_s``, but the handler is told this shorter time: when the worker decodes the
     request, it stores this value in ``remaining_s``."""

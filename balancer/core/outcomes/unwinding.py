@@ -1,10 +1,10 @@
 """Decide whether a handler may *unwind*, that is, run its ``finally`` and ``with`` blocks, before
 its worker is killed.
 
-A *run* is one worker's work on a request or batch. A run may unwind only if each of its requests
-has ended or cannot run again. Otherwise a ``finally`` block could delete the input that the next
-run needs. Nor may a run unwind if it is *superseded*: another run has answered, and the block could
-delete that run's result.
+A *run* is one worker's work on a request or batch. A run may unwind only if the kill ends each of
+its requests. Otherwise a ``finally`` block could delete the input that the next run needs. And if a
+request has ended earlier, the block could delete the result of a call that its client has made
+since.
 
 Two kinds of process never unwind: a process that runs several requests at once (``--concurrency``),
 and a process that still runs a request from before a restart of the balancer.
@@ -16,12 +16,11 @@ from balancer.core.scheduling.attempts import count_declined
 
 
 def is_last_run(request: Request, worker: Worker) -> bool:
-    """Return True if no other worker runs this open request, and none will after this one."""
-    runs = request.runs
-    hedged = runs.other_attempt.worker if runs.other_attempt is not None else None
-    if any(one not in (None, worker.id) for one in (runs.worker, hedged, *runs.overdue)):
+    """Return True if an open request, whose attempt in this worker has just failed, runs nowhere
+    else and will not run again."""
+    if request.runs.has_running_attempt:
         return False
-    return request.arrival.once or has_used_retries(request, worker)
+    return request.runs.refusal is not None or has_used_retries(request, worker)
 
 
 def has_used_retries(request: Request, worker: Worker) -> bool:

@@ -45,8 +45,6 @@ class Lanes(Generic[Lane]):
         """True while nothing arrives from the process, not even the answer to a heartbeat."""
         self.answered_at = -inf
         """When the process last gave a valid reply."""
-        self.was_blocked_at = -inf
-        """When the event loop of the process was last reported as blocked."""
         self.blocker: Lane | None = None
         """The lane whose request blocks the loop, if the worker could tell."""
         self.kept: Lane | None = None

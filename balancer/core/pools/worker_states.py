@@ -23,8 +23,9 @@ go only to those. A worker in these two states is *in rotation*: requests wait f
 
 - DOWN: the worker has no process that the balancer uses.
 - CONNECTING: a new process has not answered its first ping yet.
-- OVERDUE: the attempt has timed out, but the worker still runs it. It gets nothing new until it
-  replies. If that takes too long, it is killed, which is the signal LOST.
+- OVERDUE: the request's deadline has passed, but the worker still runs it. It gets nothing new
+  until it replies. At the attempt's limit it is killed, which is the signal LOST. A worker that
+  cannot be killed is OVERDUE from that limit on.
 - EJECTED: the worker gets no requests for a while, after failures in a row. A worker is ejected
   only after its reply has made it IDLE. If a request has no other worker left, it goes to the
   ejected worker all the same, which is then in the state LAST_RESORT.

@@ -13,6 +13,8 @@ class WaitCause(StrEnum):
     """The workers that may get it are all starting or down."""
     RETRY_DELAY = "retry delay"
     """Its handler has raised ``Retry``, and the delay is not over."""
+    RUN_ENDING = "run ending"
+    """Its worker is being killed, or its lane was told to cancel it, and that run has not ended."""
 
 
 BUSY_WORKERS = WaitCause.BUSY_WORKERS  # on Python 3.11, a look-up in the enum takes 0.1 µs

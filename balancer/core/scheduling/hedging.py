@@ -93,8 +93,8 @@ class Hedging:
 def _may_be_hedged(request: Request) -> bool:
     """Return True if this request may go to a second worker while the first still runs it.
 
-    It may not if it is hedged already, if a worker that has timed out still runs it, or if it may
-    have killed or hung workers. Nor may a request that must not run on two workers at once
+    It may not if it is hedged already, or if it may have killed or hung workers.
+    Nor may a request that must not run on two workers at once
     (``once`` or ``exclusive``), a request whose session key ties it to one worker, or a request for
     the next chunk of a streamed result.
     """
@@ -102,10 +102,9 @@ def _may_be_hedged(request: Request) -> bool:
     arrival = request.arrival
     placement = request.placement
     is_hedged = any(tried.why is AttemptFailure.HEDGED for tried in history.tried)
-    is_first = not request.runs.overdue and not is_hedged
     is_risky = request.suspicion.is_suspect or request.suspicion.strikes > 0
-    is_harmless = not (is_risky or arrival.once or arrival.exclusive)
-    return is_first and is_harmless and placement.affinity is None and len(placement.pools) > 0
+    is_harmless = not (is_hedged or is_risky or arrival.once or arrival.exclusive)
+    return is_harmless and placement.affinity is None and len(placement.pools) > 0
 
 
 def _started_at(worker: Worker) -> float:

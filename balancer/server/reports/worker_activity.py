@@ -43,7 +43,7 @@ class Activities:
         if worker.state is State.EJECTED and worker.timer is not None:
             activity["back_in_s"] = round(worker.timer.when - now, 1)
         if worker.assignment is not None:
-            activity["overdue_s"] = round(now - worker.assignment.move_on_at, 1)
+            activity["overdue_s"] = round(now - worker.assignment.times_out_at, 1)
         if holders := worker.at_work():
             activity["request"] = self._names_in(holders)
             activity["request_age_ms"] = ms(now - self.started_at(holders[0]))
