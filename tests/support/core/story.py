@@ -53,13 +53,16 @@ from balancer.core.vocabulary import (
 
 START = 1000.0
 POOL = "echo"
+LIMITS = {"deadline_s": 30.0, "try_timeout_s": 10.0}
+"""The limits of a story, unless it has others. They are short, and count as chosen by the user."""
 
 
 class Story:
     """A core with workers that are up since START, and the way to send it events.
 
     ``Story("a", "-b")`` has one pool where ``b`` is a slot that nobody fills yet;
-    ``Story(pools={"x": "a b", "y": "c"})`` has several. Further keywords are those of Limits.
+    ``Story(pools={"x": "a b", "y": "c"})`` has several. A killed process ends at once, or with
+    ``ends_killed=False`` only by the event ``dies``. Further keywords are those of Limits.
     """
 
     def __init__(
@@ -69,10 +72,12 @@ class Story:
         batching: Batching = Batching.NONE,
         lanes: int = 1,
         settings: Mapping[str, PoolSettings] = NO_SETTINGS,
+        ends_killed: bool = True,
         **limits: Any,
     ) -> None:
         pools = pools or {POOL: " ".join(workers)}
-        self.core = Dispatcher(Limits(**limits), pools, settings)
+        self.core = Dispatcher(Limits(**LIMITS | limits), pools, settings)
+        self._ends_killed = ends_killed
         self.actions: list[Action] = []
         """All actions of the latest call of ``at``, as objects."""
         self.now = START
@@ -94,11 +99,17 @@ class Story:
         self.actions = []
         self.now = now
         while (due := self.core.next_deadline()) is not None and due < now:
-            self.actions += self.core.expire(due)
+            self._record(self.core.expire(due), due)
         for event in events:
-            self.actions += self.core.step(event, now)
-        self.actions += self.core.expire(now)
+            self._record(self.core.step(event, now), now)
+        self._record(self.core.expire(now), now)
         return [say(action) for action in self.actions if not isinstance(action, AttemptFailed)]
+
+    def _record(self, actions: list[Action], now: float) -> None:
+        self.actions += actions
+        for action in actions:
+            if isinstance(action, Kill) and self._ends_killed:
+                self._record(self.core.step(WorkerLost(action.worker), now), now)
 
     def failed_attempts(self) -> list[AttemptFailed]:
         """Return the AttemptFailed actions of the latest call of ``at``."""
