@@ -62,7 +62,8 @@ class Story:
 
     ``Story("a", "-b")`` has one pool where ``b`` is a slot that nobody fills yet;
     ``Story(pools={"x": "a b", "y": "c"})`` has several. A killed process ends at once, or with
-    ``ends_killed=False`` only by the event ``dies``. Further keywords are those of Limits.
+    ``ends_killed=False`` only by the event ``dies``. With ``is_ours=False``, no worker can be
+    killed. Further keywords are those of Limits.
     """
 
     def __init__(
@@ -73,6 +74,7 @@ class Story:
         lanes: int = 1,
         settings: Mapping[str, PoolSettings] = NO_SETTINGS,
         ends_killed: bool = True,
+        is_ours: bool = True,
         **limits: Any,
     ) -> None:
         pools = pools or {POOL: " ".join(workers)}
@@ -83,7 +85,7 @@ class Story:
         self.now = START
         for pool, slots in pools.items():
             for slot in slots.split():
-                self.at(START, SlotAdded(slot.lstrip("-"), pool))
+                self.at(START, SlotAdded(slot.lstrip("-"), pool, is_ours=is_ours))
                 if not slot.startswith("-"):
                     self.at(START, connects(slot), ready(slot, batching, lanes))
 

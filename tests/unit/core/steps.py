@@ -25,8 +25,8 @@ def up(pools: Pools, slot: str) -> Worker:
 
 
 def overdue_story(*workers: str) -> Story:
-    """Request 1 timed out at a and is being tried at b; a is killed at 1004."""
-    story = Story(*workers, try_timeout_s=1.0, hang_kill_after_s=3.0)
+    """Request 1 timed out at a, which cannot be killed, and is being tried at b."""
+    story = Story(*workers, try_timeout_s=1.0, is_ours=False)
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["1 -> b (attempt 2)"]
     return story
