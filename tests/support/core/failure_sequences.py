@@ -1,7 +1,7 @@
 """Play one request on the real core, while each of up to three workers fails in its own way."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from itertools import product
 from typing import NamedTuple
 
@@ -10,6 +10,7 @@ from balancer.core.events import Event, ReplyArrived, SlotRemoved, WorkerLost
 from balancer.core.pool_settings import PoolSettings
 from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
 from tests.support.core.story import START, Story, comes_up, empty, nothing, request
+from tests.support.core.traffic import default_limits
 
 BEHAVIOURS = {
     "empty": "declines",
@@ -22,13 +23,14 @@ BEHAVIOURS = {
     "crash": "dies, and each of its replacements dies, too",
     "queued": "is busy with another request until after the deadline",
 }
+DEFAULTS = asdict(default_limits())
 MODES = {
-    "the defaults": ({"overtime": True}, {}),
+    "the defaults": (DEFAULTS, {}),
     "a short try_timeout": ({"try_timeout_s": 3.0}, {}),
     "a long try_timeout": ({"try_timeout_s": 20.0}, {}),
-    "a short call": ({"overtime": True}, {"timeout_s": 6.0}),
-    "a long call": ({"overtime": True}, {"timeout_s": 100.0}),
-    "once": ({"overtime": True}, {"once": True}),
+    "a short call": (DEFAULTS, {"timeout_s": 6.0}),
+    "a long call": (DEFAULTS, {"timeout_s": 200.0}),
+    "once": (DEFAULTS, {"once": True}),
     "once with a short try_timeout": ({"try_timeout_s": 3.0}, {"once": True}),
 }
 """The limits of the cluster and the options of the request."""

@@ -72,8 +72,9 @@ class Setup:
     """True if the lanes are threads. A thread cannot be cancelled, and the worker cannot name the
     thread that holds the GIL."""
     start_s: float = 0.3
-    overtime: bool = True
-    try_timeout_s: float = 10.0
+    has_default_limit: bool = True
+    """False if the user has set ``try_timeout``, so that no call's timeout extends it."""
+    try_timeout_s: float = Limits().try_timeout_s
     kills: tuple[tuple[float, str], ...] = ()
     """The kills from outside, each as its time and its slot."""
     declining: int = 0
@@ -101,9 +102,9 @@ class FaultyTraffic:
         self.starts = Counter[str]()
         self._setup = setup
         limits = Limits(
-            overtime=setup.overtime,
+            has_default_deadline=True,
+            has_default_limit=setup.has_default_limit,
             try_timeout_s=setup.try_timeout_s,
-            hang_kill_after_s=setup.try_timeout_s / 5,
         )
         self._core = core(limits, [_DECLINING, POOL] if setup.declining else [POOL])
         self._processes: dict[WorkerId, Process] = {}
@@ -158,6 +159,7 @@ class FaultyTraffic:
                 case Kill(worker):
                     del self._processes[worker]
                     self._start_successor(worker)
+                    self._after(0.001, self._tell, ev.WorkerLost(worker))
                 case Replace(worker) | WorkerFailing(worker):
                     self._start_successor(worker)
 

@@ -1,11 +1,13 @@
-"""Play a load through the real core in virtual time. The workers answer or raise, but never die."""
+"""Play a load through the real core in virtual time. The workers answer or raise, and die only
+if the core kills them."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from heapq import heappop, heappush
 from itertools import count
 from random import Random
+from typing import Any
 
 from balancer.core import events as ev
 from balancer.core.actions import (
@@ -13,6 +15,7 @@ from balancer.core.actions import (
     Answer,
     AskIdle,
     Forward,
+    Kill,
     Refuse,
     StartWorker,
     StopWorker,
@@ -43,6 +46,16 @@ class Job:
 def arrivals(dice: Random, per_s: float, begin: float, end: float) -> Iterator[float]:
     while (begin := begin + dice.expovariate(per_s)) < end:
         yield begin
+
+
+def default_limits(**chosen: Any) -> Limits:
+    """Return the limits of a cluster whose user has chosen only these."""
+    limits = Limits(
+        has_default_deadline="deadline_s" not in chosen,
+        has_default_limit="try_timeout_s" not in chosen,
+        try_timeout_s=chosen.get("deadline_s", Limits().try_timeout_s),
+    )
+    return replace(limits, **chosen)
 
 
 class Traffic:
@@ -80,7 +93,7 @@ class Traffic:
         """For each slot, how many workers were started after the load began."""
         bounds = None if least is None else WorkerRange(least)
         settings = {POOL: PoolSettings(policy=policy, range=bounds)}
-        self._core = core(Limits(overtime=True, **limits), [POOL], settings)
+        self._core = core(default_limits(**limits), [POOL], settings)
         for number in range(workers):
             slot = f"w{number}"
             is_spare = least is not None and number >= least
@@ -130,6 +143,11 @@ class Traffic:
                 successor = self._next_worker(worker.slot)
                 self._at(now + 10, connects(successor, beside_older=True))
                 self._at(now + 10, ready(successor))
+            case Kill(worker):
+                self._at(now, ev.WorkerLost(worker))
+                if worker.incarnation > self.starts[worker.slot]:
+                    for event in comes_up(self._next_worker(worker.slot)):
+                        self._at(now + self._start_s, event)
             case StartWorker(slot):
                 for event in comes_up(self._next_worker(slot)):
                     self._at(now + self._start_s, event)
