@@ -10,6 +10,7 @@ from balancer.core.core_state import CoreState
 from balancer.core.pools.policies import by_preference
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.session_affinity import idle_by_key
+from balancer.core.requests.containment import avoids
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.scheduling.attempts import Attempts
@@ -57,7 +58,8 @@ def idle_elsewhere(request: Request, full: Pool) -> Worker | None:
         idle = other_hosts_first(by_preference(pool), request)
     else:
         idle = idle_by_key(affinity, pool)
-    return next((worker for worker in idle if worker.slot not in request.placement.excluded), None)
+    untried = (worker for worker in idle if worker.slot not in request.placement.excluded)
+    return next((worker for worker in untried if not avoids(request, worker)), None)
 
 
 def may_overflow(request: Request, pool: Pool) -> bool:

@@ -45,9 +45,9 @@ class Connection:
         """True while libzmq may still hold replies that arrived before the link was lost."""
         self.is_over_memory = False
         """True if the worker is being killed because it has passed its memory limit."""
-        self._exit_cause: str | None = None
-        """How the worker's process ended, as the launcher has reported it. It is set only if the
-        link is still open a moment after that report."""
+        self.outlives_process = False
+        """True if the link is still open a moment after the launcher has reported the end of the
+        process. No further reply will come, and the next ``read`` reports the loss."""
         self.counts_bytes = worker_heartbeat.counts_bytes(target.address, target.capabilities)
         """True if the link watches the kernel's byte counters of its TCP connection, to detect a
         frozen worker or a vanished host. ``watch_silence`` does that."""
@@ -127,11 +127,6 @@ class Connection:
             self._lose(worker_socket.LOSS_CAUSES[event])
         else:
             self._has_just_connected = True
-
-    def record_exit(self, cause: str) -> None:
-        """Record that the worker's process has ended. No further reply will come, and the next
-        ``read`` reports the loss."""
-        self._exit_cause = cause
 
     def close(self) -> None:
         self._monitor.close()

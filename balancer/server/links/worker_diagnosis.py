@@ -8,14 +8,15 @@ import errno
 import os
 import selectors
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Generator
 from contextlib import suppress
 from functools import partial
+from typing import Generic, TypeVar
 
 from balancer.net.source_port import bind_source
 from balancer.server.links.loss_causes import LossCause
 from balancer.wire.encoding import WireError
-from balancer.wire.zmtp.worker_handshake import TIMEOUT_S, Capabilities, HandshakeStep, examine
+from balancer.wire.zmtp.worker_handshake import TIMEOUT_S, HandshakeStep
 
 _CONNECT_ERRORS: dict[int | None, LossCause] = {
     errno.ECONNREFUSED: LossCause.NO_LISTENER,
@@ -24,28 +25,28 @@ _CONNECT_ERRORS: dict[int | None, LossCause] = {
     errno.EACCES: LossCause.NO_PERMISSION,
     errno.EMFILE: LossCause.NO_DESCRIPTOR,
 }
+_Result = TypeVar("_Result")
 
 
-class Diagnosis:
+class Diagnosis(Generic[_Result]):
     """One probe of a worker's address.
 
     It calls ``on_result`` once, unless ``close`` is called first. The argument is either the
-    worker's capabilities, or a text that says why the worker cannot be used. With ``order``, the
-    probe also delivers that kill order to the supervisor, the process that runs a remote worker.
+    result of ``handshake``, such as the worker's capabilities, or a text that says why it has
+    failed.
     """
 
     def __init__(
         self,
         selector: selectors.BaseSelector,
         after: Callable[[float, Callable[[], None]], None],
-        on_result: Callable[[Capabilities | str], None],
-        has_key: bool = False,
-        order: bytes = b"",
+        on_result: Callable[[_Result | str], None],
+        handshake: Generator[HandshakeStep, bytes, _Result],
     ) -> None:
         self._selector = selector
         self._after = after
         self._on_result = on_result
-        self._handshake = examine(has_key, order)
+        self._handshake = handshake
         self._socket: socket.socket | None = None
         self._step: HandshakeStep | None = None
         """The current step of the handshake, which says how many bytes to read next. None until the
@@ -134,7 +135,7 @@ class Diagnosis:
         else:
             self._advance(connection, lambda: self._handshake.send(b""))
 
-    def _finish(self, result: Capabilities | str) -> None:
+    def _finish(self, result: _Result | str) -> None:
         self.close()
         self._on_result(result)
 

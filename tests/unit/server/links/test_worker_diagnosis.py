@@ -13,7 +13,7 @@ import zmq
 from balancer.server.links.endpoint_reconnect import Endpoints
 from balancer.server.links.loss_causes import LossCause
 from balancer.server.links.worker_diagnosis import Diagnosis
-from balancer.wire.zmtp.worker_handshake import CURRENT, OPTIONAL_TIMEOUT_S, Capabilities
+from balancer.wire.zmtp.worker_handshake import CURRENT, OPTIONAL_TIMEOUT_S, Capabilities, examine
 from tests.support.fakes.old_workers import (
     GREETING_3_0,
     READY,
@@ -43,7 +43,7 @@ def diagnose(address, times_out=lambda number, delay_s: False):
             due.pop(0)()
 
     with selectors.DefaultSelector() as selector:
-        Diagnosis(selector, after, results.append).start(address)
+        Diagnosis(selector, after, results.append, examine()).start(address)
         (result,) = wait_until(lambda: results, what="a result", step=turn)
         assert not selector.get_map()
     return result
