@@ -23,6 +23,7 @@ and gets no request until it has answered.
 """
 
 from collections.abc import Iterator
+from itertools import chain
 
 from balancer.core.actions import AskIdle, StartWorker, StopWorker
 from balancer.core.core_state import CoreState
@@ -81,16 +82,21 @@ class Scaling:
         if bounds is None or not free:
             return
         coming = [one for one in pool.workers.values() if one.is_ours and one.state in _COMING]
-        places = len(coming) * bounds.concurrency
+        places = {one.slot: bounds.concurrency for one in coming}
         for request in self._waiting_for(pool):
-            if places:
-                places -= 1
-            elif usable := [slot for slot in free if slot not in request.placement.excluded]:
-                free.remove(usable[0])
-                self._start(pool, usable[0])
-                places = bounds.concurrency - 1
+            excluded = request.placement.excluded
+            slot = next((one for one in chain(places, free) if one not in excluded), None)
+            if slot is None:
+                continue
+            if slot not in places:
+                free.remove(slot)
+                self._start(pool, slot)
+                places[slot] = bounds.concurrency
                 if not free:
                     return
+            places[slot] -= 1
+            if not places[slot]:
+                del places[slot]
 
     def _waiting_for(self, pool: Pool) -> Iterator[Request]:
         """Yield the waiting requests that a new worker of this pool would take. Of the requests
