@@ -76,7 +76,7 @@ def test_no_ffmpeg_and_no_file_is_left_after_a_crash_a_hang_and_too_much_memory(
         converters = pids_from_pgrep("-f", f"^ffmpeg.* {folder}/.*converted.gif")
         return [*converters, *folder.rglob("converted.gif")]
 
-    limits = *LONG_TIMEOUTS, "--hang-kill-after", "100ms", "--memory-limit", "200MiB"
+    limits = *LONG_TIMEOUTS, "--memory-limit", "200MiB"
     arguments = "convert:gif", "-w", "1", *limits
     with (
         LaunchedCluster(*arguments, cwd=folder, env={"TMPDIR": str(folder)}) as cluster,

@@ -28,7 +28,7 @@ def test_the_request_is_json_or_else_text():
 
 
 def test_the_client_says_that_nobody_answers():
-    impatient, address = ASK.read_text().replace("TIMEOUT_S = 35", "TIMEOUT_S = 0"), free_address()
+    impatient, address = ASK.read_text().replace("TIMEOUT_S = 105", "TIMEOUT_S = 0"), free_address()
     done = subprocess.run([sys.executable, "-c", impatient, "1", address], capture_output=True)
     assert done.returncode == 1
     assert done.stderr.decode().startswith(f"nobody answered at {address} within 0 s")
@@ -37,7 +37,7 @@ def test_the_client_says_that_nobody_answers():
 @pytest.mark.short_limit
 def test_the_client_with_a_retry_sends_its_request_again():
     address = free_address()
-    impatient = RETRY.read_text().replace("TIMEOUT_MS = 35_000", "TIMEOUT_MS = 3_000")
+    impatient = RETRY.read_text().replace("TIMEOUT_MS = 105_000", "TIMEOUT_MS = 3_000")
     with zmq.Context() as context, context.socket(zmq.ROUTER) as server:
         server.linger, server.rcvtimeo = 0, int(PATIENCE_S * 1000)
         server.bind(address)
@@ -53,7 +53,7 @@ def test_the_client_with_a_retry_asks_a_cluster_or_says_that_nobody_answers():
     with LaunchedCluster("workers.demo:echo", "-w", "1", *LONG_TIMEOUTS) as cluster:
         output = subprocess.check_output([sys.executable, RETRY, "a", cluster.address], text=True)
     assert ast.literal_eval(output)["body"] == "a"
-    impatient = RETRY.read_text().replace("TIMEOUT_MS = 35_000", "TIMEOUT_MS = 0")
+    impatient = RETRY.read_text().replace("TIMEOUT_MS = 105_000", "TIMEOUT_MS = 0")
     command = [sys.executable, "-c", impatient, "a", cluster.address]
     done = subprocess.run(command, capture_output=True, text=True)
     assert done.returncode == 1
