@@ -24,6 +24,7 @@ from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.worker_states import State
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
+from balancer.core.time_limits import own_try_timeout_s
 from balancer.core.timer_events import BatchWaitEnded
 from balancer.core.vocabulary import Batching
 
@@ -137,8 +138,7 @@ def _rest_of_batch(
         return []
     found: list[Request] = []
     size_bytes = first.arrival.size_bytes
-    usual_s = limits.try_timeout_s
-    try_timeout_s = first.arrival.try_timeout_s or usual_s
+    own_s = own_try_timeout_s(first.arrival, limits)
     line = queue.all_for(worker)
     for other in line:
         if other is first:
@@ -149,7 +149,7 @@ def _rest_of_batch(
             len(found) + 1 >= most
             or size_bytes > limits.max_body_bytes
             or other.placement.must_run_alone
-            or (other.arrival.try_timeout_s or usual_s) != try_timeout_s
+            or own_try_timeout_s(other.arrival, limits) != own_s
             or other.is_too_late_to_try(now, limits)
             or (has_tasks and worker.task_timeout_s(other.arrival.route) < inf)
         ):
