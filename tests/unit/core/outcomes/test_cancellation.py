@@ -71,27 +71,23 @@ def test_both_workers_of_a_hedged_request_are_killed() -> None:
     assert story.at(1002.0) == ["1 -> b beside a (attempt 2)"]
     assert story.at(1003.0, cancels(1)) == [
         "1 forgotten",
-        "kill b for 1 without need",
         "kill a for 1 without need",
+        "kill b for 1 without need",
     ]
 
 
-def test_a_worker_that_is_overdue_is_killed_with_the_one_that_was_asked_next() -> None:
-    story = Story("a", "b", try_timeout_s=5.0, overtime=True)
+def test_a_request_that_waits_for_its_killed_worker_costs_no_second_kill() -> None:
+    story = Story("a", "b", ends_killed=False)
     story.at(1000.0, request(1))
-    assert story.at(1006.0) == ["1 -> b (attempt 2)"]
-    assert story.at(1006.5, cancels(1)) == [
-        "1 forgotten",
-        "kill a for 1 without need",
-        "kill b for 1 without need",
-    ]
+    assert story.at(1010.0) == ["kill a for 1"]
+    assert story.at(1010.1, cancels(1)) == ["1 forgotten"]
+    assert story.at(1010.2, dies("a")) == []
 
 
 def test_a_worker_that_finishes_beside_its_slot_is_killed() -> None:
     """Its successor has taken the slot and may be busy with something else."""
-    story = Story("a", try_timeout_s=5.0, hang_kill_after_s=1.0, overtime=True)
+    story = Story("a")
     story.at(1000.0, request(1))
-    assert story.at(1007.0) == ["replace a"]
     story.at(1008.0, connects("a#2", beside_older=True), ready("a#2"))
     assert story.at(1009.0, cancels(1)) == ["1 forgotten", "kill a for 1 without need"]
 

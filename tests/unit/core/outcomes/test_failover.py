@@ -40,14 +40,14 @@ def test_a_silent_worker_costs_one_try_timeout() -> None:
     story = Story("a", "b", try_timeout_s=1.0)
     story.at(1000.0, request(1))
     assert story.at(1000.999) == []
-    assert story.at(1001.0) == ["1 -> b (attempt 2)"]
+    assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
     assert story.at(1001.5, answer("b")) == ["1 <- 200 from b after 2 attempts; a timeout"]
 
 
 def test_a_client_may_ask_for_a_shorter_try() -> None:
     story = Story("a", "b", try_timeout_s=1.0)
     story.at(1000.0, request(1, try_timeout_s=0.25))
-    assert story.at(1000.25) == ["1 -> b (attempt 2)"]
+    assert story.at(1000.25) == ["kill a for 1", "1 -> b (attempt 2)"]
 
 
 @pytest.mark.parametrize("why", ["undelivered", "empty"])
@@ -67,7 +67,7 @@ def test_what_may_have_run_is_not_sent_again_if_it_may_run_once(why: str) -> Non
 
 
 def test_a_silent_worker_ends_a_request_that_may_run_once() -> None:
-    story = Story("a", "b", try_timeout_s=1.0)
+    story = Story("a", "b", try_timeout_s=1.0, is_ours=False)
     story.at(1000.0, request(1, once=True))
     assert story.at(1001.0) == ["1 <- 503 exhausted after 1 attempt; a timeout; may have run"]
     assert story.at(1001.5, answer("a")) == ["reply of a to 1 dropped"]
@@ -102,23 +102,23 @@ def test_a_request_that_killed_three_workers_is_stopped() -> None:
 
 
 def test_a_request_that_hung_three_workers_is_stopped() -> None:
-    story = Story("a", "b", "c", "d", try_timeout_s=1.0, hang_kill_after_s=0.5)
+    story = Story("a", "b", "c", "d", try_timeout_s=1.0)
     story.at(1000.0, request(1))
-    assert story.at(1001.0) == ["1 -> b (attempt 2)"]
-    assert story.at(1002.0) == ["kill a for 1", "1 -> c (attempt 3)"]
+    assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
+    assert story.at(1002.0) == ["kill b for 1", "1 -> c (attempt 3)"]
     assert story.at(1003.0) == [
-        "kill b for 1",
+        "kill c for 1",
         "1 <- 500 poisoned after 3 attempts; a timeout, b timeout, c timeout; may have run",
     ]
 
 
 def test_deaths_and_timeouts_count_together_and_other_failures_do_not() -> None:
-    story = Story("a", "b", "c", "d", "e", "f", try_timeout_s=1.0, hang_kill_after_s=9.0)
+    story = Story("a", "b", "c", "d", "e", "f", try_timeout_s=1.0)
     story.at(1000.0, request(1))
     assert story.at(1000.1, dies("a")) == ["1 -> b (attempt 2)"]
     assert story.at(1000.2, empty("b")) == ["1 -> c (attempt 3)"]
     assert story.at(1000.3, garbled("c")) == ["1 -> d (attempt 4)"]
-    assert story.at(1001.3) == ["1 -> e (attempt 5)"]
+    assert story.at(1001.3) == ["kill d for 1", "1 -> e (attempt 5)"]
     assert story.at(1001.5, dies("e")) == [
         "1 <- 500 poisoned after 5 attempts; "
         "a died, b empty, c garbled, d timeout, e died; may have run"
@@ -136,7 +136,7 @@ def test_a_restarted_worker_is_killed_by_poison_no_more_often_than_others() -> N
 
 
 def test_poison_with_nobody_left_to_ask_is_called_exhausted() -> None:
-    story = Story("a", "b", "c", try_timeout_s=1.0, hang_kill_after_s=9.0)
+    story = Story("a", "b", "c", try_timeout_s=1.0)
     story.at(1000.0, request(1))
     assert story.at(1003.0)[-1] == (
         "1 <- 503 exhausted after 3 attempts; a timeout, b timeout, c timeout; may have run"

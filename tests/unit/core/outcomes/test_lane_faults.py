@@ -1,4 +1,4 @@
-"""A lane has the three instants of a plain worker, and a bad request costs only its neighbours."""
+"""A lane has the time limit of a plain worker, and a bad request costs only its neighbours."""
 
 from random import Random
 
@@ -28,54 +28,33 @@ from tests.support.core.traffic import arrivals
 from tests.unit.core.steps import answer_in, blocked, successor
 
 
-def test_a_blocked_application_has_the_whole_deadline() -> None:
-    story = Story("a", lanes=4, overtime=True, keeps_slow_workers=True, deadline_s=120.0)
+def test_the_requests_of_a_blocked_loop_have_their_whole_limit() -> None:
+    story = Story("a", lanes=4, try_timeout_s=120.0, deadline_s=300.0)
     story.at(1000.0, request(1, exclusive=True), request(2, exclusive=True))
     assert story.at(1002.0, blocked("a", 1), request(3)) == []
     assert story.at(1119.0, WorkerUnblocked(worker_id("a"))) == ["3 -> a (attempt 1)"]
     assert story.at(1119.0, answer_in("a", 2)) == ["2 <- 200 from a"]
 
 
-def test_a_blocked_process_is_replaced_and_is_killed_at_the_end_of_its_last_request() -> None:
-    story = Story("a", lanes=4, overtime=True)
-    story.at(1000.0, request(1), request(2))
-    assert story.at(1011.999, blocked("a", 1)) == []
-    assert story.at(1029.0) == ["replace a"]
-    assert story.at(1030.0)[-1] == "kill a for 1"
+def test_a_blocked_process_is_replaced_and_is_killed_at_the_limit_of_its_last_request() -> None:
+    story = Story("a", "-b", lanes=4)
+    story.at(1000.0, request(1))
+    story.at(1001.5, request(2))
+    assert story.at(1009.999, blocked("a", 1)) == []
+    assert story.at(1010.0) == ["cancel 1 in a", "replace a"]
+    assert story.at(1011.499) == []
+    assert story.at(1011.5) == ["cancel 2 in a", "kill a for 1"]
 
 
 def test_a_blocked_process_without_a_request_is_treated_like_one_that_does_not_answer() -> None:
-    story = Story("a", lanes=4, overtime=True)
+    story = Story("a", lanes=4)
     story.at(1002.0, blocked("a"))
     assert story.at(1013.999) == []
     assert story.at(1014.0) == ["kill a"]
 
 
-@pytest.mark.parametrize(("hanging", "expected"), [(3, []), (4, ["replace a"])])
-def test_a_process_is_replaced_when_it_has_a_late_request_and_no_free_lane(
-    hanging, expected
-) -> None:
-    story = Story("a", lanes=4, overtime=True)
-    story.at(1000.0, *map(request, range(hanging)))
-    assert story.at(1011.999) == []
-    assert story.at(1029.0) == expected
-
-
-def test_second_runs_get_a_quarter_of_the_lanes() -> None:
-    story = Story("a", "b", lanes=4, overtime=True)
-    story.at(1000.0, *map(request, range(4)))
-    assert story.at(1019.9) == ["0 -> b (attempt 2)", "1 -> a (attempt 2)"]
-
-
-def test_a_late_second_run_takes_failover_from_no_other_request() -> None:
-    story = Story("a", "b", lanes=4, overtime=True)
-    story.at(1000.0, request(1, timeout_s=120.0), request(2, timeout_s=120.0))
-    story.at(1020.0, request(3))
-    assert story.at(1030.0)[0].endswith("(attempt 2)")
-
-
 def test_a_blocked_process_is_killed_although_a_stream_waits_for_its_client() -> None:
-    story = Story("a", lanes=4, overtime=True)
+    story = Story("a", lanes=4)
     first = ChunkArrived(worker_id("a")._replace(lane=1), answer("a", 206).reply)
     story.at(1000.0, request(1, stream="s"), first)
     story.at(1002.0, blocked("a"))
@@ -83,49 +62,55 @@ def test_a_blocked_process_is_killed_although_a_stream_waits_for_its_client() ->
 
 
 def test_a_process_that_cannot_be_replaced_yet_serves_beside_its_hung_thread() -> None:
-    story = Story("a", lanes=4, overtime=True)
-    story.at(1000.0, request(1, timeout_s=300.0), request(2, try_timeout_s=1.0))
-    assert story.at(1005.0)[-1] == "replace a"
-    story.at(1005.0, *successor("a#2"), request(3, timeout_s=300.0), request(4, try_timeout_s=1.0))
-    assert story.at(1020.0, request(5))[-1] == "5 -> a#2 (attempt 1)"
+    story = Story("a", lanes=4, try_timeout_s=100.0, deadline_s=300.0)
+    story.at(1000.0, request(1), request(2, try_timeout_s=1.0))
+    assert story.at(1003.0) == ["cancel 2 in a", "replace a"]
+    story.at(1005.0, *successor("a#2"), request(3), request(4, try_timeout_s=1.0))
+    assert story.at(1020.0, request(5)) == ["cancel 4 in a#2", "5 -> a#2 (attempt 1)"]
 
 
 @pytest.mark.parametrize("blocker", [0, 1])
-def test_a_request_that_a_blocked_process_has_read_too_late_runs_there_afterwards(blocker) -> None:
-    story = Story("a", lanes=4, overtime=True, keeps_slow_workers=True)
-    story.at(1000.0, request(1), request(2))
+def test_an_item_that_a_blocked_process_has_read_too_late_runs_there_afterwards(blocker) -> None:
+    story = Story("a", lanes=4)
+    story.at(1000.0, request(1), request(2, is_item=True, timeout_s=5.0))
     story.at(1002.0, blocked("a", blocker))
-    story.at(1015.0, WorkerUnblocked(worker_id("a")), answer_in("a", 1))
+    story.at(1009.0, WorkerUnblocked(worker_id("a")), answer_in("a", 1))
     too_late = ReplyArrived(worker_id("a")._replace(lane=2), expired("a").reply)
-    assert story.at(1015.0, too_late)[-1] == "2 -> a (attempt 2)"
+    assert story.at(1009.0, too_late) == ["2 -> a (attempt 2)"]
+
+
+def test_a_request_whose_limit_passes_while_another_blocks_the_loop_runs_there_afterwards() -> None:
+    story = Story("a", lanes=4)
+    story.at(1000.0, request(1, try_timeout_s=20.0), request(2))
+    assert story.at(1002.0, blocked("a", 1)) + story.at(1015.0) == ["cancel 2 in a", "replace a"]
+    too_late = ReplyArrived(worker_id("a")._replace(lane=2), expired("a").reply)
+    assert story.at(1015.5, WorkerUnblocked(worker_id("a")), too_late) == ["2 -> a (attempt 2)"]
 
 
 def hang(story: Story, number: int, lane: int = 1, **wishes) -> list[str]:
-    """Let a request hang in the worker ``a`` until its end, and return what the core does from then
-    until the worker has cancelled it."""
+    """Let a request hang in the worker ``a`` until its limit, and return what the core does from
+    then until the worker has cancelled it."""
     began_at = story.now
     story.at(began_at, request(number, once=True, timeout_s=5.0, **wishes))
     cancelled = ReplyArrived(worker_id("a")._replace(lane=lane), expired("a").reply)
-    story.at(began_at + 2.9)
-    return story.at(began_at + (3 if wishes else 12)) + story.at(story.now, cancelled)
+    return story.at(began_at + wishes.get("try_timeout_s", 10)) + story.at(story.now, cancelled)
 
 
-@pytest.mark.parametrize("overtime", [False, True])
-def test_a_process_is_replaced_when_three_attempts_in_a_row_reach_their_end(overtime) -> None:
-    story = Story("a", lanes=4, overtime=overtime)
+def test_a_process_is_replaced_when_three_attempts_in_a_row_reach_their_limit() -> None:
+    story = Story("a", lanes=4)
     assert ["a failing after 3 errors" in hang(story, one) for one in range(4)] == [0, 0, 1, 0]
 
 
 def test_a_late_answer_shows_that_a_process_is_healthy() -> None:
-    story = Story("a", lanes=4, overtime=True)
+    story = Story("a", lanes=4)
     hang(story, 1), hang(story, 2)
-    story.at(story.now, request(3))
-    assert story.at(story.now + 20, answer_in("a", 1))[-1].startswith("3 <- 200")
+    story.at(story.now, request(3, timeout_s=5.0))
+    assert story.at(story.now + 9, answer_in("a", 1))[-1] == "reply of a to 3 dropped"
     assert not any("failing" in line for line in hang(story, 4) + hang(story, 5))
 
 
 def test_cancels_and_short_attempts_do_not_count_against_a_process() -> None:
-    story = Story("a", lanes=8, overtime=True)
+    story = Story("a", lanes=8)
     said = [line for number in range(4) for line in hang(story, number, try_timeout_s=1.0)]
     for number in range(4, 8):
         said += story.at(story.now, request(number), RequestCancelled(number))
@@ -134,7 +119,7 @@ def test_cancels_and_short_attempts_do_not_count_against_a_process() -> None:
 
 
 def test_an_old_stream_does_not_hide_that_all_new_requests_hang() -> None:
-    story = Story("a", lanes=4, overtime=True)
+    story = Story("a", lanes=4)
     chunk = ChunkArrived(worker_id("a")._replace(lane=1), answer("a", 206).reply)
     story.at(1000.0, request(0, stream="s"), chunk)
     for number in range(1, 4):
@@ -145,16 +130,16 @@ def test_an_old_stream_does_not_hide_that_all_new_requests_hang() -> None:
 
 
 def test_the_reply_to_a_cancellation_does_not_make_a_process_the_first_choice() -> None:
-    story = Story("a", "b", lanes=4, overtime=True)
+    story = Story("a", "b", lanes=4)
     story.at(1000.0, request(1, once=True, timeout_s=5.0), request(2), answer_in("b", 1))
-    story.at(1012.0)
+    story.at(1010.0)
     cancelled = ReplyArrived(worker_id("a")._replace(lane=1), expired("a").reply)
-    assert story.at(1012.0, cancelled, request(3)) == ["3 -> b (attempt 1)"]
+    assert story.at(1010.0, cancelled, request(3)) == ["3 -> b (attempt 1)"]
 
 
 @pytest.mark.parametrize(("is_killable", "end"), [(True, ["kill a for 2"]), (False, [])])
 def test_a_remote_process_that_hangs_is_killed_by_its_supervisor(is_killable, end) -> None:
-    story = Story(pools={POOL: ""}, overtime=True)
+    story = Story(pools={POOL: ""})
     connected = WorkerConnected(worker_id("a"), takes_kill_orders=is_killable)
     story.at(1000.0, SlotAdded("a", POOL, is_ours=False), connected, ready("a", lanes=4))
     assert "a failing after 3 errors" in [hang(story, number) for number in range(3)][-1]
@@ -162,31 +147,33 @@ def test_a_remote_process_that_hangs_is_killed_by_its_supervisor(is_killable, en
 
 
 def test_a_process_that_hangs_is_ejected_until_it_is_replaced() -> None:
-    story = Story("a", "-b", lanes=4, overtime=True)
+    story = Story("a", "-b", lanes=4)
     hang(story, 1), hang(story, 2)
     story.at(story.now, request(3, once=True, timeout_s=5.0), *successor("b"))
-    story.at(story.now + 12)
+    story.at(story.now + 10)
     cancelled = ReplyArrived(worker_id("a")._replace(lane=1), expired("a").reply)
     assert story.at(story.now, cancelled) == ["a ejected for 5 s"]
 
 
-def test_only_neighbours_that_may_run_twice_leave_a_blocked_loop() -> None:
-    story = Story("a", "-b", lanes=8, overtime=True)
+def test_no_neighbour_leaves_a_blocked_loop_before_its_limit() -> None:
+    story = Story("a", "-b", lanes=8)
     story.at(1000.0, request(1), request(2), request(3, once=True), request(4, exclusive=True))
-    assert story.at(1002.0, *successor("b"), blocked("a", 1)) == ["2 -> b (attempt 2)"]
-    assert story.at(1009.9) == []
+    assert story.at(1002.0, *successor("b"), blocked("a", 1)) == []
+    assert story.at(1009.9, WorkerUnblocked(worker_id("a")), answer_in("a", 2)) == [
+        "2 <- 200 from a"
+    ]
 
 
-def test_a_handler_that_always_blocks_the_loop_runs_few_requests_twice() -> None:
+def test_a_handler_that_always_blocks_the_loop_runs_no_request_twice() -> None:
     calls = [Call(at, 4, Kind.COMPUTE) for at in arrivals(Random(1), 0.7, 0, 400)]
     played = FaultyTraffic(Setup(4, lanes=32), calls).calls
     assert {call.status for call in played} == {200}
-    assert sum(len(call.began_at) for call in played) < 1.05 * len(calls)
+    assert sum(len(call.began_at) for call in played) == len(calls)
 
 
-@pytest.mark.parametrize(("after_s", "counts"), [(30.5, True), (11.0, False)])
+@pytest.mark.parametrize(("after_s", "counts"), [(30.0, True), (11.0, False)])
 def test_an_application_that_gives_up_at_the_deadline_has_hung(after_s, counts) -> None:
-    story = Story("a", lanes=4, overtime=True, keeps_slow_workers=True)
+    story = Story("a", lanes=4, try_timeout_s=30.0)
     end = ChunkArrived(worker_id("a")._replace(lane=1), answer("a", 204).reply)
     for number in range(3):
         story.at(story.now, request(number, stream=str(number), exclusive=True))
@@ -195,8 +182,8 @@ def test_an_application_that_gives_up_at_the_deadline_has_hung(after_s, counts) 
 
 
 def test_requests_that_hang_together_beside_an_answer_cost_no_process() -> None:
-    story = Story("a", lanes=4, overtime=True)
+    story = Story("a", lanes=4)
     story.at(1000.0, *[request(number, timeout_s=5.0) for number in range(3)])
     story.at(1001.0, request(3), answer_in("a", 4))
-    story.at(1011.0)
-    assert story.at(1012.0) == [f"cancel {number} in a" for number in range(3)]
+    story.at(1009.0)
+    assert story.at(1010.0) == [f"cancel {number} in a" for number in range(3)]

@@ -18,7 +18,7 @@ def test_a_free_worker_gets_the_request_and_its_answer_ends_it() -> None:
 
 
 def test_an_answer_has_the_times_of_its_arrival_and_of_its_attempt() -> None:
-    story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=9.0)
+    story = Story("a", "b", try_timeout_s=1.0, is_ours=False)
     story.at(1000.0, request(1))
     story.at(1001.0)
     (failed,) = story.failed_attempts()

@@ -1,4 +1,4 @@
-"""A worker whose attempt has timed out may still answer, and gets nothing new until then."""
+"""A worker that cannot be killed may answer after its limit, and gets nothing new until then."""
 
 from collections.abc import Callable
 
@@ -38,7 +38,7 @@ def test_a_late_error_of_the_handler_is_an_answer_too() -> None:
 
 
 def test_a_late_answer_wins_while_the_request_is_queued() -> None:
-    story = Story("a", "b", try_timeout_s=1.0)
+    story = Story("a", "b", try_timeout_s=1.0, is_ours=False)
     story.at(1000.0, request(1))
     story.at(1000.5, request(2))
     assert story.at(1001.0) == []
@@ -69,7 +69,7 @@ def test_a_late_reply_frees_its_worker_for_those_who_wait(reply: Callable[[str],
 
 
 def test_a_request_waits_for_a_worker_that_is_overdue_on_another() -> None:
-    story = Story("a", try_timeout_s=1.0, revive_grace_s=0.1, hang_kill_after_s=9.0)
+    story = Story("a", try_timeout_s=1.0, revive_grace_s=0.1, is_ours=False)
     story.at(1000.0, request(1), request(2))
     assert story.at(1001.0) == [
         "1 <- 503 exhausted after 1 attempt; a timeout; may have run",

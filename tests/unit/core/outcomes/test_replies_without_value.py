@@ -54,43 +54,37 @@ def test_work_done_by_an_overflow_pool_is_not_repeated_by_pools_with_weights() -
 
 def test_late_work_is_answered_though_a_pool_that_shares_the_requests_does_it_again() -> None:
     weights = {"old": PoolSettings(weight=1), "new": PoolSettings(weight=1)}
-    limits = Limits(overtime=True, try_timeout_s=10.0)
-    story = Story(pools={"old": "a", "new": "b"})
+    limits = Limits(try_timeout_s=10.0)
+    story = Story(pools={"old": "a", "new": "b"}, is_ours=False)
     story.at(1000.0, Reconfigured(limits, tuple(weights), weights), request(1))
     assert story.at(1010.0) == ["1 -> b (attempt 2)"]
     assert "1 <- 200 from a after 2 attempts; a timeout" in story.at(1011.0, done("a"))
 
 
 def test_work_that_is_done_late_is_answered_though_a_second_copy_does_it_again() -> None:
-    story = Story("a", "b", overtime=True, try_timeout_s=10.0)
+    story = Story("a", "b", is_ours=False)
     story.at(1000.0, request(1))
     assert story.at(1010.0) == ["1 -> b (attempt 2)"]
-    assert story.at(1015.0, done("a")) == [
-        "replace a",
-        "1 <- 200 from a after 2 attempts; a timeout",
-    ]
+    assert story.at(1015.0, done("a")) == ["1 <- 200 from a after 2 attempts; a timeout"]
 
 
 def test_work_that_is_done_is_answered_though_a_second_copy_is_overdue_with_it() -> None:
-    story = Story("a", "b", overtime=True, try_timeout_s=10.0)
+    story = Story("a", "b", "-c", is_ours=False, revive_grace_s=9.0)
     story.at(1000.0, request(1))
-    assert story.at(1022.5) == ["1 -> b (attempt 2)", "replace a", "replace b"]
+    assert story.at(1022.5) == ["1 -> b (attempt 2)"]
     assert story.at(1025.0, done("a")) == ["1 <- 200 from a after 2 attempts; a timeout, b timeout"]
 
 
-def test_another_handler_that_is_overdue_is_waited_for_after_work_that_is_done() -> None:
-    story = Story(pools={"x": "a", "y": "b"}, overtime=True, try_timeout_s=10.0)
+def test_another_handler_that_runs_is_waited_for_after_work_that_is_done() -> None:
+    story = Story(pools={"x": "a", "y": "b"}, is_ours=False)
     story.at(1000.0, request(1))
-    assert story.at(1022.5) == ["1 -> b (attempt 2)", "replace a", "replace b"]
-    assert story.at(1025.0, done("a")) == ["reply of a to 1 dropped"]
-    assert story.at(1026.0, empty("b")) == [
-        "reply of b to 1 dropped",
-        "1 <- 200 from a after 2 attempts; a timeout, b timeout",
-    ]
+    assert story.at(1010.0) == ["1 -> b (attempt 2)"]
+    assert story.at(1015.0, done("a")) == ["reply of a to 1 dropped"]
+    assert story.at(1016.0, empty("b")) == ["1 <- 200 from a after 2 attempts; a timeout, b empty"]
 
 
 def test_a_retired_worker_of_another_handler_is_waited_for_after_work_that_is_done() -> None:
-    story = Story(pools={"x": "a", "y": "b"}, overtime=True, try_timeout_s=10.0)
+    story = Story(pools={"x": "a", "y": "b"}, is_ours=False)
     story.at(1000.0, request(1))
     assert story.at(1010.0) == ["1 -> b (attempt 2)"]
     assert story.at(1011.0, SlotRetired("b"), done("a")) == ["reply of a to 1 dropped"]
@@ -115,15 +109,15 @@ def test_a_once_request_that_another_handler_has_not_answered_in_time_is_an_erro
 
 
 def test_a_suspect_whose_work_is_done_still_asks_a_worker_that_has_come_back() -> None:
-    story = Story(pools={"x": "a -c -d", "y": "b"}, try_timeout_s=1.0, hang_kill_after_s=4.0)
+    story = Story(pools={"x": "a -c -d", "y": "b"}, try_timeout_s=1.0)
     story.at(1000.0, request(1))
-    assert story.at(1001.0) == ["1 -> b (attempt 2)"]
+    assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
     assert story.at(1001.1, done("b")) == []
     assert story.at(1001.5, *comes_up("c")) == ["1 -> c (attempt 3)"]
 
 
 def test_a_second_copy_that_fails_does_not_undo_work_that_is_done() -> None:
-    story = Story(pools={"mails": "a b", "log": "c"}, overtime=True, try_timeout_s=10.0)
+    story = Story(pools={"mails": "a b", "log": "c"}, is_ours=False)
     story.at(1000.0, request(1))
     assert story.at(1010.0) == ["1 -> b (attempt 2)"]
     assert story.at(1011.0, done("a")) == ["reply of a to 1 dropped"]

@@ -16,7 +16,7 @@ def part(*, is_progress: bool) -> ChunkArrived:
 
 
 def downloading() -> Story:
-    story = Story("a", lanes=4, deadline_s=10, try_timeout_s=5, hang_kill_after_s=1)
+    story = Story("a", lanes=4, deadline_s=10, try_timeout_s=5)
     story.at(1000.0, begins(1), part(is_progress=True))
     return story
 

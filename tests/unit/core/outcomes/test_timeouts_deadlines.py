@@ -44,7 +44,10 @@ def test_a_reply_after_the_deadline_is_dropped_and_frees_its_worker() -> None:
 def test_when_both_are_due_the_deadline_comes_before_the_timeout() -> None:
     story = Story("a", "b", deadline_s=1.0, try_timeout_s=1.0)
     story.at(1000.0, request(1))
-    assert story.at(1001.0) == ["1 <- 504 deadline after 1 attempt; a timeout; may have run"]
+    assert story.at(1001.0) == [
+        "1 <- 504 deadline after 1 attempt; a timeout; may have run",
+        "kill a for 1",
+    ]
     assert len(story.failed_attempts()) == 1
 
 

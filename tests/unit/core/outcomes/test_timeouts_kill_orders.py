@@ -10,7 +10,7 @@ START = 1000.0
 
 
 def story_with(*slots, is_ours=False, takes_kill_orders=True):
-    story = Story(overtime=True, deadline_s=300.0, deadline_max_s=300.0)
+    story = Story(deadline_s=300.0, deadline_max_s=300.0)
     for slot in slots:
         connected = WorkerConnected(
             worker_id(slot), has_supervisor=not is_ours, takes_kill_orders=takes_kill_orders
@@ -30,19 +30,19 @@ def kills(story, events):
 
 
 ENDS = {
-    "its own try_timeout": ({0: [request(1, once=True, try_timeout_s=1.0)]}, 3),
-    "its deadline": ({0: [request(1, once=True, timeout_s=20.0)]}, 20),
-    "another worker answers": ({0: [request(1)], 15: [answer("b")]}, 15),
+    "its own try_timeout": ({0: [request(1, once=True, try_timeout_s=1.0)]}, 1),
+    "after its deadline": ({0: [request(1, once=True, timeout_s=5.0)]}, 10),
+    "the pool's try_timeout": ({0: [request(1)], 15: [answer("b")]}, 10),
     "cancelled": ({0: [request(1)], 5: [RequestCancelled(RequestId(1))]}, 5),
-    "withdrawn": ({0: [request(1)], 5: [RequestCancelled(RequestId(1), stops_work=False)]}, 12),
+    "withdrawn": ({0: [request(1)], 5: [RequestCancelled(RequestId(1), stops_work=False)]}, 10),
 }
 
 
 @pytest.mark.parametrize("end", ENDS)
-def test_an_overdue_remote_worker_is_killed_when_its_request_has_ended(end):
+def test_a_remote_worker_is_killed_when_a_local_one_would_be(end):
     events, second = ENDS[end]
     [(at, line)] = kills(story_with("a", "b"), events)
-    assert second <= at <= second + 1
+    assert at == second
     assert line.startswith("kill a for 1")
     assert kills(story_with("a", "b", is_ours=True), events) == [(at, line)]
 
@@ -52,14 +52,7 @@ def test_a_supervisor_that_takes_no_kill_orders_gets_none(end):
     assert kills(story_with("a", "b", takes_kill_orders=False), ENDS[end][0]) == []
 
 
-def test_a_long_job_goes_on_without_a_replacement_while_its_client_waits():
-    story = story_with("a")
-    story.at(START, request(1))
-    assert [line for second in range(299) for line in story.at(START + second)] == []
-    assert story.at(START + 299, answer("a"))[0].startswith("1 <- 200 from a")
-
-
 def test_a_supervisor_is_told_the_try_timeout_of_a_call():
     story = story_with("a", takes_kill_orders=False)
     story.at(START, request(1, try_timeout_s=1.0))
-    assert story.actions[0].remaining_s == 3
+    assert story.actions[0].remaining_s == 1

@@ -11,7 +11,7 @@ def test_a_worker_gets_nothing_before_it_is_ready() -> None:
 
 
 def test_a_worker_that_connects_and_never_gets_ready_is_killed() -> None:
-    story = Story("-a", try_timeout_s=10.0, hang_kill_after_s=2.0)
+    story = Story("-a", try_timeout_s=10.0)
     story.at(1000.0, connects("a"))
     assert story.at(1011.999) == []
     assert story.at(1012.0) == ["kill a"]
@@ -48,3 +48,25 @@ def test_the_request_of_a_removed_worker_goes_on_elsewhere() -> None:
 
 def test_removing_a_slot_that_is_not_there_is_harmless() -> None:
     assert Story("a").at(1000.0, SlotRemoved("b"), SlotRemoved("a"), SlotRemoved("a")) == []
+
+
+def test_a_worker_that_is_starting_is_waited_for_as_long_as_the_request_lives() -> None:
+    story = Story("-a")
+    assert story.at(1000.0, request(1)) == []
+    assert story.at(1029.0) == []
+    assert story.at(1029.5, *comes_up("a")) == ["1 -> a (attempt 1)"]
+
+
+def test_a_worker_of_a_new_slot_is_waited_for_by_those_that_wait_already() -> None:
+    story = Story(pools={"x": ""})
+    story.at(1000.0, SlotAdded("x", "x", is_ours=False), request(1))
+    story.at(1000.9, SlotAdded("a", "x"))
+    assert story.at(1002.0) == []
+    assert story.at(1002.5, *comes_up("a")) == ["1 -> a (attempt 1)"]
+
+
+def test_a_worker_that_died_is_waited_for_as_long_as_the_request_lives() -> None:
+    story = Story("a")
+    story.at(1000.0, request(1))
+    assert story.at(1001.0, dies("a")) == []
+    assert story.at(1025.0, *comes_up("a#2")) == ["1 -> a#2 (attempt 2)"]

@@ -1,5 +1,7 @@
 """With ``stop_first`` a slot is vacated before its next process starts, and none starts beside."""
 
+import pytest
+
 from balancer.core.events import SlotVacated
 from balancer.core.pool_settings import PoolSettings
 from tests.support.core.story import POOL, Story, answer, comes_up, connects, request, worker_id
@@ -28,20 +30,13 @@ def test_a_process_that_connects_after_its_slot_was_vacated_gets_no_request():
     assert story.core.pools.find(worker_id("a")) is None
 
 
-def test_a_slow_worker_gets_no_replacement_and_serves_again_after_its_answer():
-    def after_the_limit(settings):
-        story = Story("a", overtime=True, settings=settings)
-        story.at(1000.0, request(1))
-        return story, story.at(1020.0)
-
-    assert any("replace" in said for said in after_the_limit({})[1])
-    story, said = after_the_limit(STOPS_FIRST)
-    assert said == []
-    assert story.at(1021.0, answer("a"), request(2))[-1] == "2 -> a (attempt 1)"
-
-
-def test_a_process_with_a_lane_that_ignores_its_cancellation_takes_no_new_request():
-    story = Story("a", lanes=4, settings=STOPS_FIRST, try_timeout_s=1.0, hang_kill_after_s=0.2)
+@pytest.mark.parametrize(
+    ("settings", "expected"), [(STOPS_FIRST, []), ({}, ["replace a", "3 -> a (attempt 1)"])]
+)
+def test_a_process_with_a_lane_that_ignores_its_cancellation_takes_no_new_request(
+    settings, expected
+):
+    story = Story("a", lanes=4, settings=settings, try_timeout_s=1.0)
     story.at(1000.0, request(1, timeout_s=1.0), request(2, try_timeout_s=20.0))
     story.at(1002.0)
-    assert story.at(1003.0, request(3)) == []
+    assert story.at(1003.5, request(3)) == expected

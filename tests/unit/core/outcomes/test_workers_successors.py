@@ -31,23 +31,25 @@ def test_the_death_of_a_retired_worker_fails_its_attempt() -> None:
 
 
 def test_a_retired_worker_that_hangs_is_given_up_and_killed() -> None:
-    story = Story("a", try_timeout_s=1.0, hang_kill_after_s=2.0)
+    story = Story("a", try_timeout_s=1.0)
     story.at(1000.0, request(1), connects("a#2", beside_older=True), ready("a#2"))
-    assert story.at(1001.0) == ["1 <- 503 exhausted after 1 attempt; a timeout; may have run"]
-    assert story.at(1003.0) == ["kill a for 1"]
+    assert story.at(1001.0) == [
+        "kill a for 1",
+        "1 <- 503 exhausted after 1 attempt; a timeout; may have run",
+    ]
     assert story.core.next_deadline() is None
 
 
 def test_a_successor_that_never_gets_ready_is_killed_and_the_old_one_serves_on() -> None:
-    story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
+    story = Story("a", try_timeout_s=10.0)
     story.at(1000.0, connects("a#2", beside_older=True))
     assert story.at(1012.0, request(1)) == ["1 -> a (attempt 1)", "kill a#2"]
 
 
 def test_later_events_of_a_killed_successor_are_ignored() -> None:
     """Told once more that it has connected, it would be taken for the slot's newest process, and
-    the one that serves for dead (the simulation, 2026-11-25)."""
-    story = Story("a", try_timeout_s=10.0, hang_kill_after_s=2.0)
+    the one that serves for dead."""
+    story = Story("a", try_timeout_s=10.0)
     story.at(1000.0, connects("a#2", beside_older=True))
     assert story.at(1012.0, request(1)) == ["1 -> a (attempt 1)", "kill a#2"]
     assert story.at(1012.1, connects("a#2"), ready("a#2")) == []
