@@ -15,7 +15,6 @@ from tests.support.processes import PROJECT, running
 from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
 from tests.system.bad_code.every_kind_jobs import run_in_executor, set_up_in_executor
 
-TIMES = (*LONG_TIMEOUTS, "--hang-kill-after", "200ms")
 RELEASE = """import sys
 sys.path.append({project!r})
 from tests.system.bad_code import every_kind_jobs
@@ -45,7 +44,9 @@ class ClusterSite:
 
     def _start_cluster(self, *arguments):
         place = {"cwd": self._current, "env": {"PWD": str(self._current)}}
-        self.cluster = LaunchedCluster(*TIMES, *arguments, bind=f"ipc://{self.folder}/s", **place)
+        self.cluster = LaunchedCluster(
+            *LONG_TIMEOUTS, *arguments, bind=f"ipc://{self.folder}/s", **place
+        )
         self._stack.enter_context(self.cluster)
 
     def link_release(self, name, code=RELEASE):

@@ -122,12 +122,14 @@ def test_a_cancelled_handler_is_replaced_whatever_it_does(site, folder, how, unw
 
 
 @pytest.mark.short_limit
-def test_a_remote_supervisor_lets_a_run_unwind_after_its_deadline(tmp_path):
-    with linked(tmp_path, handler=f"{JOBS}:Jobs") as (worker, cluster):
+@pytest.mark.parametrize(("timeout_s", "unwinds"), [(3, True), (1, False)])
+def test_a_remote_run_unwinds_only_if_its_request_ends_at_its_limit(tmp_path, timeout_s, unwinds):
+    with linked(tmp_path, "--deadline", "3s", handler=f"{JOBS}:Jobs") as (_, cluster):
         request = {"folder": str(tmp_path), "how": ""}
-        assert cluster.client.send(request, route="hang", timeout=1).status == 504
-        worker.wait_for_log("its request has exceeded its time limit")
-        wait_until((tmp_path / "unwound").exists)
+        assert cluster.client.send(request, route="hang", timeout=timeout_s).status == 504
+        hung = worker_of(tmp_path)
+        wait_until(lambda: not is_alive(hung))
+        assert (tmp_path / "unwound").exists() == unwinds
 
 
 def test_an_async_handler_unwinds_whether_it_waits_or_blocks(tmp_path):

@@ -3,8 +3,6 @@
 import re
 import time
 
-import pytest
-
 from tests.support.clients import asker
 from tests.support.cluster import LaunchedCluster
 from tests.support.clusters.stream import stream
@@ -74,11 +72,9 @@ def test_a_replaced_worker_finishes_what_it_holds(tmp_path):
         wait_until(lambda: not is_alive(old), what="the old one has ended")
 
 
-@pytest.mark.short_limit
 def test_a_request_that_takes_long_does_not_keep_others_from_being_replaced(tmp_path):
-    times = ("--try-timeout", "500ms", "--hang-kill-after", "200ms", "--overtime")
     with (
-        LaunchedCluster(JOBS, "-w", "2", "--max-requests", "5", *times) as cluster,
+        LaunchedCluster(JOBS, "-w", "2", "--max-requests", "5") as cluster,
         asker(cluster.address) as ask,
     ):
         cluster.wait_for_workers(2)

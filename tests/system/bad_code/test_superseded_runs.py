@@ -16,7 +16,7 @@ from tests.support.processes import is_alive
 from tests.support.waiting import wait_until
 
 HANDLER = f"{JOBS}:Jobs"
-LIMITS = ("--try-timeout", "0.5s", "--overtime")
+LIMITS = ("--try-timeout", "2s")
 
 
 def has_unwound(folder):
@@ -28,7 +28,7 @@ def has_unwound(folder):
 
 @pytest.mark.short_limit
 @pytest.mark.parametrize(
-    "options", [(), ("--preload", "--hedge-after", "0.1s")], ids=["slow", "hedged"]
+    "options", [(), ("--preload", "--hedge-after", "0.1s")], ids=["timed out", "hedged"]
 )
 def test_a_local_run_is_killed_after_a_call_an_item_and_a_stream(tmp_path, options):
     call, item, stream = folders = [tmp_path / name for name in ("call", "item", "stream")]
@@ -46,31 +46,31 @@ def test_a_local_run_is_killed_after_a_call_an_item_and_a_stream(tmp_path, optio
 
 @pytest.mark.short_limit
 @pytest.mark.parametrize("end", [None, signal.SIGTERM], ids=["cluster runs", "cluster stops"])
-def test_a_remote_run_does_not_unwind_at_the_limit_of_its_supervisor(tmp_path, end):
+def test_a_remote_run_that_a_hedge_has_overtaken_does_not_unwind(tmp_path, end):
     with ExitStack() as stack:
         addresses = []
         for name in "ab":
             (tmp_path / name).mkdir()
             addresses.append(stack.enter_context(Worker(tmp_path / name, HANDLER)).address)
-        options = *LIMITS, "--hang-kill-after", "600s"
+        options = *LIMITS, "--hedge-after", "0.1s"
         cluster = stack.enter_context(cluster_for(tmp_path, [*addresses], *options))
         wait_for_links(cluster, 2)
-        assert cluster.client.call(str(tmp_path), route="hang_at_first", timeout=3) == "done"
+        assert cluster.client.call(str(tmp_path), route="hang_at_first") == "done"
         if end:
             cluster.launcher.send_signal(end)
         assert not has_unwound(tmp_path)
 
 
 @pytest.mark.short_limit
-def test_a_run_on_dask_is_killed_before_the_limit_of_its_supervisor(tmp_path):
+def test_a_run_on_dask_does_not_unwind_before_the_next_one(tmp_path):
     (project := tmp_path / "project").mkdir()
     shutil.copy(jobs.__file__, project)
-    options = "-w", "2", *LIMITS, "--hang-kill-after", "600s"
+    options = "-w", "2", *LIMITS
     with (
         dask_cluster(tmp_path) as dask,
         LaunchedCluster("jobs:Jobs", *options, "--on", dask.on, cwd=project) as cluster,
         Client(cluster.address) as client,
     ):
         cluster.wait_for_workers(2)
-        assert client.call(str(tmp_path), route="hang_at_first", timeout=3) == "done"
+        assert client.call(str(tmp_path), route="hang_at_first") == "done"
         assert not has_unwound(tmp_path)

@@ -160,7 +160,7 @@ def test_a_chunk_that_takes_too_long_ends_the_stream() -> None:
 
         return wait_until(attempt)
 
-    with Cluster(Jobs, workers=1, hang_kill_after="1ms", ejection="off") as cluster:
+    with Cluster(Jobs, workers=1, ejection="off", drain_timeout=0.1) as cluster:
         assert [one.why for one in end_of(cluster.stream.pause, try_timeout=0.2).tries] == [
             "timeout"
         ]

@@ -89,7 +89,7 @@ def test_a_handler_may_use_multiprocessing(cluster, method):
 
 def test_the_remaining_time_ends_when_the_worker_is_given_up(cluster):
     code = "current().remaining_s()"
-    assert 100 < evaluate(cluster, code, timeout_ms=300_000) <= 300  # it has overtime
+    assert 100 < evaluate(cluster, code, timeout_ms=300_000) <= 300  # one attempt may use all
     assert 0 < evaluate(cluster, code, timeout_ms=300_000, try_timeout_ms=100_000) <= 100
     with plain_client(cluster.address) as client:
         assert 0 < client.ask("x", route="limited", timeout_ms=300_000)["body"] <= 100

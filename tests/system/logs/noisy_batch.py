@@ -46,7 +46,7 @@ def read(name):
 
 if __name__ == "__main__":
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    with Cluster(read, workers=1, hang_kill_after=0.1) as cluster:
+    with Cluster(read, workers=1) as cluster:
         list(cluster.map(["damaged", "thread", "fatal"], once=True, return_exceptions=True))
         cluster.call("good")
         cluster.send("endless", once=True, try_timeout=0.5)

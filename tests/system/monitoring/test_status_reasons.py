@@ -34,7 +34,7 @@ def test_status_of_an_overdue_worker_names_its_request(cluster, gate):
         wait_for_why(
             cluster,
             r"overdue \d+\.\d s on request [0-9a-f]+-\d+",
-            lambda: client.ask({"until": gate.path}, try_timeout_ms=100, once=True),
+            lambda: client.ask({"until": gate.path}, timeout_ms=100),
         )
 
 

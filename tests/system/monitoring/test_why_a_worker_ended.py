@@ -17,8 +17,7 @@ from tests.support.waiting import PATIENCE_S, sample_until, wait_until
 pytestmark = pytest.mark.real_limits
 
 HANDLER = "tests.system.monitoring.ending_jobs:work"
-HARD = "--try-timeout=1s", "--hang-kill-after=200ms"
-OVERTIME = *HARD, "--overtime"
+SHORT_LIMIT = ("--try-timeout=1s",)
 
 
 def row_of_the_manual(what):
@@ -42,21 +41,8 @@ def at_once(how):
     return play
 
 
-def crash_in_overtime(site):
-    call = submit(site, "SIGKILL")
-    site.cluster.wait_for_log("replaced after" if site.is_local else "timeout")
-    (site.folder / "gate").touch()
-    return call.exception()
-
-
-def crash_after_its_504(site):
-    error = submit(site, "SIGKILL", timeout=2).exception()
-    (site.folder / "gate").touch()
-    return error
-
-
 def hang(site):
-    return submit(site, "hang", timeout=5).exception()
+    return submit(site, "hang").exception()
 
 
 def cancel(site):
@@ -71,17 +57,14 @@ def import_endlessly(site):
 
 PLAYS = {
     "crash": ("a crash", at_once("SIGKILL"), LONG_TIMEOUTS),
-    "crash in overtime": ("a crash", crash_in_overtime, OVERTIME),
-    "crash after its 504": ("a crash", crash_after_its_504, (*OVERTIME, "--hang-kill-after=10m")),
-    "hang": ("a hang", hang, HARD),
-    "hang in overtime": ("a hang", hang, OVERTIME),
+    "hang": ("a hang", hang, SHORT_LIMIT),
     "freeze": ("a freeze", at_once("SIGSTOP"), LONG_TIMEOUTS),
     "memory": ("too much memory", at_once("memory"), ("--memory-limit=200MiB",)),
     "cancel": ("a cancel", cancel, LONG_TIMEOUTS),
     "recycling": ("recycling", at_once("nothing"), ("--max-requests=1",)),
     "endless import": ("an endless import", import_endlessly, ("--startup-timeout=5s",)),
-    "remote hang": ("a remote hang", hang, HARD),
-    "remote crash in overtime": ("a remote crash", crash_in_overtime, OVERTIME),
+    "remote hang": ("a remote hang", hang, SHORT_LIMIT),
+    "remote crash": ("a remote crash", at_once("SIGKILL"), LONG_TIMEOUTS),
 }
 
 
@@ -142,3 +125,12 @@ def test_all_reports_agree_with_the_manual(name, site):
         trace = command_here("trace", error.reply.request, "--name", site.cluster.name).stdout
         assert ("died after" in trace) == bool(died)
         assert error.reply.request in site.cluster.log()
+
+
+@pytest.mark.parametrize("name", ["crash"])
+def test_a_crash_after_its_request_has_ended_counts_as_a_restart_only(site):
+    assert submit(site, "SIGKILL", timeout=2).exception().status == 504
+    (site.folder / "gate").touch()
+    site.cluster.wait_for_log("killed by SIGKILL")
+    expected = [({"signal": 1}, 0)] * 3 + [False]
+    assert sample_until(lambda: reports_of(site), expected.__eq__) == expected

@@ -200,7 +200,7 @@ def test_an_open_stream_keeps_its_worker(options, notes):
 
 
 def test_a_task_that_blocks_the_loop_beyond_the_timeouts_is_not_killed(notes):
-    with handler(notes, "Async", "--try-timeout", "1s", "--hang-kill-after", "1s") as client:
+    with handler(notes, "Async", "--try-timeout", "1s") as client:
         pid = client.call("blocked_loop", try_timeout=PATIENCE_S)
         wait_until(lambda: notes.read("events"), what="the blocked loop")
         time.sleep(3)

@@ -26,7 +26,6 @@ async def async_nap(seconds):
     [
         (nap, {}, {"try_timeout": 0.2}, OWN_LIMIT),
         (nap, {}, {"try_timeout": 0.5}, OWN_LIMIT),
-        (nap, {"overtime": True}, {"try_timeout": 0.5, "timeout": 3}, OWN_LIMIT),
         (async_nap, {"concurrency": 2}, {"try_timeout": 0.2}, OWN_LIMIT),
         (nap, {}, {"try_timeout": 600, "timeout": 1}, "give the call a longer timeout"),
         (nap, {}, {}, "set Cluster(try_timeout=...) above your longest job"),
@@ -40,14 +39,16 @@ def test_the_log_and_the_error_give_the_same_advice(handler, of_pool, of_call, a
     assert caplog.text.count("need this long") == caplog.text.count(f"need this long, {advice}")
 
 
-@pytest.mark.parametrize("of_pool", [{}, {"hang_kill_after": 0.1}])
-def test_a_long_grace_period_is_explained_and_can_be_shortened(of_pool, caplog):
-    with Cluster(nap, workers=1, try_timeout="10m", drain_timeout=0.1, **of_pool) as cluster:
-        assert cluster.send(NEVER_S, try_timeout=0.2, timeout=PATIENCE_S).status == 503
-        if of_pool:
-            assert cluster.call(0, timeout=PATIENCE_S) == 0
-            assert "grace period" not in caplog.text
-        else:
-            error = cluster.send(0, timeout=1).error
-            assert "behind workers that still run requests which have timed out" in error
-            wait_until(lambda: "sooner, set Cluster(hang_kill_after=" in caplog.text)
+def test_the_limit_of_a_call_frees_its_worker_however_long_the_limit_of_the_pool_is():
+    with Cluster(nap, workers=1, try_timeout=NEVER_S) as cluster:
+        assert cluster.send(NEVER_S, try_timeout=1, timeout=PATIENCE_S).status == 503
+        assert cluster.call(0, timeout=PATIENCE_S) == 0
+        wait_until(lambda: cluster.status()["restarts"].get("hung") == 1)
+
+
+def test_a_request_that_waits_behind_a_run_whose_caller_has_left_says_so():
+    with Cluster(nap, workers=1, try_timeout=NEVER_S, drain_timeout=0.1) as cluster:
+        assert cluster.send(NEVER_S, timeout=1).status == 504
+        wait_until(lambda: cluster.status()["workers"][0]["state"] == "overdue")
+        error = cluster.send(0, timeout=1).error
+    assert "behind workers that still run requests which have timed out" in error
