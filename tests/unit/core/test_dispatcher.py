@@ -214,6 +214,8 @@ def test_all_that_is_due_at_an_instant_happens_at_that_instant() -> None:
     story = Story("a", "b", try_timeout_s=1.0)
     story.at(1000.0, request(1, once=True), request(2, once=True))
     assert story.at(1001.0) == [
+        "kill a for 1",
+        "kill b for 2",
         "1 <- 503 exhausted after 1 attempt; a timeout; may have run",
         "2 <- 503 exhausted after 1 attempt; b timeout; may have run",
     ]

@@ -15,8 +15,8 @@ from tests.faults.simulation.worlds.ranges import play_ranges
 from tests.faults.simulation.worlds.streaming import play_streaming
 from tests.support.core.story import START, Story, answer, request
 
-QUICK = {"try_timeout_s": 2.0, "hang_kill_after_s": 0.4, "overtime": False}
-SLOW = {"try_timeout_s": 20.0, "hang_kill_after_s": 4.0, "overtime": False}
+QUICK = {"try_timeout_s": 2.0, "has_default_limit": False}
+SLOW = {"try_timeout_s": 20.0, "has_default_limit": False}
 
 
 def own(**limits) -> PoolSettings:
@@ -32,20 +32,18 @@ def test_a_request_that_fails_over_has_the_time_of_each_pool_in_turn() -> None:
     story = two_pools(QUICK, SLOW)
     story.at(START, request(1))
     assert story.at(START + 1.9) == []
-    assert story.at(START + 2) == ["1 -> b (attempt 2)"]
+    assert story.at(START + 2) == ["kill a for 1", "1 -> b (attempt 2)"]
     assert story.actions[-1].expires_at == START + 22
-    assert story.at(START + 2.3) == []
-    assert story.at(START + 2.5)[0].startswith("kill a")
     assert story.at(START + 21.9) == []
     story.at(START + 21.9, answer("b"))
     assert story.answer().attempts == 2
 
 
-def test_a_worker_with_overtime_may_answer_after_a_pool_without_it_has_given_up() -> None:
-    story = two_pools({}, QUICK, overtime=True)
-    story.at(START, request(1))
-    story.at(START + 15, answer("a"))
-    assert story.answer().worker.slot == "a"
+def test_a_calls_timeout_extends_the_limit_only_in_a_pool_that_has_set_none() -> None:
+    story = two_pools(QUICK, {}, has_default_limit=True)
+    story.at(START, request(1, timeout_s=60.0))
+    assert story.at(START + 2) == ["kill a for 1", "1 -> b (attempt 2)"]
+    assert story.at(START + 59.9) == []
 
 
 def test_a_call_that_asks_for_the_try_timeout_of_the_cluster_gets_it_in_a_slower_pool() -> None:
@@ -74,9 +72,7 @@ def moved_to_pools(limits, pools, settings):
     the cluster has other ones."""
     others = {
         "try_timeout_s": limits.try_timeout_s / 7,
-        "hang_kill_after_s": limits.hang_kill_after_s / 7,
-        "overtime": not limits.overtime,
-        "keeps_slow_workers": not limits.keeps_slow_workers,
+        "has_default_limit": not limits.has_default_limit,
         "batch_max": 1 if limits.batch_max > 1 else 5,
         "batch_wait_s": 0.0 if limits.batch_wait_s else 0.3,
     }

@@ -69,7 +69,7 @@ def test_each_ejection_is_twice_as_long_up_to_ejection_max() -> None:
 
 
 def test_a_worker_with_timeouts_in_a_row_is_ejected_at_its_late_reply() -> None:
-    story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=9.0, ejection_tries=1)
+    story = Story("a", "b", try_timeout_s=1.0, is_ours=False, ejection_tries=1)
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["1 -> b (attempt 2)"]
     story.at(1001.1, answer("b"))
@@ -77,7 +77,7 @@ def test_a_worker_with_timeouts_in_a_row_is_ejected_at_its_late_reply() -> None:
 
 
 def test_a_short_timeout_of_the_client_does_not_count_against_the_worker() -> None:
-    story = Story("a", "b", try_timeout_s=1.0, hang_kill_after_s=9.0, ejection_tries=1)
+    story = Story("a", "b", try_timeout_s=1.0, is_ours=False, ejection_tries=1)
     story.at(1000.0, request(1, try_timeout_s=0.25))
     assert story.at(1000.25) == ["1 -> b (attempt 2)"]
     story.at(1000.3, answer("b"))

@@ -177,10 +177,10 @@ def test_a_wait_without_end_lasts_until_the_worker_is_free_or_gone() -> None:
 
 
 def test_an_overdue_worker_is_not_waited_for() -> None:
-    story = Story("a", "b", "c", sticky_wait_s=None, try_timeout_s=1.0, hang_kill_after_s=9.0)
-    story.at(1000.0, request(1, key="eve", once=True))
-    story.at(1001.0)
-    assert story.at(1002.0, request(2, key="eve")) == ["2 -> c (attempt 1)"]
+    story = Story("a", "b", "c", sticky_wait_s=None, try_timeout_s=1.0)
+    story.at(1000.0, request(1, key="eve", timeout_s=0.5))
+    story.at(1000.5)
+    assert story.at(1000.6, request(2, key="eve")) == ["2 -> c (attempt 1)"]
 
 
 def test_an_ejected_worker_is_not_waited_for() -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from balancer.core.events import DrainStarted, ReplyArrived, RequestsArrived, WorkerLost
 from balancer.core.pool_settings import PoolSettings, WorkerRange
+from balancer.core.requests.error_texts import LONGER_TRY_TIMEOUT
 from balancer.core.vocabulary import Outcome, RetryLater
 from tests.support.core.failure_sequences import MODES
 from tests.support.core.story import (
@@ -65,13 +66,11 @@ def test_a_stop_that_ends_a_request_names_its_limit():
 
 
 def test_a_hang_is_not_hidden_behind_later_declines():
-    story = Story(pools={"x": "a", "y": "b", "z": "c"}, overtime=True)
+    story = Story(pools={"x": "a", "y": "b", "z": "c"})
     story.at(START, request(1))
     story.at(START + 11, empty("b"), nothing("c"))
-    story.at(START + 30)
-    assert story.refusal().detail == (
-        "a was busy with the request: set try_timeout above your longest job"
-    )
+    hint = "a took longer than try_timeout: set try_timeout above your longest job"
+    assert story.refusal().detail.startswith(hint)
 
 
 def test_a_pool_without_a_worker_is_not_hidden_behind_a_none():
@@ -126,7 +125,7 @@ BEHIND_OVERDUE = ", behind workers that still run requests which have timed out:
     ],
 )
 def test_a_caller_behind_overdue_workers_is_not_told_to_add_workers(limits_of_others, cause):
-    story = Story(*"abc"[: len(limits_of_others)], try_timeout_s=20.0, hang_kill_after_s=100.0)
+    story = Story(*"abc"[: len(limits_of_others)], try_timeout_s=20.0, is_ours=False)
     story.at(START, *(request(number, **one) for number, one in enumerate(limits_of_others)))
     story.at(START + 1)
     story.at(START + 3, request(9, timeout_s=1.0))
@@ -194,3 +193,42 @@ def test_a_kill_at_the_memory_limit_is_named_once():
     story = Story("a", strikes=1)
     story.at(START, request(1), WorkerLost(worker_id("a"), is_over_memory=True))
     assert story.refusal().detail.startswith("a was killed because it exceeded its memory limit")
+
+
+def test_the_wait_for_the_end_of_a_killed_run_is_named():
+    story = Story("a", "b", ends_killed=False)
+    story.at(START, request(1, timeout_s=12.0))
+    story.at(START + 12)
+    assert story.refusal().detail == (
+        "a took longer than try_timeout: set try_timeout above your longest job; "
+        f"it waited 2.0 s for its last run to end: see the log, or {LONGER}"
+    )
+
+
+@pytest.mark.parametrize("timeout_s", [5.0, 60.0])
+def test_a_504_in_the_first_attempt_with_a_default_limit_says_how_to_get_a_failover(timeout_s):
+    story = Story("a", "b", has_default_limit=True)
+    story.at(START, request(1, timeout_s=timeout_s))
+    story.at(START + timeout_s)
+    assert story.refusal().detail == (
+        f"a was busy with the request: {LONGER}, or if it hangs, set a shorter try_timeout for a "
+        "failover"
+    )
+
+
+def test_a_504_after_a_failover_does_not_advise_a_shorter_try_timeout():
+    story = Story("a", "b", has_default_limit=True)
+    story.at(START, request(1, timeout_s=5.0), empty("a"))
+    story.at(START + 5)
+    assert story.refusal().detail == f"b was busy with the request: {LONGER}"
+
+
+@pytest.mark.parametrize(
+    ("own_s", "fix"),
+    [(2.0, "set try_timeout above your longest job"), (20.0, LONGER_TRY_TIMEOUT)],
+)
+def test_a_try_timeout_that_only_lengthens_is_named_only_if_it_has_counted(own_s, fix):
+    story = Story("a")
+    story.at(START, request(1, try_timeout_s=own_s, only_lengthens=True))
+    story.at(START + 20)
+    assert story.refusal().detail == f"a took longer than try_timeout: {fix}"

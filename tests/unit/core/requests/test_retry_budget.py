@@ -84,7 +84,7 @@ def test_above_the_budget_a_second_death_is_not_retried() -> None:
 def test_above_the_budget_a_death_after_a_timeout_is_not_retried() -> None:
     story = Story("a", "b", "c", try_timeout_s=1.0, retry_budget=1.0, retry_budget_per_worker=0)
     story.at(1000.0, request(1))
-    assert story.at(1001.0) == ["1 -> b (attempt 2)"]
+    assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
     assert story.at(1001.1, dies("b"))[0].startswith("1 <- 503 retry_budget")
 
 
@@ -92,6 +92,7 @@ def test_above_the_budget_a_timeout_is_not_retried() -> None:
     story = Story("a", "b", try_timeout_s=1.0, retry_budget=0.0, retry_budget_per_worker=0)
     story.at(1000.0, request(1))
     assert story.at(1001.0) == [
+        "kill a for 1",
         "1 <- 503 retry_budget after 1 attempt; a timeout; may have run",
     ]
 
@@ -115,4 +116,7 @@ def test_only_first_tries_earn_budget() -> None:
 def test_with_no_worker_and_no_budget_left_the_reason_is_exhausted() -> None:
     story = Story("a", try_timeout_s=1.0, retry_budget=0.0, retry_budget_per_worker=0)
     story.at(1000.0, request(1))
-    assert story.at(1001.0) == ["1 <- 503 exhausted after 1 attempt; a timeout; may have run"]
+    assert story.at(1001.0) == [
+        "kill a for 1",
+        "1 <- 503 exhausted after 1 attempt; a timeout; may have run",
+    ]

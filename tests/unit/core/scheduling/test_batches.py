@@ -266,20 +266,19 @@ def test_each_reply_of_a_batch_is_for_its_own_request() -> None:
 
 
 def test_a_batch_that_hangs_times_out_and_its_worker_is_killed() -> None:
-    story = busy("a", try_timeout_s=1.0, hang_kill_after_s=0.5)
+    story = busy("a", try_timeout_s=1.0)
     follows(story, request(1), request(2))
     follows(story, answer("a"))
     begun_at = story.now
-    assert story.at(begun_at + 1.0) == []
+    assert story.at(begun_at + 1.0) == ["kill a for 1, 2"]
     assert [tried.why for tried in story.failed_attempts()] == ["timeout", "timeout"]
-    assert story.at(begun_at + 1.5) == ["kill a for 1, 2"]
     # In its new process even the only worker may have them again: one of them may be innocent.
     found = story.at(story.now, connects("a#2"), ready("a#2", Batching.EACH))
     assert found == ["1 -> a#2 (attempt 2)"]
 
 
 def test_the_late_replies_of_a_batch_are_answers_and_its_worker_is_not_asked_again() -> None:
-    story = busy("a", try_timeout_s=1.0)
+    story = busy("a", try_timeout_s=1.0, is_ours=False)
     follows(story, request(1), request(2))
     follows(story, answer("a"))
     story.at(story.now + 1.0)

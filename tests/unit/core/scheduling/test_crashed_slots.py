@@ -62,13 +62,3 @@ def test_the_request_does_not_wait_for_a_remote_worker_that_is_gone():
     story.at(1000.0, SlotAdded("b", POOL, is_ours=False), EndpointsLoading({"b": True}))
     story.at(1000.0, request(1), dies("a"), *comes_up("a#2"), dies("a#2"), *comes_up("a#3"))
     assert story.at(1001.0, EndpointsLoading({"b": False})) == ["1 -> a#3 (attempt 3)"]
-
-
-def test_a_death_in_overtime_counts():
-    story = Story("b", "a", try_timeout_s=1.0, deadline_s=100.0, overtime=True)
-    story.at(1000.0, request(1, try_timeout_s=90.0), request(2))
-    story.at(1002.0, dies("a"))
-    assert story.at(1003.0, *comes_up("a#2")) == ["2 -> a#2 (attempt 2)"]
-    story.at(1005.0, dies("a#2"))
-    assert story.at(1010.0, *comes_up("a#3")) == []
-    assert story.at(1010.0, answer("b"))[-1] == "2 -> b (attempt 3)"

@@ -100,17 +100,6 @@ def test_a_batch_is_not_hedged() -> None:
     assert story.at(1000.5) == []
 
 
-def test_no_third_worker_gets_a_request_that_an_overdue_one_may_still_answer() -> None:
-    limits = {"overtime": True, "batch_max": 2, "deadline_s": 60.0}
-    story = hedging_story("a", "-b", "-c", "-d", batching=Batching.WHOLE, **limits)
-    story.at(1000.0, request(1))
-    story.at(1000.001, request(2), request(3))
-    story.at(1000.002, answer("a"))
-    story.at(1000.003, *comes_up("b"), *comes_up("c"), *comes_up("d"))
-    assert len(story.at(1001.1)) == 2
-    assert story.at(1001.9) == []
-
-
 def test_all_workers_are_busy_so_the_request_is_looked_at_again_when_it_is_twice_as_old() -> None:
     story = hedging_story("a", "b")
     story.at(1000.0, request(1), request(2))
@@ -174,25 +163,21 @@ def test_if_both_fail_the_next_worker_is_asked() -> None:
 
 
 def test_both_attempts_of_a_hedged_request_get_their_whole_timeout() -> None:
-    story = hedging_story("a", "b", hang_kill_after_s=0.5)
+    story = hedging_story("a", "b")
     story.at(1000.0, request(1))
     story.at(1000.01)
-    story.at(1001.0)
-    assert [failed.worker.slot for failed in story.failed_attempts()] == ["a"]
-    story.at(1001.01)
-    assert [failed.worker.slot for failed in story.failed_attempts()] == ["b"]
-    assert story.at(1001.5) == ["kill a for 1"]
-    assert story.at(1001.52) == ["kill b for 1"]
+    assert story.at(1001.0) == ["kill a for 1"]
+    assert story.at(1001.009) == []
+    assert story.at(1001.011)[0] == "kill b for 1"
 
 
-def test_with_overtime_the_first_worker_may_still_answer_after_its_timeout() -> None:
-    story = hedging_story("a", "b", "c", overtime=True, deadline_s=60.0)
+def test_a_hedged_request_goes_on_only_when_both_killed_workers_have_ended() -> None:
+    story = hedging_story("a", "b", "c", ends_killed=False)
     story.at(1000.0, request(1))
     story.at(1000.01)
-    assert story.at(1001.5) == []
-    assert story.at(1001.6, answer("a")) == [
-        "1 <- 200 from a after 2 attempts; a timeout, b timeout"
-    ]
+    assert story.at(1001.02) == ["kill a for 1", "kill b for 1"]
+    assert story.at(1001.03, dies("a")) == []
+    assert story.at(1001.04, dies("b")) == ["1 -> c (attempt 3)"]
 
 
 def test_a_worker_that_was_slow_is_not_blamed() -> None:

@@ -12,6 +12,7 @@ from balancer.core.events import (
     SlotRetired,
     SlotSpare,
     WorkerLost,
+    WorkerUnblocked,
 )
 from balancer.core.pool_settings import PoolSettings, WorkerRange
 from balancer.core.vocabulary import Batching, Outcome, RetryLater, WorkerReply
@@ -24,10 +25,12 @@ from tests.support.core.story import (
     dies,
     empty,
     nothing,
+    replies,
     request,
     undelivered,
     worker_id,
 )
+from tests.unit.core.steps import answer_in, blocked
 
 
 def item(number, timeout_s=3, **wishes):
@@ -80,13 +83,57 @@ def test_a_worker_that_has_declined_is_no_worker_to_wait_for():
     assert story.at(START + 3) == ["1 <- 503 exhausted after 1 attempt; a empty"]
 
 
-def test_the_items_of_a_slow_batch_begin_anew_one_by_one():
+def slow_batch() -> Story:
+    """Return a story in which the timeouts of the items 2 and 3 have just passed in their batch."""
     story = Story("a", batching=Batching.WHOLE, batch_max=4)
     story.at(START, request(1), item(2), item(3))
     assert story.at(START + 9, answer("a"))[-1] == "2, 3 -> a together"
-    assert story.at(START + 12) == []
-    assert story.at(START + 13, SlotAdded("b", POOL), *comes_up("b")) == ["2 -> b (attempt 2)"]
-    assert story.at(START + 16)[0].startswith("2 <- 504")
+    assert story.at(START + 12, SlotAdded("b", POOL), *comes_up("b")) == []
+    return story
+
+
+def test_the_items_of_a_slow_batch_get_its_late_answers():
+    said = slow_batch().at(START + 18.9, replies("a", Outcome.ANSWER, Outcome.ANSWER))
+    assert said == ["2 <- 200 from a", "3 <- 200 from a"]
+
+
+def test_the_items_of_a_batch_that_hangs_begin_anew_one_by_one_after_its_limit():
+    story = slow_batch()
+    assert story.at(START + 18.9) == []
+    assert story.at(START + 19) == ["kill a for 2, 3", "2 -> b (attempt 2)"]
+    assert story.at(START + 21.9) == []
+    assert story.at(START + 22)[0].startswith("2 <- 504")
+
+
+def behind_a_blocked_loop() -> Story:
+    """Return a story in which the timeout of item 2 has just passed, while 1 blocks its loop."""
+    story = Story("a", lanes=4)
+    story.at(START, request(1, once=True), item(2))
+    story.at(START + 2, blocked("a", 1), SlotAdded("b", POOL), *comes_up("b"))
+    assert story.at(START + 3) == []
+    return story
+
+
+def test_an_item_behind_a_blocked_loop_gets_its_late_answer():
+    story = behind_a_blocked_loop()
+    said = story.at(START + 9.9, WorkerUnblocked(worker_id("a")), answer_in("a", 2))
+    assert said == ["2 <- 200 from a"]
+
+
+def test_an_item_behind_a_blocked_loop_begins_anew_when_that_process_has_ended():
+    story = behind_a_blocked_loop()
+    assert story.at(START + 9.9) == []
+    said = story.at(START + 10)
+    assert said.index("kill a for 1") < said.index("2 -> b (attempt 2)")
+    assert story.at(START + 12.9) == []
+    assert story.at(START + 13)[0].startswith("2 <- 504")
+
+
+def test_the_item_that_blocks_the_loop_gets_no_more_time():
+    story = Story("a", lanes=4)
+    story.at(START, request(1), item(2))
+    story.at(START + 2, blocked("a", 2))
+    assert story.at(START + 3) == ["2 <- 504 deadline after 1 attempt; a timeout; may have run"]
 
 
 def test_the_queue_timeout_ends_an_item():
@@ -138,7 +185,7 @@ def test_a_death_after_retry_does_not_restart_the_clock():
 def test_a_death_after_its_own_timeout_does_not_restart_the_clock():
     story = Story("a", "b", "c")
     story.at(START, item(1, 12))
-    assert story.at(START + 10) == ["1 -> b (attempt 2)"]
+    assert story.at(START + 10) == ["kill a for 1", "1 -> b (attempt 2)"]
     story.at(START + 11, dies("b"))
     assert story.at(START + 12)[0].startswith("1 <- 504")
 
@@ -188,11 +235,14 @@ def test_a_stop_for_long_jobs_begins_no_item_in_its_last_third():
     assert story.at(START + 4) == ["2 <- 503 draining"]
 
 
-def test_the_last_fifth_of_a_stop_waits_for_a_late_answer_and_begins_no_second_run():
-    story = Story("a", "b", overtime=True)
+def test_an_item_that_times_out_in_the_last_fifth_of_a_stop_gets_no_further_attempt():
+    story = Story("a", "b")
     story.at(START, item(1, 30), DrainStarted(12))
-    assert story.at(START + 11) == []
-    assert story.at(START + 11.5, answer("a"))[0].startswith("1 <- 200 from a")
+    assert story.at(START + 9.9) == []
+    assert story.at(START + 10) == [
+        "kill a for 1",
+        "1 <- 503 draining after 1 attempt; a timeout; may have run",
+    ]
 
 
 def test_an_item_whose_work_is_done_does_not_wait_for_a_broken_pool():

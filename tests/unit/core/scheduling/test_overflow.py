@@ -130,7 +130,7 @@ def test_requests_whose_pool_has_timed_out_come_before_those_that_overflow() -> 
     assert story.at(START + 0.5, request(3, route="three"), request(4, route="two")) == [
         "3 -> b1 (attempt 1)"
     ]
-    assert story.at(START + 1) == ["4 -> c1 (attempt 1)"]
+    assert story.at(START + 1) == ["kill a1 for 1, 2", "4 -> c1 (attempt 1)"]
 
 
 def test_requests_overflow_after_a_reload_that_renames_the_other_pool() -> None:

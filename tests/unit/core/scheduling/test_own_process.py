@@ -16,11 +16,12 @@ from tests.unit.core.steps import blocked, successor
 
 @pytest.mark.parametrize(("blocker", "expected"), [(1, ["2 -> a#2 (attempt 2)"]), (0, [])])
 def test_no_request_that_may_have_blocked_the_only_process_gets_the_next(blocker, expected) -> None:
-    story = Story("a", lanes=4, overtime=True)
+    story = Story("a", lanes=4)
     story.at(1000.0, request(1), request(2))
     story.at(1002.0, blocked("a", blocker))
-    story.at(1012.0)
-    assert story.at(1012.5, *successor("a#2")) == expected
+    said = story.at(1012.0) + story.at(1012.5, *successor("a#2"))
+    assert [line for line in said if " -> " in line] == expected
+    assert sum("503 exhausted" in line for line in said) == 2 - len(expected)
 
 
 def test_the_search_leaves_the_last_running_process_of_several_to_other_requests() -> None:
@@ -31,7 +32,7 @@ def test_the_search_leaves_the_last_running_process_of_several_to_other_requests
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("job_s", "only_poison_fails"), [(0.2, True), (2.0, False)])
+@pytest.mark.parametrize(("job_s", "only_poison_fails"), [(0.2, True), (8.0, False)])
 def test_a_crash_among_41_calls_costs_at_most_its_slow_neighbours(job_s, only_poison_fails) -> None:
     failed = []
     for place in range(0, 41, 4):
@@ -44,7 +45,7 @@ def test_a_crash_among_41_calls_costs_at_most_its_slow_neighbours(job_s, only_po
 
 
 def test_a_suspect_waits_for_no_late_request_and_no_stream_that_has_ended() -> None:
-    story = Story("a", lanes=4, overtime=True)
+    story = Story("a", lanes=4)
     suspects = request(1), request(2, try_timeout_s=2.0)
     story.at(1000.0, *suspects, dies("a"), *successor("a#2"), dies("a#2"))
     lane = worker_id("a#3")._replace(lane=1)

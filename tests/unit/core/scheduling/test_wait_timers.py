@@ -45,8 +45,8 @@ def test_the_death_of_another_does_not_prolong_the_grace() -> None:
 
 
 def test_no_grace_runs_while_an_untried_worker_is_overdue() -> None:
-    story = Story("a", "-b", try_timeout_s=1.0, hang_kill_after_s=9.0, revive_grace_s=0.5)
-    story.at(1000.0, request(1, once=True))
+    story = Story("a", "-b", revive_grace_s=0.5)
+    story.at(1000.0, request(1, timeout_s=1.0))
     story.at(1001.0, request(2))
     assert story.at(1003.0) == []
     assert story.at(1003.5, dies("a")) == []

@@ -2,7 +2,8 @@
 
 A transcript is a list of pools, maybe ranges, limits, lanes and what workers do with a batch, then
 dated commands; beneath each command stands its trace, indented. Seconds count from 0. What happens
-by itself is shown by ``time passes``. A pool with a range begins with its lower bound.
+by itself is shown by ``time passes``. A pool with a range begins with its lower bound. A
+killed process has ended only when the transcript says that it dies.
 """
 
 import re
@@ -35,6 +36,7 @@ class _Stage:
     incarnation: dict[str, int]
     batching: Batching = Batching.NONE
     lanes: int = 1
+    is_ours: bool = True
     least: dict[str, int] = field(default_factory=dict)
     """The lower bound of each pool with a range."""
     overflow: dict[str, str] = field(default_factory=dict)
@@ -88,6 +90,8 @@ def _obey(stage: _Stage, line: str) -> list[str]:
         stage.batching = Batching(match[1])
     elif match := re.fullmatch(r"lanes: (\d+)", line):
         stage.lanes = int(match[1])
+    elif line == "workers cannot be killed":
+        stage.is_ours = False
     elif match := re.fullmatch(r"(\d+\.\d{3}) (.+)", line):
         return _happen(stage, START + float(match[1]), match[2])
     else:
@@ -110,7 +114,13 @@ def _begin(stage: _Stage) -> Story:
     }
     stage.incarnation |= dict.fromkeys(spare, 0)
     begun = Story(
-        pools=pools, batching=stage.batching, lanes=stage.lanes, settings=settings, **stage.limits
+        pools=pools,
+        batching=stage.batching,
+        lanes=stage.lanes,
+        settings=settings,
+        ends_killed=False,
+        is_ours=stage.is_ours,
+        **stage.limits,
     )
     begun.at(START, *map(stage.spare, spare))
     return begun
