@@ -8,11 +8,11 @@ A *draft* is a dict with the parsed keys of one pool, before the defaults are fi
 """
 
 from collections.abc import Mapping, Sequence
-from math import inf
 from typing import Any, NamedTuple
 
 from balancer.config.long_jobs import derived_limits
 from balancer.config.options import FORMER_OPTIONS
+from balancer.config.value_types import DURATION_MAX_S
 
 Options = Mapping[str, Any]
 
@@ -53,7 +53,7 @@ def convert(given: Options, drafts: Sequence[Options]) -> Converted:
 
     tables = [settings, *drafts]
     longest_s = max(with_grace(one).get("try_timeout", 0.0) for one in tables)
-    most_s = min(settings.get("deadline", inf), settings.get("deadline_max", inf))
+    most_s = min(settings.get(name, DURATION_MAX_S) for name in ("deadline", "deadline_max"))
     if not given.get("overtime") and longest_s < most_s:
         return Converted(with_grace(settings), [*map(with_grace, drafts)], (_ADDED,))
     # A long try_timeout has raised the default deadline, which its jobs still need.
