@@ -6,14 +6,14 @@ from contextlib import ExitStack
 
 import pytest
 
-from balancer.core.default_limits import Limits
+from balancer.core.default_limits import DEFAULT_WAIT_S, Limits
 from tests.support.clients import asker, plain_client
 from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.clusters.steps import NEVER_MS, WORK, wait_for_queue, wait_until_all
 from tests.support.fakes.zmtp_dealer import GREETING, READY
-from tests.support.waiting import NEVER_S, PATIENCE_S
+from tests.support.waiting import PATIENCE_S
 
-ONE_WORKER = (WORK, "-w", "1", *LONG_TIMEOUTS, "--hang-kill-after", f"{NEVER_S}s")
+ONE_WORKER = (WORK, "-w", "1", *LONG_TIMEOUTS)
 UNLIMITED = {"timeout_ms": NEVER_MS, "try_timeout_ms": NEVER_MS}
 
 
@@ -135,7 +135,7 @@ def test_a_request_that_waits_beyond_its_deadline_gets_a_504_and_never_runs(
     client = clients[0]
     first = hold(short, client, gate)
     # This one would end first if the cluster had kept the default.
-    witness = client.send({}, timeout_ms=int(Limits().deadline_s * 1000), try_timeout_ms=NEVER_MS)
+    witness = client.send({}, timeout_ms=int(DEFAULT_WAIT_S * 1000), try_timeout_ms=NEVER_MS)
     refused = assert_refused_after(client, 0.3, 504, "deadline", {"record": record.path})
     assert (refused.fields["attempts"], refused.fields["may_have_run"]) == (0, False)
     gate.open()

@@ -53,12 +53,11 @@ def test_help_shows_the_common_options_by_topic() -> None:
 @pytest.mark.parametrize(
     ("flag", "text"),
     [
-        ("--try-timeout", "even to its default value, 'overtime' is off by default"),
-        ("--hang-kill-after", "before it is killed and replaced"),
-        ("--hang-kill-after", "with 'overtime', .* killed only once no client waits for it"),
+        ("--try-timeout", "before it is killed.*default: 30s; all of a 'deadline' that you set"),
+        ("--deadline", "default: 100s, or three times try_timeout"),
     ],
 )
-def test_the_help_of_a_time_limit_says_how_it_relates_to_overtime(flag: str, text: str) -> None:
+def test_the_help_of_a_time_limit_says_how_it_follows_the_other(flag: str, text: str) -> None:
     _, shown, _ = run("--help", COLUMNS="1000")
     assert re.search(rf"^  {flag} DURATION\s+.*{text}", shown, re.M)
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import closing, contextmanager
+from math import ceil
 from time import monotonic
 
 import pytest
@@ -31,8 +32,10 @@ def send_default(connection, now):
     return call
 
 
-def hours_asked(up):
-    return [round(asked.header.timeout_s / 3600) for asked in up.asked]
+def timeouts_named(up):
+    """Return each request's timeout in whole minutes, rounded up. None leaves it to the cluster."""
+    timeouts_s = [asked.header.timeout_s for asked in up.asked]
+    return [timeout_s and ceil(timeout_s / 60) for timeout_s in timeouts_s]
 
 
 @pytest.mark.parametrize(
@@ -44,7 +47,8 @@ def test_the_call_ends_after_the_longer_of_both_times(deadline_ms, timeout_s):
     with with_deadline(deadline_ms, silence) as up, closing(Connection(up.address, now)) as link:
         call = send_default(link, now)
         up.wait_for(1)
-        assert up.asked[0].header.timeout_s == pytest.approx(timeout_s, abs=0.002)
+        named_s = pytest.approx(30, abs=0.002) if timeout_s == 30 else None
+        assert up.asked[0].header.timeout_s == named_s
         link.advance(now + timeout_s - 0.01)
         assert not link.ended
         assert link.next_deadline() == call.ends_at
@@ -69,7 +73,7 @@ def test_every_kind_of_call_uses_the_deadline_of_the_cluster_by_default():
         assert client.submit(3).result() == 3
         assert list(client.map([4])) == [4]
         assert list(client.map([5], once=True)) == [5]
-    assert hours_asked(up) == [2] * 5
+    assert timeouts_named(up) == [None] * 5
 
 
 def test_an_async_client_uses_the_deadline_of_the_cluster_by_default():
@@ -81,7 +85,7 @@ def test_an_async_client_uses_the_deadline_of_the_cluster_by_default():
 
     with with_deadline(7_200_000) as up:
         asyncio.run(main(up.address))
-    assert hours_asked(up) == [2, 2, 2]
+    assert timeouts_named(up) == [None] * 3
 
 
 def test_an_explicit_timeout_is_kept_even_if_it_equals_the_default():
@@ -92,7 +96,7 @@ def test_an_explicit_timeout_is_kept_even_if_it_equals_the_default():
         with Client(up.address) as client:
             client.call(2)
             client.call(3, timeout=30.0)
-    assert hours_asked(up) == [0, 2, 0]
+    assert timeouts_named(up) == [1, None, 1]
 
 
 def test_an_open_connection_learns_of_a_new_deadline():
@@ -118,7 +122,7 @@ def test_a_call_that_is_sent_again_keeps_its_end():
         first.stop()
         wait_until(lambda: link.advance(monotonic() + 3600) or second.asked)
         assert (call.losses, call.deadline) == (1, pytest.approx(now + 7200))
-        assert hours_asked(second) == [1]
+        assert timeouts_named(second) == [None]
 
 
 def test_a_call_with_a_timeout_does_not_overtake_one_that_waits_for_the_deadline():

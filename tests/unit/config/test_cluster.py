@@ -29,15 +29,10 @@ def test_without_handler_the_demo_runs_with_the_defaults() -> None:
         PoolConfig(name=name, handler=f"workers.demo:{name}", workers=1)
         for name in ("server1", "server2", "server3")
     )
-    assert configure() == Config(pools=pools, limits=Limits(overtime=True))
-
-
-def test_a_configured_try_timeout_ends_a_try_unless_overtime_is_on() -> None:
-    assert configure().limits.overtime
-    assert configure(deadline="9s").limits.overtime
-    assert not configure(try_timeout="5s").limits.overtime
-    assert not configure(hang_kill_after="1s").limits.overtime
-    assert configure(try_timeout="5s", overtime="true").limits.overtime
+    limits = Limits(
+        try_timeout_s=30, has_default_limit=True, deadline_s=100, has_default_deadline=True
+    )
+    assert configure() == Config(pools=pools, limits=limits)
 
 
 def test_one_handler_gets_the_usable_cpus_and_several_get_one_each() -> None:
@@ -49,15 +44,24 @@ def test_one_handler_gets_the_usable_cpus_and_several_get_one_each() -> None:
 # --- what follows from others ------------------------------------------------------------------
 
 
-def test_a_short_deadline_alone_shortens_the_tries() -> None:
-    limits = configure(deadline="6s").limits
-    assert (limits.try_timeout_s, limits.hang_kill_after_s) == (2.0, 0.4)
-    assert configure(deadline="11s").limits.try_timeout_s == 10.0
-
-
-def test_hang_kill_after_is_a_fifth_of_the_try_timeout() -> None:
-    assert configure(try_timeout="5s").limits.hang_kill_after_s == 1.0
-    assert configure(try_timeout="5s", hang_kill_after="3s").limits.hang_kill_after_s == 3.0
+@pytest.mark.parametrize(
+    ("flags", "limit_s", "wait_s", "deadline_s"),
+    [
+        ({}, 30, 30, 100),
+        ({"deadline": "6s"}, 6, 6, 6),
+        ({"deadline": "100s"}, 100, 100, 100),
+        ({"deadline": "1h"}, 3600, 3600, 3600),
+        ({"deadline_max": "1m"}, 30, 30, 60),
+        ({"deadline_max": "20s"}, 30, 20, 20),
+        ({"try_timeout": "5s"}, 5, 30, 100),
+        ({"try_timeout": "30s"}, 30, 100, 100),
+        ({"try_timeout": "5s", "deadline": "1m"}, 5, 60, 60),
+    ],
+)
+def test_the_limit_and_the_wait_follow_a_chosen_deadline(flags, limit_s, wait_s, deadline_s):
+    limits = configure(**flags).limits
+    assert (limits.try_timeout_s, limits.wait_s, limits.deadline_s) == (limit_s, wait_s, deadline_s)
+    assert limits.has_default_limit == ("try_timeout" not in flags)
 
 
 # --- handing on --------------------------------------------------------------------------------
@@ -71,7 +75,8 @@ def every_setting(tmp_path: Path) -> Config:
 
 def test_json_brings_back_the_same_configuration(tmp_path: Path) -> None:
     config = every_setting(tmp_path)
-    assert from_json(json.loads(json.dumps(to_json(config)))) == config
+    received = from_json(json.loads(json.dumps(to_json(config))))
+    assert (received, received.given) == (config, config.given)
 
 
 @pytest.mark.parametrize("deadline", ["6s", "5s", "2ms", "168h"])
@@ -98,8 +103,8 @@ def test_a_try_as_long_as_the_deadline_is_refused() -> None:
 
 
 def test_a_wait_for_batches_that_cannot_be_is_refused() -> None:
-    assert refusal(hedge_after="10s") == (
-        "hedge_after (10s) must be shorter than try_timeout (10s): lower --hedge-after"
+    assert refusal(hedge_after="30s") == (
+        "hedge_after (30s) must be shorter than try_timeout (30s): lower --hedge-after"
     )
     assert refusal(hedge_after="p95", strikes="1") == (
         "hedge_after runs a request on two workers, so one request may crash both, "
@@ -110,13 +115,18 @@ def test_a_wait_for_batches_that_cannot_be_is_refused() -> None:
         "batch_wait has no effect while batch_max is 1: set --batch-max to 2 or more"
     )
     assert refusal(batch_wait="30s", batch_max="2") == (
-        "batch_wait (30s) must be shorter than deadline (30s): lower --batch-wait"
+        "batch_wait (30s) must be shorter than the 30s that a request may wait by default: "
+        "lower --batch-wait"
+    )
+    assert refusal(batch_wait="40s", batch_max="2", deadline="40s") == (
+        "batch_wait (40s) must be shorter than deadline (40s): lower --batch-wait"
     )
     assert configure(JOB, batch_wait="29s", batch_max="2").limits.batch_wait_s == 29.0
 
 
 def test_a_wait_for_the_worker_of_a_key_beyond_the_deadline_is_refused() -> None:
-    assert refusal(sticky_wait="50") == (
+    assert refusal(sticky_wait="50").startswith("sticky_wait (50s) must not be longer than the 30s")
+    assert refusal(sticky_wait="50", deadline="30") == (
         "sticky_wait (50s) must not be longer than deadline (30s): "
         "lower --sticky-wait, or set it to 'forever'"
     )

@@ -15,7 +15,9 @@ def test_the_table_shows_the_defaults_that_apply() -> None:
 
 def test_every_limit_that_a_person_may_set_has_an_option() -> None:
     internal = {
-        "keeps_slow_workers",
+        "has_default_limit",
+        "has_default_deadline",
+        "cancel_grace_s",
         "try_start_min_s",
         "retry_budget_window_s",
         "retry_budget_per_worker",

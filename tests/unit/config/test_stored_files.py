@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 from balancer.config.json_and_toml import to_toml
+from balancer.config.options import FORMER_OPTIONS
+from balancer.core.time_limits import AttemptLimits, times_out_at
 from balancer.net.keys.key_file import read_secrets
 from tests.unit.config.configuring import from_file
 
@@ -40,12 +42,48 @@ def test_the_key_file_has_its_two_secrets(key_file):
     assert sorted(read_secrets(key_file)) == sorted(written)
 
 
-@pytest.mark.parametrize("name", ["function", "pools", "endpoints", "application"])
-def test_a_printed_configuration_keeps_each_of_its_values(name, stored_text, tmp_path):
-    stored = tomllib.loads(stored_text(name))
-    del stored["req_rep_only"]  # it is accepted, but does nothing and is not printed
-    opened = tomllib.loads(to_toml(from_file(tmp_path, stored_text(name))))
-    assert {key: opened.get(key) for key in stored} == stored
+@pytest.mark.parametrize("name", sorted(path.stem for path in STORED.glob("*.toml")))
+def test_a_printed_configuration_keeps_each_value_that_is_not_converted(
+    name, stored_text, tmp_path
+):
+    config = from_file(tmp_path, stored_text(name))
+    stored, opened = tomllib.loads(stored_text(name)), tomllib.loads(to_toml(config))
+    if "overtime" in stored:
+        for table in (stored, opened, *stored["pool"], *opened["pool"]):
+            table.pop("try_timeout", None)
+    for former in FORMER_OPTIONS:
+        stored.pop(former.name, None)
+    for pool in stored["pool"]:
+        if pool.get("probe") is False:  # the default, which is not printed
+            del pool["probe"]
+    assert opened == stored
+    assert from_file(tmp_path, to_toml(config)) == config
+
+
+@pytest.mark.parametrize(
+    ("name", "timeout_s", "longest_jobs_s"),
+    [
+        ("function", None, [30]),
+        ("function", 200, [200]),
+        ("application", None, [30]),
+        ("no_overtime", None, [12]),
+        ("long_jobs", None, [720]),
+        ("long_jobs_with_overtime", None, [660]),
+        ("pools_with_overtime", None, [1800, 1800]),
+        ("pools_behind_application", None, [360, 144]),
+        ("grace_beyond_deadline", None, [30]),
+    ],
+)
+def test_the_longest_job_that_finished_in_that_release_still_does(
+    name, timeout_s, longest_jobs_s, stored_text, tmp_path
+):
+    """``longest_jobs_s`` has, for each pool, the time at which 0.57.0 gave the job up."""
+    config = from_file(tmp_path, stored_text(name))
+    for pool, job_s in zip(config.pools, longest_jobs_s, strict=True):
+        limits = config.for_pool(pool).limits
+        deadline = limits.deadline(0, timeout_s)
+        attempt = AttemptLimits(limits, 0, deadline, deadline, named_timeout_s=timeout_s or 0)
+        assert times_out_at(attempt) == job_s
 
 
 def test_the_values_reach_their_pools(stored_text, tmp_path):

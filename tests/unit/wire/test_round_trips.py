@@ -41,7 +41,6 @@ def tasks(expires_at):
         is_ping=st.just(False),
         asks_idle=st.just(False),
         asks_description=st.just(False),
-        is_deadline=st.just(False),
         move_on_s=st.none(),
         wants_time=st.just(False),
         stream=st.none(),

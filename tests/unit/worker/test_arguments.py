@@ -53,7 +53,7 @@ def test_an_empty_address_is_refused_as_an_address(capsys: pytest.CaptureFixture
         (LOCAL, "STOP_GRACE=3s CONCURRENCY=many", "CLUSTER_STOP_GRACE CLUSTER_CONCURRENCY"),
         (LOCAL, "CONFIG=a.toml HANDLERS=a:b", "CLUSTER_CONFIG CLUSTER_HANDLERS"),
         (f"{LOCAL} --key k", "KEY=k WORKERS=4 DEADLINE=5s", "CLUSTER_WORKERS CLUSTER_DEADLINE"),
-        (LOCAL, "KEY=off APP=off OTEL=false CONCURRENCY=1 DEADLINE=30s MAX_BODY=", ""),
+        (LOCAL, "KEY=off APP=off OTEL=false CONCURRENCY=1 DEADLINE=100s MAX_BODY=", ""),
         (LOCAL, "BIND=tcp://127.0.0.1:1 NAME=blue RUNTIME_DIR=/run/jobs REGION=north", ""),
         ("jobs:resize --bind ipc://worker.sock", "KEY=k", ""),
         (f"{LOCAL} --max-requests 9 --max-rss 1GiB", "", "--max-requests --max-rss"),

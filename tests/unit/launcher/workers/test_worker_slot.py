@@ -6,11 +6,10 @@ from dataclasses import replace
 import pytest
 
 from balancer.config.value_types import WorkerCount
-from balancer.core.default_limits import Limits
 from balancer.launcher.workers.slot_states import SlotState
 from balancer.process.restart_policy import FAILED_STARTS_MAX
 from tests.support.launcher.cluster import config_of, simulated
-from tests.unit.launcher.workers.transcripts import lines_with
+from tests.unit.launcher.workers.transcripts import ask_to_replace_the_worker, lines_with
 
 
 def crash_on_a_full_machine(cluster):
@@ -59,10 +58,11 @@ def test_the_log_names_the_option_that_forbids_a_restart():
 
 
 def test_a_busy_process_is_not_replaced_while_the_cluster_stops():
-    options = {"limits": Limits(overtime=True), "stop_grace_s": 60}
-    with simulated(config_of(options, a=1)) as cluster:
+    with simulated(config_of({"stop_grace_s": 60}, a=1)) as cluster:
         cluster.balancer.request(job_s=14)
         cluster.supervisor.stop()
+        cluster.wait(12)
+        ask_to_replace_the_worker(cluster)
         cluster.wait(20)
         assert lines_with(cluster, "<- replace a-1")
         assert cluster.versions() == []

@@ -81,4 +81,4 @@ def test_a_worker_that_leaves_without_an_answer_is_lost(has_lanes):
 
 
 def test_the_supervisor_of_a_worker_with_a_key_sets_no_time_limit():
-    assert worker_messages.time_limit(worker_messages.IDLE_QUESTION) == (math.inf, False)
+    assert worker_messages.time_limit_s(worker_messages.IDLE_QUESTION) == math.inf

@@ -82,7 +82,7 @@ def test_a_cancellation_and_one_that_is_ignored_are_logged() -> None:
     pool = Watched()
     pool.open_stream()
     pool.ask()
-    pool.wait_until(15)
+    pool.wait_until(Limits().try_timeout_s + Limits().cancel_grace_s)
     assert (
         "request 2 hangs in a-1 and is cancelled; "
         "if requests need this long, set --try-timeout above your longest job"
@@ -150,14 +150,15 @@ def test_young_streams_and_other_requests_get_no_advice() -> None:
 
 
 @pytest.mark.parametrize("leaving", [ev.SlotRetired("a-1"), ev.WorkerClosing(FIRST)], ids=repr)
-def test_a_process_that_is_to_stop_keeps_its_streams_for_one_deadline(leaving: ev.Event) -> None:
+def test_a_process_that_is_to_stop_keeps_its_streams_for_30_s(leaving: ev.Event) -> None:
     pool = Watched()
+    pool.tell(ev.Reconfigured(Limits(has_default_deadline=True), ("a",), {}))
     streams = [pool.open_stream() for _ in range(10)]
     pool.tell(leaving)
-    pool.wait_until(Limits().deadline_s - 1)
+    pool.wait_until(29)
     pool.tell(ev.StreamKept(CLIENT, str(streams[0])))
     assert pool.status()["totals"]["open"] == 10
-    pool.wait_until(Limits().deadline_s)
+    pool.wait_until(30)
     pool.tell(ev.StreamKept(CLIENT, str(streams[0])))
     for stream in streams[1:]:
         pool.tell(ev.ChunkAsked(pool.arrival(), str(stream)))

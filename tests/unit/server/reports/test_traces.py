@@ -188,9 +188,9 @@ def test_an_error_of_the_handler_is_reported_with_its_text(has_access_log: bool)
 
 
 def test_the_log_and_the_trace_credit_a_late_answer_to_the_attempt_that_gave_it() -> None:
-    watched = Watched(lanes=1)
-    watched.tell(ev.Reconfigured(Limits(overtime=True), ("a",), {}))
-    watched.add(WorkerId("a-2", 1))
+    watched = Watched(lanes=1, is_ours=False)  # such a worker cannot be killed at its limit
+    watched.tell(ev.Reconfigured(Limits(try_timeout_s=10), ("a",), {}))
+    watched.add(WorkerId("a-2", 1), is_ours=False)
     request = watched.ask()
     slow = watched.holders[request]
     watched.wait_until(11)

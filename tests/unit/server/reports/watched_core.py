@@ -27,7 +27,7 @@ FIRST = WorkerId("a-1", 1)
 class Watched:
     """A core with the pool ``a``, and its monitoring. Requests are named by their numbers."""
 
-    def __init__(self, lanes: int = 64) -> None:
+    def __init__(self, lanes: int = 64, is_ours: bool = True) -> None:
         self.now = 0.0
         self.lines: list[str] = []
         self.holders: dict[int, WorkerId] = {}
@@ -35,10 +35,10 @@ class Watched:
         self.monitoring = Monitoring(str, find_worker=self.core.pools.find)
         self._lanes = lanes
         self._numbers = count(1)
-        self.add(FIRST)
+        self.add(FIRST, is_ours)
 
-    def add(self, worker: WorkerId) -> None:
-        self.tell(ev.SlotAdded(worker.slot, "a"))
+    def add(self, worker: WorkerId, is_ours: bool = True) -> None:
+        self.tell(ev.SlotAdded(worker.slot, "a", is_ours))
         self.tell(ev.WorkerConnected(worker))
         self.tell(ev.WorkerReady(worker, lanes=self._lanes))
 

@@ -9,7 +9,8 @@ from balancer.web.gateway.http_response import Refusal
 from tests.support.waiting import PATIENCE_S
 
 LIMITS = {
-    "deadline_s": 30,
+    "deadline_s": 100,
+    "wait_s": 30,
     "deadline_max_s": 300,
     "stream_idle_s": 30,
     "client_limit": 100,

@@ -11,9 +11,9 @@ from balancer.worker.lifetime.remote_supervisor_files import SharedRequest, has_
 
 def test_each_side_reads_what_the_other_has_written(tmp_path):
     with closing(SharedRequest(tmp_path)) as supervisor, closing(SharedRequest(tmp_path)) as worker:
-        worker.deadline, worker.sender, worker.may_unwind = 12.5, b"peer", True
+        worker.deadline, worker.sender = 12.5, b"peer"
         supervisor.test_result = "t1 SyntaxError"
-        assert (supervisor.deadline, supervisor.may_unwind) == (12.5, True)
+        assert supervisor.deadline == 12.5
         assert supervisor.sender == b"peer".ljust(TOKEN_BYTES, b"\0")
         assert worker.test_result == "t1 SyntaxError"
         worker.clear()
