@@ -23,6 +23,10 @@ attempt counts as lost only if it used its whole try_timeout, or after the first
 worker. The run sets revive_grace and retry_budget so high that neither may refuse a request. A
 forgotten request with once is not noticed here, but in the simulation.
 
+No two runs of one request may overlap. The report counts the exceptions by their kind: a client has
+sent the call again after a restart of the balancer or after a lost connection, or one of the runs
+is in a worker that was frozen or has no supervisor. The cluster does not hedge.
+
 With --preload, the template is also killed and frozen, and the run looks for processes and
 descriptors that are left over. With --stop-first, which a quarter of the seeds draw, each slot has
 a lock that no second process may find taken. With --workers-min, the starts and stops of workers
@@ -61,9 +65,7 @@ def main() -> int:
     jobs = _jobs(arguments)
     batch_sizes = BATCH_SIZES if jobs.concurrency == 1 else (1,)
     batch_max = arguments.batch_max or random.Random(f"batches {seed}").choice(batch_sizes)
-    has_overtime = arguments.overtime or _draws_overtime(seed, jobs)
-    has_overtime |= "long" in (kinds or ())  # a run without overtime leaves that fault out
-    print(f"a free worker may be handed {batch_max} at once; overtime is {has_overtime}")
+    print(f"a free worker may be handed {batch_max} at once")
     if jobs.stops_first:
         print("a worker stops before its replacement starts")
     if jobs.concurrency > 1:
@@ -78,7 +80,6 @@ def main() -> int:
         arguments.pace,
         batch_max,
         jobs=jobs,
-        has_overtime=has_overtime,
         has_preload=arguments.preload,
         workers_min=arguments.workers_min,
     )
@@ -95,18 +96,6 @@ def _jobs(arguments: argparse.Namespace) -> Jobs:
     return Jobs(arguments.concurrency, kind == "async", arguments.stop_first or is_drawn)
 
 
-def _draws_overtime(seed: int, jobs: Jobs) -> bool:
-    """Return True for half of the seeds, but never for workers with lanes that stop first.
-
-    With overtime, a blocked process lives while a client waits for one of its requests. With
-    ``--stop-first`` no process starts beside it. Hangs can then block all workers until the
-    deadlines of patient requests. The manual states this limit, but the checks would report it.
-    """
-    if jobs.concurrency > 1 and jobs.stops_first:
-        return False
-    return random.Random(f"overtime {seed}").random() < 0.5
-
-
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="python -m tests.faults.chaos",
@@ -118,7 +107,6 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--faults", help=f"only these, with commas: {', '.join(FAULTS)}")
     parser.add_argument("--pace", type=float, default=1.0, help="so many times as often (1)")
     parser.add_argument("--batch-max", type=int, help="as for the cluster (drawn by the seed)")
-    parser.add_argument("--overtime", action="store_true", help="as for the cluster (drawn, too)")
     parser.add_argument("--stop-first", action="store_true", help="as for the cluster (drawn, too)")
     parser.add_argument("--preload", action="store_true", help="and break the template, too")
     parser.add_argument("--concurrency", type=int, default=1, help="and a caller for each lane")
@@ -172,6 +160,7 @@ def report(verdict: Verdict) -> int:
         _print_counts("workers", verdict.scaling)
     _print_counts("faults", verdict.injected)
     _print_counts("endings", endings)
+    _print_counts("excused overlaps", verdict.overlaps)
     _print_counts("violations", Counter(violation.check for violation in verdict.violations))
     for violation in verdict.violations[:VIOLATIONS_SHOWN]:
         print(f"  {violation}")

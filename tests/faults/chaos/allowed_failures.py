@@ -35,7 +35,6 @@ EXPECTED: dict[str, set[str]] = {
     "garbage": {"200"},
     "large": {"200"},
     "slow": {"200"},
-    "long": {"200"},
     "raise": {"500 handler_error"},
     "chatter": {"200"},
 }

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from itertools import accumulate
 
 from tests.faults.chaos.allowed_failures import (
-    LATE,
     STRIKES_MAX,
     TAKE_WORKERS_AWAY,
     Faults,
@@ -162,7 +161,7 @@ def not_begun_late(history: History) -> Found:
                 continue  # after a cut, the run may be that of another balancer
             if outcome.status == 200 and run.attempt > outcome.attempts:
                 yield run.op, f"attempt {run.attempt} began after the answer"
-            elif _has_expired(history, outcome) and any(
+            elif _has_expired(outcome) and any(
                 str(freeze.pid) == run.worker.partition(".")[0]
                 and freeze.began_at < operation.invoked_at
                 and outcome.at < freeze.ended_at
@@ -171,11 +170,9 @@ def not_begun_late(history: History) -> Found:
                 yield run.op, f"began after {outcome.label}, in a worker that was frozen until then"
 
 
-def _has_expired(history: History, outcome: Outcome) -> bool:
-    """Return True if the balancer says that the time of an attempt is over. A request in a lane may
-    also move on earlier."""
-    has_timed_out = any(why == "timeout" for _, why in outcome.tried)
-    return has_timed_out and (outcome.label == LATE or history.concurrency == 1)
+def _has_expired(outcome: Outcome) -> bool:
+    """Return True if the balancer says that the time of an attempt is over."""
+    return any(why == "timeout" for _, why in outcome.tried)
 
 
 def failed_for_a_reason(history: History) -> Found:

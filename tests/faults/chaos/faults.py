@@ -270,7 +270,6 @@ REQUEST_FAULTS: dict[str, Deed] = {
     "garbage": asking(request_kinds.garbage),
     "large": asking(request_kinds.large),
     "slow": asking(request_kinds.slow),
-    "long": asking(request_kinds.long),
     "raise": asking(request_kinds.raising),
     "chatter": asking(request_kinds.chatter),
 }

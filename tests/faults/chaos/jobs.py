@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from balancer import Decline, current
+from tests.faults.chaos.overlaps import RequestLocks
 from tests.support.history import Journal, digest
 
 RUNS_VARIABLE = "CHAOS_RUNS"
@@ -59,6 +60,7 @@ class Worker:
 
     def __init__(self) -> None:
         self._journal = Journal(os.environ[RUNS_VARIABLE])
+        self._locks = RequestLocks(os.environ[RUNS_VARIABLE])
 
     def setup(self) -> None:
         self._name = f"{os.getpid()}.{time.monotonic_ns()}"
@@ -85,7 +87,8 @@ class Worker:
         )
         is_empty = False
         try:
-            yield execution
+            with self._locks.held(request["op"]):
+                yield execution
         except Decline:
             is_empty = True
             raise

@@ -12,11 +12,7 @@ from typing import Any
 from tests.faults.chaos.configuration import PATIENT_S
 
 SHORT_TIMEOUT_S = 10.0
-"""For a request that harms workers, one with ``once``, and one that every worker declines. With
-overtime, the last two wait for the late answer of a blocked worker until their deadline, because no
-other worker is left for them."""
-LONG_MAX_S = 3.0
-"""Of a job that takes longer than a try should, and ends well."""
+"""For a request that harms workers, one with ``once``, and one that every worker declines."""
 WORK_MAX_S = 0.008
 ALL_POOL = 1_000
 
@@ -97,11 +93,6 @@ def large(_: random.Random) -> Request:
 
 def slow(dice: random.Random) -> Request:
     return Request("slow", sleep_s=dice.uniform(0.2, 0.8))
-
-
-def long(dice: random.Random) -> Request:
-    """A job that takes longer than a try should, and ends well."""
-    return Request("long", sleep_s=dice.uniform(1.5, LONG_MAX_S), once=dice.random() < 0.3)
 
 
 def raising(_: random.Random) -> Request:

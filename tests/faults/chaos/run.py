@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from balancer.control.runtime_directory import path_of
-from tests.faults.chaos import request_kinds
+from tests.faults.chaos import overlaps, request_kinds
 from tests.faults.chaos.checks import Violation, violations
 from tests.faults.chaos.configuration import BY_HAND, ONE_AT_A_TIME, WORKERS, Jobs
 from tests.faults.chaos.faults import FAULTS, LANE_FAULTS, REQUEST_FAULTS, TEMPLATE_FAULTS, inject
@@ -65,6 +65,8 @@ class Verdict:
     """By the pid of each worker that was seen in a run with ``--preload``."""
     scaling: Counter[str] = field(default_factory=Counter)
     """How many workers of a range started and stopped during the faults."""
+    overlaps: Counter[str] = field(default_factory=Counter)
+    """How often two runs of one request overlapped, by the excuse for it."""
 
 
 async def run(
@@ -76,7 +78,6 @@ async def run(
     batch_max: int = 1,
     *,
     jobs: Jobs = ONE_AT_A_TIME,
-    has_overtime: bool = False,
     has_preload: bool = False,
     workers_min: int = WORKERS,
 ) -> Verdict:
@@ -88,13 +89,10 @@ async def run(
         seed,
         batch_max,
         jobs=jobs,
-        has_overtime=has_overtime,
         has_preload=has_preload,
         workers_min=workers_min,
     )
     kinds = set(kinds or FAULTS).difference(() if has_preload else TEMPLATE_FAULTS)
-    if not has_overtime:
-        kinds -= {"long"}  # there it is the same as a hang
     if jobs.concurrency == 1:
         kinds -= set(LANE_FAULTS)
     async with world:
@@ -137,7 +135,17 @@ async def run(
     verdict.history.has_batches = batch_max > 1
     verdict.history.concurrency = jobs.concurrency
     found += violations(verdict.history)
+    _judge_overlaps(world, verdict)
     return verdict
+
+
+def _judge_overlaps(world: World, verdict: Verdict) -> None:
+    verdict.overlaps = Counter(dict.fromkeys(overlaps.EXCUSES, 0))
+    for one in overlaps.overlaps(verdict.history, overlaps.load_sightings(world.runs)):
+        if one.excuse is None:
+            verdict.violations.append(Violation(overlaps.CHECK, one.later.op, str(one)))
+        else:
+            verdict.overlaps[one.excuse] += 1
 
 
 @asynccontextmanager

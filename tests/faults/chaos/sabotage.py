@@ -141,8 +141,8 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 "balancer/core/requests/requests.py",
-                "        deadline = self._core.limits.deadline(now, event.timeout_s)\n",
-                "        deadline = self._core.limits.deadline(now, event.timeout_s) + 2.0\n",
+                "        deadline = limits.deadline(now, event.timeout_s)\n",
+                "        deadline = limits.deadline(now, event.timeout_s) + 2.0\n",
             ),
             Edit("tests/faults/chaos/request_kinds.py", "dice.uniform(0.02, 0.3)", "0.9"),
         ),
@@ -158,11 +158,7 @@ SABOTAGES: dict[str, Sabotage] = {
             Edit("tests/faults/chaos/request_kinds.py", "dice.uniform(0.02, 0.3)", "0.002"),
             # Too short for the worker to be given up, long enough for most deadlines to pass.
             Edit("tests/faults/chaos/faults.py", "dice.uniform(0.1, 4.0)", "1.3"),
-            Edit(
-                "tests/faults/chaos/world.py",
-                '"--try-timeout": ',
-                '"--hang-kill-after": "3s",\n            "--try-timeout": ',
-            ),
+            Edit("tests/faults/chaos/configuration.py", "TIMEOUT_S = 1.0", "TIMEOUT_S = 3.0"),
         ),
     ),
     "one-strike": Sabotage(
@@ -269,6 +265,19 @@ SABOTAGES: dict[str, Sabotage] = {
                 "tests/faults/chaos/reloading.py",
                 "REFUSE_TIMEOUT_S = PATIENT_S",
                 "REFUSE_TIMEOUT_S = 2.0",
+            ),
+        ),
+    ),
+    "failover-before-the-end": Sabotage(
+        "C16",
+        "hang",
+        (
+            Edit(_FAILOVER, "        if is_ending:\n", "        if False:\n"),
+            # A slow kill is harmless by itself. A quick one often comes before the next run.
+            Edit(
+                "balancer/launcher/workers/worker_process.py",
+                "self._containment.end(may_unwind=may_unwind)",
+                "self._timer.set(0.5, lambda: self._containment.end(may_unwind=may_unwind))",
             ),
         ),
     ),

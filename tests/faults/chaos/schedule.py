@@ -28,7 +28,6 @@ RATES_PER_S = {
     "garbage": 0.5,
     "large": 0.2,
     "slow": 0.4,
-    "long": 0.1,
     "raise": 0.4,
     "chatter": 0.1,
     "descriptors": 0.095,

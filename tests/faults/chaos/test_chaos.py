@@ -16,7 +16,7 @@ SECONDS = 3.0
 
 
 def test_no_promise_is_broken_while_threads_hold_several_requests(tmp_path: Path) -> None:
-    kinds = set(FAULTS) - {"hang", "long", *TEMPLATE_FAULTS, *LANE_FAULTS}
+    kinds = set(FAULTS) - {"hang", *TEMPLATE_FAULTS, *LANE_FAULTS}
     jobs = Jobs(concurrency=4)
     verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, jobs=jobs))
     assert verdict.violations == [], "\n".join(map(str, verdict.violations))
@@ -25,7 +25,7 @@ def test_no_promise_is_broken_while_threads_hold_several_requests(tmp_path: Path
 
 
 def test_no_promise_is_broken_and_no_slot_has_two_processes_with_stop_first(tmp_path: Path) -> None:
-    kinds = set(FAULTS) - {"hang", "long", *TEMPLATE_FAULTS, *LANE_FAULTS}
+    kinds = set(FAULTS) - {"hang", *TEMPLATE_FAULTS, *LANE_FAULTS}
     jobs = Jobs(stops_first=True)
     verdict = asyncio.run(run(tmp_path, SECONDS, seed=1, kinds=kinds, jobs=jobs))
     assert verdict.violations == [], "\n".join(map(str, verdict.violations))
@@ -45,7 +45,7 @@ def test_no_promise_is_broken_and_nothing_is_left_while_templates_die(tmp_path: 
 def test_no_promise_is_broken_while_a_range_grows_and_shrinks(
     tmp_path: Path, workers_min: int, has_preload: bool
 ) -> None:
-    kinds = set(FAULTS) - {"hang", "long", *TEMPLATE_FAULTS, *LANE_FAULTS}
+    kinds = set(FAULTS) - {"hang", *TEMPLATE_FAULTS, *LANE_FAULTS}
     playing = run(
         tmp_path,
         PERIOD_S,

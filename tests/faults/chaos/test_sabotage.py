@@ -15,3 +15,8 @@ def test_a_bug_in_the_cluster_is_found_by_what_clients_saw() -> None:
 def test_a_request_that_is_forgotten_after_a_death_is_found() -> None:
     is_found, output = play("forgotten-after-death", seconds=1.0)
     assert is_found, output
+
+
+def test_a_request_that_goes_on_before_its_killed_run_has_ended_is_found() -> None:
+    is_found, output = play("failover-before-the-end", seconds=3.0)
+    assert is_found, output

@@ -6,7 +6,7 @@ from tests.faults.chaos.sabotage import SABOTAGES, edited_files
 
 
 def test_every_check_has_a_bug_to_find():
-    assert {s.check for s in SABOTAGES.values()} == {f"C{n}" for n in range(1, 14)}
+    assert {s.check for s in SABOTAGES.values()} == {f"C{n}" for n in (*range(1, 14), 16)}
 
 
 @pytest.mark.parametrize("name", SABOTAGES)

@@ -113,7 +113,6 @@ class World:
         batch_max: int,
         *,
         jobs: Jobs,
-        has_overtime: bool,
         has_preload: bool,
         workers_min: int,
     ) -> None:
@@ -153,7 +152,6 @@ class World:
             "--batch-budget": f"{BATCH_BUDGET_S}s",
         }
         arguments = [*itertools.chain.from_iterable(options.items())]
-        arguments += ["--overtime"] if has_overtime else []
         if jobs.stops_first:
             arguments.append("--stop-first")
             self._environment[LOCKS_VARIABLE] = str(directory)
