@@ -39,13 +39,7 @@ def programs(folder: Path) -> bool:
     """Send good and bad requests to ffmpeg and Chromium, and look for what is left."""
     (scratch := folder / "tmp").mkdir()
     requests = random.Random(1).sample(REQUESTS, len(REQUESTS))
-    options = (
-        "tests.faults.containment.converters:convert",
-        "-w",
-        "4",
-        "--preload",
-        "--hang-kill-after=1s",
-    )
+    options = ("tests.faults.containment.converters:convert", "-w", "4", "--preload")
     with (
         LaunchedCluster(*options, "--memory-limit=600MiB", env={"TMPDIR": str(scratch)}) as cluster,
         Client(cluster.address, timeout=PATIENCE_S) as client,

@@ -10,8 +10,6 @@ from tests.tools.load_under_faults.traffic import Traffic, http, own_client
 
 WORKERS = 4
 TRY_TIMEOUT_S = 1.0
-HUNG_WORKER_KILLED_AFTER_S = 1.2 * TRY_TIMEOUT_S
-"""By default, ``hang_kill_after`` adds a fifth to ``try_timeout``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +60,7 @@ _ONE_KIND_OF_FAULT = [
         "hang",
         "two requests that never end",
         [Fault(Injector.send_hanging_request, 3), Fault(Injector.send_hanging_request, 4)],
-        p99_max_s=_limit_without_two_workers_s(held_s=HUNG_WORKER_KILLED_AFTER_S),
+        p99_max_s=_limit_without_two_workers_s(held_s=TRY_TIMEOUT_S),
         latency_max_s=0.2,
     ),
     Row(
