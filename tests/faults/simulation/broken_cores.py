@@ -7,7 +7,7 @@ that no planted bug of ``tests/faults/mutants`` repeats.
 from collections.abc import Callable
 from dataclasses import replace
 
-from balancer.core.actions import Action, Answer, AttemptFailed, Forward, ForwardBatch, Refuse
+from balancer.core.actions import Action, Answer, AttemptFailed, Forward, ForwardBatch, Kill, Refuse
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.events import BatchReplied, Event, ReplyArrived, WorkerLost, WorkerReady
 from balancer.core.vocabulary import Outcome
@@ -68,8 +68,8 @@ def with_value(action: Action) -> list[Action]:
     return [action]
 
 
-def gives_up_the_slow(action: Action) -> list[Action]:
-    return [replace(action, is_overdue=False)] if isinstance(action, AttemptFailed) else [action]
+def hides_the_wait(action: Action) -> list[Action]:
+    return [replace(action, is_ending=False)] if isinstance(action, AttemptFailed) else [action]
 
 
 def loses_the_last(action: Action) -> list[Action]:
@@ -85,6 +85,16 @@ class TakesWorkForNone(Dispatcher):
         if isinstance(event, ReplyArrived) and event.reply.outcome is Outcome.DONE:
             event = replace(event, reply=replace(event.reply, outcome=Outcome.EMPTY))
         return super().step(event, now)
+
+
+class TakesKillForEnd(Dispatcher):
+    """Lets the requests of a killed worker go on at once."""
+
+    def expire(self, now: float) -> list[Action]:
+        actions = super().expire(now)
+        for kill in [action for action in actions if isinstance(action, Kill)]:
+            actions += self.step(WorkerLost(kill.worker), now)
+        return actions
 
 
 class MixesReplies(Dispatcher):
@@ -108,7 +118,7 @@ BROKEN: dict[str, tuple[str, type[Dispatcher]]] = {
     "the replies to a batch are not heard": ("P1 one answer", deaf_to(BatchReplied)),
     "a death is not heard": ("P1 one answer", deaf_to(WorkerLost)),
     "a worker that is up is not used": ("P4 failover", deaf_to(WorkerReady)),
-    "a slow worker is given up": ("overtime", distorted(gives_up_the_slow)),
+    "the wait for a killed run is not reported": ("one run at a time", distorted(hides_the_wait)),
     "work that is done is done again": ("P4 untried", TakesWorkForNone),
     "a drain that does not end": ("drain", NeverDone),
 }

@@ -14,25 +14,8 @@ from tests.support.core.traffic import Job, Traffic, arrivals
 FAILED_MAX = 16
 """How many requests a worker that always raises may cost."""
 _NEVER_S = 1e7
-
-
-def lost_to_memory(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
-    """Check that a pool's memory of long jobs loses no request that a new pool would answer.
-
-    The request's first worker hangs. Its job needs at most half of the time that the longest
-    remembered job leaves of its timeout.
-    """
-    dice = Random(f"memory {seed}")
-    setup = Setup(dice.choice((2, 4, 8)), dice.choice((1, 1, 4)), dice.random() < 0.5)
-    jobs_s = [dice.uniform(1, dice.choice((15, 28, 100))) for _ in range(dice.randint(1, 4))]
-    past = [Call(400 * place, job_s, timeout_s=300) for place, job_s in enumerate(jobs_s)]
-    timeout_s = dice.choice((12, 20, 30, 30, 60, 200))
-    spare_s = timeout_s - max(jobs_s) if max(jobs_s) < timeout_s else timeout_s
-    unlucky = Call(2000, dice.uniform(0, spare_s / 2), Kind.UNLUCKY, timeout_s)
-    new, used = (
-        FaultyTraffic(setup, calls, core).calls[-1] for calls in ([unlucky], [*past, unlucky])
-    )
-    return [used] if new.status == 200 and used.status != 200 else []
+_KILLED_IN_S = 1.0
+"""So long after its last lane was cancelled, a blocked process is killed at the latest."""
 
 
 def lost_to_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
@@ -43,11 +26,11 @@ def lost_to_lanes(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
     """
     dice = Random(f"lanes {seed}")
     setup = Setup(dice.choice((1, 2, 3)), dice.choice((2, 4, 8)), dice.random() < 0.5)
-    setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
+    setup = replace(setup, has_default_limit=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
     places = setup.workers * setup.lanes
     timeout_s = dice.choice((5, 30))
     calls = [Call(at, 0.05, timeout_s=timeout_s) for at in arrivals(dice, 2, 0, 90)]
-    if setup.workers > 1:  # a second run needs another process
+    if setup.workers > 1:  # a second attempt needs another process
         calls.append(Call(dice.uniform(30, 60), 0.05, Kind.UNLUCKY, 60))
     harmless = len(calls)
     # More of them would take all plain workers, too, for longer than a short timeout.
@@ -67,12 +50,14 @@ def lost_to_search(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]
     if the pool has room."""
     dice = Random(f"search {seed}")
     setup = Setup(dice.choice((1, 1, 2, 4)), dice.choice((4, 8, 32)), dice.random() < 0.5)
-    setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
+    setup = replace(setup, has_default_limit=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
     job_s = dice.choice((0.2, 1, 4))
     per_s = min(20, dice.uniform(0.2, 0.5) * setup.workers * setup.lanes / job_s)
     bad = Call(5, dice.uniform(0, job_s), dice.choice((Kind.CRASH, Kind.BLOCK)))
-    # While its only process is blocked, a pool has no room.
-    timeouts_s = (30,) if bad.kind is Kind.BLOCK and setup.workers == 1 else (15, 30)
+    timeouts_s: tuple[int, ...] = (15, 30)
+    if bad.kind is Kind.BLOCK and setup.workers == 1:
+        # The pool has no room until its only process is killed, which is at the limit.
+        setup, timeouts_s = replace(setup, has_default_limit=False, try_timeout_s=10), (30,)
     calls = [
         Call(at, job_s * dice.uniform(0.5, 1.5), timeout_s=dice.choice(timeouts_s))
         for at in arrivals(dice, per_s, 0, 45)
@@ -89,7 +74,7 @@ def lost_to_stuck_process(seed: int, core: type[Dispatcher] = Dispatcher) -> lis
     """
     dice = Random(f"stuck {seed}")
     setup = Setup(dice.choice((1, 2, 2, 4)), dice.choice((4, 32, 128)))
-    setup = replace(setup, overtime=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
+    setup = replace(setup, has_default_limit=dice.random() < 0.7, start_s=dice.choice((0.3, 2)))
     timeout_s, job_s = dice.choice((5, 30)), dice.choice((0.01, 0.5))
     times = arrivals(dice, dice.choice((0.05, 0.3, 1)), 0, 300)
     calls = [Call(at, job_s, timeout_s=timeout_s, once=True) for at in times]
@@ -121,11 +106,14 @@ def lost_to_failing_worker(seed: int, core: type[Dispatcher] = Dispatcher) -> li
 
 def lost_to_block(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
     """Check that the requests that share a process with one that blocks the loop are answered.
-    Another worker has room, and they have the time for two runs and for noticing the block."""
+    Another worker has room. They have the time for two runs, and for the process to be killed at
+    the limit of the last request that it has got."""
     dice = Random(f"block {seed}")
-    setup = Setup(dice.choice((2, 3, 4)), 64, overtime=dice.random() < 0.7)
+    setup = Setup(dice.choice((2, 3, 4)), 64, has_default_limit=False, try_timeout_s=5)
     job_s = dice.choice((0.2, 1, 3))
-    timeout_s = 2 * job_s + BLOCK_NOTICED_S + dice.uniform(0.1, 5)
+    timeout_s = (
+        setup.try_timeout_s + BLOCK_NOTICED_S + _KILLED_IN_S + 2 * job_s + dice.uniform(0.1, 5)
+    )
     calls = [Call(at, job_s, timeout_s=timeout_s) for at in arrivals(dice, 8 / job_s**0.5, 0, 15)]
     played = FaultyTraffic(setup, [*calls, Call(5, 0, Kind.BLOCK, once=True)], core).calls[:-1]
     return [one for one in played if one.status != 200]
@@ -143,7 +131,6 @@ def lost_to_kills(seed: int, core: type[Dispatcher] = Dispatcher) -> list[Call]:
 
 
 CHECKS = (
-    lost_to_memory,
     lost_to_lanes,
     lost_to_search,
     lost_to_stuck_process,

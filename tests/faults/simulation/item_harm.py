@@ -35,7 +35,7 @@ def items_harmed_by_bad_ones(seed: int, core: type[Dispatcher] = Dispatcher) -> 
     """Check that healthy items are answered, and a bad one fails after at most ``strikes`` runs."""
     dice = Random(f"bad batch {seed}")
     setup, items = _random_batch(dice)
-    setup = replace(setup, overtime=dice.random() < 0.7)
+    setup = replace(setup, has_default_limit=dice.random() < 0.7)
     timeout_s = dice.choice((None, 1.5 * max(one.takes_s for one in items) + setup.start_s))
     for item in items:
         item.timeout_s = timeout_s

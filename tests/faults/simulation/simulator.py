@@ -22,6 +22,7 @@ from balancer.core.events import DrainStarted, Event, RequestArrived, RequestsAr
 from balancer.core.vocabulary import AttemptFailure, Reason
 from tests.faults.simulation.checks.checkers import Checkers, Rest
 from tests.faults.simulation.checks.range_checks import RangeWatch
+from tests.faults.simulation.checks.run_checks import RunWatch
 from tests.faults.simulation.checks.skipped_work import check_nothing_was_skipped
 from tests.faults.simulation.records.core_model import arrivals_of
 from tests.faults.simulation.records.records import Violation
@@ -111,6 +112,7 @@ class Simulation:
         settings = scenario.settings_with(scenario.ranges)
         self._dispatcher = core(scenario.limits, scenario.pools, settings)
         self._range_watch = RangeWatch(scenario) if scenario.ranges else None
+        self._run_watch = RunWatch(self._launcher)
         self._checkers = Checkers(scenario, world.executions, ignored)
         self._pauses: list[tuple[float, float]] = []
         self._slow_step_s = 0.0
@@ -248,6 +250,7 @@ class Simulation:
             again = self._twin.expire(now) if event is None else self._twin.step(event, now)
             if again != actions:
                 raise Violation("P10 deterministic", f"{event} at {now} gives {again} elsewhere")
+        self._run_watch.observe(event, actions)
         if self._range_watch is not None:
             self._range_watch.observe(now, event, actions, dispatcher.next_deadline())
         self._checkers.observe(

@@ -35,7 +35,7 @@ HARMFUL_RANGES = [
 FIRST_SEEDS = {
     "sheds without being behind": 30,
     "grows one by one": 18,
-    "second runs take all lanes": 105,
+    "suspects take all lanes": 105,
     "the search never gives way": 111,
 }
 """The first seed to play, for the mutants that few seeds show."""
@@ -74,16 +74,7 @@ def test_a_harmful_range_is_found(mutant):
 
 HARMFUL_LIMITS = {
     Mutant(
-        "memory takes all the time",
-        "time_limits.py",
-        "(longest_s + time_left_s) / 2",
-        "time_left_s",
-    ): fault_harm.lost_to_memory,
-    Mutant(
-        "late lanes get no replacement", "pools/pool.py", "self.load == self.lanes.limit or ", ""
-    ): fault_harm.lost_to_lanes,
-    Mutant(
-        "second runs take all lanes",
+        "suspects take all lanes",
         "scheduling/suspects.py",
         "\nSHARE = 4\n",
         "\nSHARE = 1\n",
@@ -104,10 +95,10 @@ HARMFUL_LIMITS = {
         "pass ",
     ): fault_harm.lost_to_failing_worker,
     Mutant(
-        "neighbours stay",
-        "outcomes/lane_faults.py",
-        "self._timeouts.move_on(lane, lane.assignment, now)",
-        "pass",
+        "neighbours of a blocked loop are blamed",
+        "outcomes/lane_failover.py",
+        "request.runs.was_shared = is_shared",
+        "request.runs.was_shared = False",
     ): fault_harm.lost_to_block,
     Mutant(
         "unlucky calls stay alone", "scheduling/suspects.py", "bool(is_likely)", "True"

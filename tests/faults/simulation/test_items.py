@@ -20,7 +20,12 @@ WRONG_RULES = [
         "False",
     ),
     Mutant("an outage refuses early", WAITS, "if is_patient and", "if False and"),
-    Mutant("a block ends a short timeout", WAITS, "return is_shared and", "return False and"),
+    Mutant(
+        "a block ends a short timeout",
+        WAITS,
+        "is_held_up = is_shared and",
+        "is_held_up = False and",
+    ),
     Mutant("a stop begins items to its end", "dispatcher.py", " * event.items_share", ""),
 ]
 

@@ -34,21 +34,19 @@ def test_the_campaign_draws_lanes_for_some_seeds_and_leaves_the_others_as_they_a
 
 
 @pytest.mark.gate_takes_each_value
-@pytest.mark.parametrize("overtime", [False, True])
 @pytest.mark.parametrize("has_threads", [False, True])
 @pytest.mark.parametrize("workers", [1, 2, 4])
-def test_only_the_requests_fail_that_crash_block_or_never_end(workers, has_threads, overtime):
+def test_only_the_requests_fail_that_crash_block_or_never_end(workers, has_threads):
     scenario = replace(
         draw(Tape().track("scenario")),  # an empty tape gives the simplest scenario
         slots=tuple((f"a{number}", "a") for number in range(1, workers + 1)),
-        limits=Limits(deadline_s=300.0, max_body_bytes=100, overtime=overtime),
+        limits=Limits(deadline_s=300.0, try_timeout_s=10.0, max_body_bytes=100),
         faults=frozenset({Fault.POISON}),
         bursts=(4,),
     )
     threads = frozenset({"a"} if has_threads else ())
-    # With overtime, so many blocked processes leave no room for replacements. And a request that
-    # may have blocked the only process does not run again.
-    may_block = not overtime and (workers > 1 or not has_threads)
+    # A request that may have blocked the only process does not run again.
+    may_block = workers > 1 or not has_threads
     concurrency = Concurrency(lanes={"a": 8}, pools_with_threads=threads, may_block=may_block)
     for seed in range(5):
         result = LaneSimulation(Tape(dice=Random(seed)), Dispatcher, scenario, concurrency).play()

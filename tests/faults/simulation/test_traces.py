@@ -6,7 +6,6 @@ import pytest
 
 from balancer.core.actions import Answer, Forget, Forward, ForwardBatch, Hedge, Refuse
 from balancer.core.dispatcher import Dispatcher
-from balancer.core.events import WorkerLost
 from balancer.server.reports.monitoring import Monitoring
 from tests.faults.simulation.worlds.streaming import play_streaming
 from tests.faults.simulation.worlds.worlds import play
@@ -34,8 +33,6 @@ class TracedCore(Dispatcher):
         self._sent = defaultdict(set)
 
     def step(self, event, now):
-        if isinstance(event, WorkerLost):
-            self._monitoring.count_death_in_overtime(self, event.worker, now)
         return self._check(now, event, super().step(event, now))
 
     def expire(self, now):

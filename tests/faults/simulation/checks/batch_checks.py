@@ -5,11 +5,11 @@ from itertools import combinations
 from balancer.core.actions import Forward, ForwardBatch
 from balancer.core.default_limits import Limits
 from balancer.core.vocabulary import Batching, RequestId
-from tests.faults.simulation.checks.attempt_checks import check_forward
+from tests.faults.simulation.checks.attempt_checks import check_forward, check_times
 from tests.faults.simulation.records.batch_rules import room_for
 from tests.faults.simulation.records.core_model import CoreModel
-from tests.faults.simulation.records.overtime import own_timeout_s
 from tests.faults.simulation.records.records import OpenRequest, State, Violation, Worker
+from tests.faults.simulation.records.time_limits import own_limit_s
 from tests.faults.simulation.records.turns import is_of_same
 
 ASK_EVERY = 37
@@ -24,13 +24,14 @@ def check_forward_batch(model: CoreModel, now: float, action: ForwardBatch) -> N
         raise Violation("batch", f"{action} goes to several workers")
     earlier: set[RequestId] = set()
     for one in action.forwards:
-        check_forward(model, now, one, earlier, request_ids)
+        check_forward(model, now, one, earlier)
         earlier.add(one.request)
     worker = model.worker_table.workers[action.worker.slot]
     requests = [model.open_requests[request_id] for request_id in request_ids]
     _check_worker(now, action, worker)
     for request in requests:
         _check_company(request, requests[0], model.limits)
+    check_times(model, now, action.forwards)
     _check_size(model, now, action, worker)
     if not model.has_routes:  # with routes, a request may have waited for another pool
         _check_order(model, requests)
@@ -43,6 +44,7 @@ def check_lone_forward(model: CoreModel, now: float, action: Forward) -> None:
     batches.
     """
     check_forward(model, now, action)
+    check_times(model, now, [action])
     worker = model.worker_table.workers[action.worker.slot]
     may_batch = model.limits.batch_max > 1 and worker.batching is Batching.EACH
     if action.wants_time and not may_batch:
@@ -65,7 +67,7 @@ def _check_company(request: OpenRequest, first: OpenRequest, limits: Limits) -> 
         raise Violation("P6 once", f"{request} goes in company")
     if request.must_go_alone or request.is_suspect:
         raise Violation("batch company", f"{request} must go alone")
-    if own_timeout_s(request, limits) != own_timeout_s(first, limits):
+    if own_limit_s(request, limits) != own_limit_s(first, limits):
         raise Violation("batch company", f"{request} has less or more time than {first}")
 
 

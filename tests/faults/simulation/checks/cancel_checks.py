@@ -4,7 +4,7 @@ request is killed."""
 from balancer.core import events as ev
 from balancer.core.actions import Forget, Kill
 from tests.faults.simulation.checks.end_checks import check_forget
-from tests.faults.simulation.checks.overtime_checks import check_kill
+from tests.faults.simulation.checks.kill_checks import check_kill
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import Violation
 

@@ -23,7 +23,6 @@ from balancer.core.actions import (
     Readmitted,
     Refuse,
     Released,
-    Replace,
     ReplyDropped,
     StartWorker,
     StopWorker,
@@ -48,8 +47,8 @@ from tests.faults.simulation.checks.demand_checks import check_growing, check_st
 from tests.faults.simulation.checks.end_checks import check_answer, check_refuse
 from tests.faults.simulation.checks.failing_worker_checks import FailingWorkerWatch
 from tests.faults.simulation.checks.hedge_checks import HedgeWatch, check_hedge
+from tests.faults.simulation.checks.kill_checks import check_unwinding
 from tests.faults.simulation.checks.overload_checks import OverloadWatch
-from tests.faults.simulation.checks.overtime_checks import check_replace
 from tests.faults.simulation.records.core_model import CoreModel
 from tests.faults.simulation.records.records import State, Violation
 from tests.faults.simulation.situations.situations import Observer
@@ -61,7 +60,6 @@ _CHECKS: dict[type, Callable[[CoreModel, float, Any], None]] = {
     Hedge: check_hedge,
     AttemptFailed: check_attempt_failed,
     Kill: check_kill_or_cancel,
-    Replace: check_replace,
     WorkerFailing: lambda *_: None,  # see ``FailingWorkerWatch``
     StartWorker: check_start,
     AskIdle: lambda *_: None,  # see ``RangeWatch``
@@ -77,8 +75,7 @@ _CHECKS: dict[type, Callable[[CoreModel, float, Any], None]] = {
 
 _PROBE_ANSWERED_IN_S = 600.0
 """How long a probe may take. It is long, because where faults last, one good worker may have to
-work off a backlog. Or a hanging worker may hold its slot until the last client that waits for it
-gives up."""
+work off a backlog."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,6 +137,7 @@ class Checkers:
             self._count(now, action)
         if event is None:
             model.note_time(now)
+        check_unwinding(model)
         state_checks.check_placing(model, now, slots_before)
         state_checks.check_settled(model, now)
         if actions and any(map(self._goes_on, actions)):

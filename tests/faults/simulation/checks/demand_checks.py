@@ -78,7 +78,7 @@ def _count_waiters(requests: list[OpenRequest]) -> int:
 
 
 def _is_plain(request: OpenRequest) -> bool:
-    return not (request.is_sticky or request.overdue or request.is_suspect)
+    return not (request.is_sticky or request.is_suspect)
 
 
 def _overflowing_into(model: CoreModel, pool: str) -> list[str]:

@@ -4,6 +4,7 @@ from balancer.core import events as ev
 from balancer.core.actions import Answer, Forget, Refuse
 from balancer.core.vocabulary import Outcome, Reason, WorkerReply
 from tests.faults.simulation.checks.overflow_checks import could_overflow
+from tests.faults.simulation.checks.run_checks import ONE_RUN, WAIT_FOR_NO_RUN
 from tests.faults.simulation.checks.session_checks import check_sticky, could_move, has_no_room
 from tests.faults.simulation.records.core_model import CoreModel, arrivals_of
 from tests.faults.simulation.records.failures import costs_budget
@@ -77,6 +78,8 @@ def check_refuse(model: CoreModel, now: float, action: Refuse) -> None:
         raise Violation("P1 one answer", f"{action} of a request that is over")
     if request.current_attempt is not None:
         raise Violation("P5 list of attempts", f"{action} leaves out {request.current_attempt}")
+    if request.awaits_end_of is not None and action.reason not in WAIT_FOR_NO_RUN:
+        raise Violation(ONE_RUN, f"{action} before the end of {request.awaits_end_of}")
     _check_attempts(request, action)
     if action.may_have_run != (request.may_have_run or action.reason is Reason.DUPLICATE):
         raise Violation("P5 honest", f"{action}, but may_have_run is {request.may_have_run}")
@@ -116,10 +119,10 @@ def _is_honest(model: CoreModel, now: float, request: OpenRequest, reason: Reaso
             return not request.attempts and ends_at is not None and now >= ends_at - TINY_S
         case Reason.POISONED if not model.restarts:
             return request.is_poison and not _is_nobody_left(model, now, request)
+        case Reason.POISONED | Reason.RETRY_BUDGET if request.fates:
+            return reason in request.fates
         case Reason.POISONED:
-            is_hopeless = model.availability(request) is Availability.NOBODY
-            is_late = request.arrived.request in model.queued  # a worker that was overdue has died
-            return request.is_poison and (is_late or not is_hopeless)
+            return request.is_poison and model.availability(request) is not Availability.NOBODY
         case Reason.RETRY_BUDGET:
             return _is_budget_spent(model, now, request)
         case Reason.EXHAUSTED:
@@ -136,13 +139,9 @@ def _is_honest(model: CoreModel, now: float, request: OpenRequest, reason: Reaso
 
 
 def _is_queue_full(model: CoreModel, request: OpenRequest) -> bool:
-    if request.is_suspect and not request.overdue and request.arrived.request not in model.queued:
+    if request.is_suspect and request.arrived.request not in model.queued:
         return has_no_room(model, request)
-    if (
-        request.overdue
-        or model.availability(request) in AT_ONCE
-        or request.arrived.request in model.queued
-    ):
+    if model.availability(request) in AT_ONCE or request.arrived.request in model.queued:
         return False
     if could_move(model, request) or could_overflow(model, request):
         return False

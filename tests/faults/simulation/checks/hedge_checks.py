@@ -49,18 +49,16 @@ def check_hedge(model: CoreModel, now: float, action: Hedge) -> None:
     if worker.pool != attempt.pool:
         raise Violation("hedge", f"{action} goes to another pool")
     check_untried(model, request, worker)
-    check_times(model, now, request, worker, forward)
+    check_times(model, now, [forward])
     for other in _untried_idle(model, request, attempt):
         if is_preferred(model, request, other, worker):
             raise Violation("sweep order", f"{other.id} comes before {worker.id}")
 
 
 def _may_have_another(request: OpenRequest) -> bool:
-    """Whether the request may be hedged. It may not if it was hedged before, has an overdue worker,
-    has harmed a worker, has a key, or must not run twice."""
-    is_alone = not request.overdue and AttemptFailure.HEDGED not in {
-        one.why for one in request.failed
-    }
+    """Whether the request may be hedged. It may not if it was hedged before, has harmed a worker,
+    has a key, or must not run twice."""
+    is_alone = AttemptFailure.HEDGED not in {one.why for one in request.failed}
     harmless = not (request.strikes or request.has_hung or request.arrived.exclusive)
     return is_alone and harmless and not request.arrived.once and request.arrived.key is None
 

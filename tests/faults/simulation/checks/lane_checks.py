@@ -26,7 +26,8 @@ from balancer.core.dispatcher import Dispatcher
 from balancer.core.pools.worker_states import State
 from balancer.core.vocabulary import AttemptFailure, Reason, RequestId, WorkerId
 from tests.faults.simulation.checks.checkers import Checkers, Rest
-from tests.faults.simulation.records.lane_model import LaneModel, OpenRequest, Worker
+from tests.faults.simulation.checks.run_checks import ONE_RUN, WAIT_FOR_NO_RUN
+from tests.faults.simulation.records.lane_model import LaneModel, OpenRequest, Run, Worker
 from tests.faults.simulation.records.records import NEVER, PROBATION_FROM, TINY_S, Violation
 from tests.faults.simulation.records.sessions import own_order
 from tests.faults.simulation.worlds.scenario import Fault, Scenario, number_of
@@ -86,7 +87,9 @@ def _check_forward(model: LaneModel, now: float, action: Forward | Hedge) -> Non
     _check_room(model, worker, forward)
     if request.current and not isinstance(action, Hedge):
         raise Violation("P4 failover", f"{action}, and {request.current} still have it")
-    if worker.id in map(process_of, request.current | request.overdue):
+    if request.awaits_end_of is not None:
+        raise Violation(ONE_RUN, f"{action} before the end of {request.awaits_end_of}")
+    if worker.id in map(process_of, request.current):
         raise Violation("P4 untried", f"{action}, and this process still runs it")
     if worker.id.slot in request.crashed_slots:
         raise Violation("P4 untried", f"{action}, and another worker has not crashed")
@@ -98,7 +101,7 @@ def _check_forward(model: LaneModel, now: float, action: Forward | Hedge) -> Non
         raise Violation("P7 poison", f"{action} after {request.strikes_min} strikes")
     if request.arrived.exclusive:
         runs = [run for one in model.workers.values() for run in one.runs.values()]
-        if any(forward.request in run.requests for run in runs):
+        if any(forward.request in run.requests and not run.is_kept for run in runs):
             raise Violation("exclusive", f"{action}, and it still runs")
     _check_alone(model, now, request, worker)
     if model.event is request.arrived:
@@ -168,19 +171,16 @@ def _check_attempt_failed(model: LaneModel, now: float, action: AttemptFailed) -
     request, event = model.open_requests[action.request], model.event
     if action.worker not in request.current:
         raise Violation("P4 failover", f"{action} ends no current attempt")
+    worker = model.process(action.worker)
+    is_ended = model.is_dying(worker.id) or model.is_cancelled(action.worker)
+    if action.is_ending != is_ended:
+        raise Violation(ONE_RUN, f"{action} of {worker}")
     if not action.worker.lane:
         return
-    worker = model.process(action.worker)
     if worker.id in model.lost:
         is_undelivered = action.worker.lane in getattr(event, "undelivered_lanes", ())
         has_begun = request.is_next_chunk or not is_undelivered
         is_true = action.why is (AttemptFailure.DIED if has_begun else AttemptFailure.UNDELIVERED)
-    elif action.why is AttemptFailure.TIMEOUT and isinstance(event, ev.WorkerBlocked):
-        is_neighbour = worker.blocker is not None and worker.blocker.worker != action.worker
-        may_run_twice = not (
-            request.arrived.once or request.arrived.exclusive or request.is_next_chunk
-        )
-        is_true = is_neighbour and may_run_twice
     elif action.why is AttemptFailure.TIMEOUT:
         run = worker.runs[action.worker]
         is_true = now >= min(run.expires_at, run.task_ends_at, model.drain_ends_at)
@@ -206,7 +206,9 @@ def _check_refuse(model: LaneModel, now: float, action: Refuse) -> None:
     request = model.open_requests.get(action.request)
     if request is None:  # the request could not be decoded
         return
-    if action.reason is Reason.POISONED and request.strikes_max < model.limits.strikes:
+    if request.awaits_end_of is not None and action.reason not in WAIT_FOR_NO_RUN:
+        raise Violation(ONE_RUN, f"{action} before the end of {request.awaits_end_of}")
+    if action.reason is Reason.POISONED and request.strikes_max < request.strikes_allowed:
         raise Violation("P7 poison", f"{action} for what others may have done: {request}")
     if action.reason is Reason.RETRY_BUDGET and request.was_shared:
         raise Violation("retry budget", f"{action} for what others may have done: {request}")
@@ -224,21 +226,24 @@ def _check_refuse(model: LaneModel, now: float, action: Refuse) -> None:
 
 
 def _check_cancel(model: LaneModel, now: float, action: Cancel) -> None:
-    """Check that an attempt is cancelled only if no client waits for it, or its task's time is
-    over. The process must be reported as hung exactly when it reaches the limit of bad attempts."""
+    """Check that an attempt is cancelled only at its limit, or if its client asks for that. The
+    process must be reported as hung exactly when it reaches the limit of bad attempts."""
     run = model.run(action.worker)
     if run is None or not action.worker.lane or run.cancelled_at < NEVER:
         raise Violation("cancel", f"{action} of {run}")
-    if now < run.ends_at - TINY_S and model.event is None and not run.is_streaming:
-        raise Violation("cancel", f"{action} before {run.ends_at}")
-    for request in model.requests_of(run) if now < run.task_ends_at else ():
-        if run.worker in request.current or (run.worker in request.overdue and request.is_usual):
-            raise Violation("cancel", f"{action}, and {request} waits for it")
+    _check_is_due(model, now, run, action)
     worker = model.process(action.worker)
     is_third = worker.bad_attempts + 1 == model.limits.ejection_tries
     is_third &= model.counts_as_hang(action) and not worker.is_retired
     if is_third != (worker.report is not None):
         raise Violation("P12 hung process", f"{action} is the third in a row: {is_third}; {worker}")
+
+
+def _check_is_due(model: LaneModel, now: float, run: Run, action: Cancel | Kill) -> None:
+    event = model.event
+    is_asked_for = isinstance(event, ev.RequestCancelled) and run.requests == (event.request,)
+    if now < run.ends_at - TINY_S and not is_asked_for:
+        raise Violation("P9 hang", f"{action} before {run.ends_at}")
 
 
 def _check_kill(model: LaneModel, now: float, action: Kill) -> None:
@@ -248,6 +253,10 @@ def _check_kill(model: LaneModel, now: float, action: Kill) -> None:
     worker = model.workers.get(action.worker)
     if worker is None or not worker.can_be_killed:
         raise Violation("P9 hang", f"{action} of {worker}")
+    if action.worker in worker.runs:
+        _check_is_due(model, now, worker.runs[action.worker], action)
+    elif action.may_unwind:
+        raise Violation("unwinding", f"{action} of {worker}")
     if worker.lanes <= 1 or worker.is_asked:  # ``range_checks`` covers a worker that was asked
         return
     if worker.is_blocked and all(run.is_paused for run in worker.runs.values()):
@@ -267,11 +276,12 @@ def _check_replace(model: LaneModel, now: float, action: Replace) -> None:
     worker = model.workers.get(action.worker)
     if worker is None:
         raise Violation("replace", f"{action} names no process")
-    runs = worker.runs.values()
-    is_full = len(runs) == worker.lanes
-    is_held_up = (worker.is_blocked or is_full) and any(now + TINY_S >= r.ends_at for r in runs)
-    is_due = is_held_up or worker.ignored_runs(now + TINY_S)
-    if worker.lanes > 1 and (worker.is_replaced or not is_due):
+    replaced = [
+        one for one in model.workers.values() if one.pool == worker.pool and one.is_replaced
+    ]
+    if len(replaced) >= len(model.slots_of(worker.pool)):
+        raise Violation("replace", f"{action}, and the pool has one beside each slot")
+    if worker.is_replaced or worker.is_retired or not worker.ignored_runs(now + TINY_S):
         raise Violation("replace", f"{action} is not called for: {worker}")
 
 
@@ -304,6 +314,9 @@ def _check_dates(model: LaneModel, now: float) -> None:
         if min([request.deadline, *dates]) <= now - TINY_S:
             raise Violation("P1 deadline", f"the time of {request} is over")
     for worker in model.workers.values():
+        for run in worker.runs.values() if worker.can_be_killed or worker.lanes > 1 else ():
+            if run.cancelled_at == NEVER and run.ends_at <= now - TINY_S:
+                raise Violation("P9 hang", f"{run} goes on after its limit")
         is_silent = worker.is_blocked and not worker.runs and worker.blocked_until <= now - TINY_S
         if is_silent and worker.can_be_killed and worker.emptied_at <= now - 1:
             raise Violation("blocked", f"{worker} is not killed")
@@ -324,10 +337,8 @@ def _check_settled(model: LaneModel, now: float) -> None:
 def _check_waiting(model: LaneModel, now: float) -> None:
     """Check that no request waits while a worker has room, and no suspect while a process is
     empty."""
-    waiting = [request for request in model.open_requests.values() if not request.current]
+    waiting = [request for request in model.open_requests.values() if request.is_waiting]
     for request in waiting:
-        if request.overdue:
-            continue
         if _has_worker(model, now, request):
             raise Violation("P4 failover", f"{request} waits, and a worker has room")
         is_needed = request.is_suspect and any(

@@ -89,8 +89,6 @@ def check_overflow(model: CoreModel, now: float, request: OpenRequest, chosen: W
             or other.gives_way_until is not None
             or chosen.id.slot in other.excluded_slots
             or chosen.pool in other.declined_pools
-            or other.awaits_overdue
-            or other.is_unsure
             or fill_until(model.limits, other) >= now
         ):
             continue

@@ -75,7 +75,7 @@ class OverloadWatch:
     def _note_timeout(self, request: OpenRequest, attempt: Attempt, now: float) -> None:
         share = self._shares.get(attempt.pool, 1.0)
         if now >= request.deadline and _is_late(request, attempt.started_at + TINY_S, share / 2):
-            timeout_s = _timeout_s(request)
+            timeout_s = request.timeout_s
             self._missed_s[attempt.pool] = max(timeout_s, self._missed_s.get(attempt.pool, 0.0))
             is_within = not _is_late(request, attempt.started_at - TINY_S, share)
             self._shares[attempt.pool] = share / 2 if is_within else share
@@ -96,7 +96,7 @@ class OverloadWatch:
         priority waits. A worker that waits for a batch counts as idle."""
         if self._model.limits.batch_wait_s:
             self._surely_missed_s = 0.0
-        if _timeout_s(request) > 2 * self._surely_missed_s - TINY_S:
+        if request.timeout_s > 2 * self._surely_missed_s - TINY_S:
             self._surely_missed_s = 0.0
         elif self._model.worker_table.replies and _is_late(request, now - TINY_S):
             worker = self._model.worker_table.find(action.worker)
@@ -107,7 +107,7 @@ class OverloadWatch:
     def _check_shed(self, request: OpenRequest, action: Refuse, now: float) -> None:
         if action.may_have_run or not action.retry_after_s:
             raise Violation(_PROMISE, f"{action} must be safe to send again, and say when")
-        timeout_s, rivals = _timeout_s(request), len(self._rivals_of(request))
+        timeout_s, rivals = request.timeout_s, len(self._rivals_of(request))
         pools = [pool for pool, one in self._missed_s.items() if timeout_s <= 2 * one + TINY_S]
         if not pools:
             raise Violation(_PROMISE, f"{action}, and no pool is behind with such requests")
@@ -127,13 +127,9 @@ class OverloadWatch:
             worker.id.slot not in request.excluded_slots
             and worker.pool not in request.excluded_pools
         )
-        is_plain = request.gives_way_until is None and not request.overdue and not request.attempts
+        is_plain = request.gives_way_until is None and not request.attempts
         return is_open and is_plain and could_take(self._model, request, worker)
 
 
-def _timeout_s(request: OpenRequest) -> float:
-    return request.deadline - request.arrived_at
-
-
 def _is_late(request: OpenRequest, starts_at: float, share: float = 0.5) -> bool:
-    return not request.may_have_run and starts_at > request.arrived_at + share * _timeout_s(request)
+    return not request.may_have_run and starts_at > request.arrived_at + share * request.timeout_s

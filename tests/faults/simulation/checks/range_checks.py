@@ -115,9 +115,7 @@ class RangeWatch:
 
     def _waiting(self) -> list[OpenRequest]:
         requests = self._model.open_requests.values()
-        return [
-            request for request in requests if not request.current and not request.is_next_chunk
-        ]
+        return [request for request in requests if request.is_waiting and not request.is_next_chunk]
 
     def _may_go_to(self, request: OpenRequest, pool: str) -> bool:
         settings = self._scenario.settings
@@ -139,9 +137,7 @@ class RangeWatch:
     def _is_plain(self, request: OpenRequest) -> bool:
         """Whether the request would take any untried worker of its pools."""
         waits_for_key = request.arrived.key is not None and not request.attempts
-        is_special = (
-            request.overdue or request.may_be_suspect or request.is_next_chunk or waits_for_key
-        )
+        is_special = request.may_be_suspect or request.is_next_chunk or waits_for_key
         return request.is_usual and not is_special
 
     def _certainly_waiting(self, pool: str, slots: Sequence[str]) -> list[OpenRequest]:

@@ -5,13 +5,9 @@ from collections import defaultdict
 
 from balancer.core import events as ev
 from balancer.core.vocabulary import Outcome
+from tests.faults.simulation.checks.kill_checks import next_date
 from tests.faults.simulation.checks.order_checks import share_of_suspects
 from tests.faults.simulation.checks.overflow_checks import check_overflowing
-from tests.faults.simulation.checks.overtime_checks import (
-    check_replaced,
-    next_date,
-    note_late_workers,
-)
 from tests.faults.simulation.records.batch_rules import fill_until, is_due, up_for, waits_in
 from tests.faults.simulation.records.core_model import CoreModel, arrivals_of
 from tests.faults.simulation.records.records import (
@@ -45,11 +41,6 @@ def check_placing(model: CoreModel, now: float, slots_before: int) -> None:
 
 def _check_room(model: CoreModel, joining: list[OpenRequest], slots_before: int) -> None:
     limits = model.limits
-    # A request with an overdue worker is never refused for a full queue. There can be only as many
-    # of them as the workers hold.
-    joining = [request for request in joining if not request.overdue]
-    if not joining:
-        return
     is_again = any(request.attempts for request in joining)
     extra = slots_before * limits.batch_max if is_again else 0
     extra += max(map(model.extra_room, joining))
@@ -128,6 +119,8 @@ def check_waiting(model: CoreModel, now: float) -> None:
     for request in model.queued.values():
         if request.is_poison:
             raise Violation("P7 poison", f"{request} waits with its last strike")
+        if request.fates and None not in request.fates:
+            raise Violation("P5 honest", f"{request} waits instead of getting its error")
     for request in model.waiting[Availability.NOBODY]:
         raise Violation("P5 503 last", f"{request} waits and nobody is left to ask")
     if model.event is None:
@@ -153,7 +146,7 @@ def _has_its_turn(model: CoreModel, now: float, request: OpenRequest) -> bool:
     can_spare = states.count(State.IDLE) > kept or State.BUSY not in states
     has_waited = now >= request.gives_way_until + TINY_S
     has_share = len(others) < share_of_suspects(model, pool)
-    return (has_share or not request.overdue) if has_waited else (has_share and can_spare)
+    return has_waited or (has_share and can_spare)
 
 
 def _check_patience(model: CoreModel, now: float, request: OpenRequest) -> None:
@@ -166,9 +159,6 @@ def _check_patience(model: CoreModel, now: float, request: OpenRequest) -> None:
 def check_dates(model: CoreModel, now: float, next_deadline: float | None) -> None:
     """Check that no timer was missed, and that the core's next deadline is early enough. In a step
     that has handled timers, all timers up to now must have fired."""
-    note_late_workers(model, now)
-    if model.event is None:
-        check_replaced(model, now)
     soonest = _soonest_date(model, now)
     if model.event is None and soonest <= now - TINY_S:
         raise Violation("P1 deadline", f"what was due at {soonest} was not done")
@@ -191,7 +181,7 @@ def _soonest_date(model: CoreModel, now: float) -> float:
         if request.sticky_until and request.sticky_until < soonest:
             soonest = request.sticky_until
     for worker in model.worker_table.all():
-        if (date := next_date(model, worker)) < soonest:
+        if (date := next_date(worker)) < soonest:
             soonest = date
     return soonest
 

@@ -105,7 +105,7 @@ def _free_or_busy(model: CoreModel, now: float, pool: str) -> Iterator[Worker]:
 
 def may_wait_for(model: CoreModel, now: float, request: OpenRequest, pool: str) -> bool:
     """Whether the request may be waiting for this pool, because no earlier pool can take it."""
-    if request.is_final or request.awaits_overdue or pool in request.excluded_pools:
+    if request.is_final or pool in request.excluded_pools:
         return False
     for earlier, _ in model.sweep(request):
         if earlier == pool:

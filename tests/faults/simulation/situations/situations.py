@@ -14,8 +14,8 @@ from tests.faults.simulation.records.records import State
 from tests.faults.simulation.situations import situation_predicates as at
 from tests.faults.simulation.situations.batch_situations import BATCHES
 from tests.faults.simulation.situations.hedge_situations import HEDGES
+from tests.faults.simulation.situations.limit_situations import LIMITS
 from tests.faults.simulation.situations.overflow_situations import OVERFLOWS
-from tests.faults.simulation.situations.overtime_situations import OVERTIME
 from tests.faults.simulation.situations.session_situations import SESSIONS
 
 SITUATIONS: dict[type, dict[str, at.Predicate]] = {
@@ -160,7 +160,7 @@ SITUATIONS: dict[type, dict[str, at.Predicate]] = {
 }
 
 
-_TABLES = (SITUATIONS, BATCHES, OVERTIME, SESSIONS, HEDGES, OVERFLOWS)
+_TABLES = (SITUATIONS, BATCHES, LIMITS, SESSIONS, HEDGES, OVERFLOWS)
 _BY_KIND = {
     kind: [pair for table in _TABLES for pair in table.get(kind, {}).items()]
     for kind in {kind for table in _TABLES for kind in table}

@@ -17,8 +17,8 @@ KEYS = ("ann", "bob", "eve", "")
 _PROBES = 4
 _PROBE_TIMEOUT_S = 1000.0
 _PROBE_TRY_TIMEOUT_S = 2.5
-"""A ``try_timeout`` that no world uses, so that a probe has no overtime. Otherwise it could end up
-waiting for two workers that hang."""
+"""Without a ``try_timeout`` of its own, a probe could spend its whole timeout in a worker that
+hangs."""
 
 Letter = Callable[[RequestId, ClientId], RequestArrived | RequestUnreadable]
 """Makes the event of a request, given its number and its client."""
@@ -47,7 +47,7 @@ class Clients:
 
     def start(self) -> None:
         world, track, period_s = self._world, self._track, self._scenario.period_s
-        world.faults[Fault.KEPT] += self._scenario.limits.keeps_slow_workers
+        world.faults[Fault.DEFAULT_DEADLINE] += self._scenario.limits.has_default_deadline
         for _ in track.repeat(1, _BURSTS_MAX):
             delay_s = track.duration_s(0.0, period_s)
             client, size = track.choice(self._names), track.choice(self._scenario.bursts)
@@ -98,9 +98,11 @@ class Clients:
         for letter in letters:
             self.sent += 1
             arrived = letter(RequestId(self.sent), client)
-            # Every second client is a proxy.
+            # Every second client is a proxy, which can only lengthen the limit of an attempt.
             if isinstance(arrived, RequestArrived) and client in self._names[1::2]:
-                arrived = replace(arrived, sender=b"other" if self.sent % 4 else b"one")
+                arrived = replace(
+                    arrived, sender=b"other" if self.sent % 4 else b"one", only_lengthens=True
+                )
             if isinstance(arrived, RequestArrived) and self._is_exclusive():
                 arrived = replace(arrived, exclusive=True)
             self._world.mail.append(arrived)

@@ -22,7 +22,7 @@ from tests.faults.simulation.worlds.scenario import (
     Scenario,
     draw_hedging,
     draw_limits,
-    keeping_slow_workers,
+    with_default_deadline,
 )
 from tests.faults.simulation.worlds.tasks import Reply, Task, belongs_to, process_of, value_of
 from tests.faults.simulation.worlds.world import World
@@ -159,8 +159,8 @@ class FaultInjector:
         scenario, track = self._scenario, self._world.track("configuration")
         limits = draw_limits(track, is_lasting=scenario.is_lasting)
         limits = draw_hedging(track, limits)
-        if Fault.KEPT in scenario.faults and limits.overtime:
-            limits = keeping_slow_workers(limits)
+        if Fault.DEFAULT_DEADLINE in scenario.faults and pick % 2:
+            limits = with_default_deadline(limits)
         # Keep the window of the retry budget. The core forgets the seconds outside its window, so
         # it would disagree with the model if the window grew.
         limits = replace(limits, retry_budget_window_s=scenario.limits.retry_budget_window_s)

@@ -13,6 +13,7 @@ from tests.faults.simulation.worlds.world import World
 POOL = "a"
 NOTICED_S = 2.0
 """The time after which the balancer notices a blocked loop or a silent host."""
+_KILL_S = 0.05
 _ANSWER = WorkerReply(Outcome.ANSWER, 200, b"\x01")
 _CANCELLED = WorkerReply(Outcome.EXPIRED)
 
@@ -81,7 +82,9 @@ class ItemCluster:
                 process = self._processes.get(lane._replace(lane=0))
                 if process is not None and lane in process.runs:
                     self._reply(process.runs[lane], _CANCELLED)
-            case Kill(worker) | Released(worker):
+            case Kill(worker):
+                self._world.later(_KILL_S, partial(self._end_killed, worker))
+            case Released(worker):
                 self._end(worker)
             case Replace(worker) | WorkerFailing(worker) if not self._kind.is_remote:
                 self.replace(worker.slot)
@@ -155,6 +158,10 @@ class ItemCluster:
             self._tell(ev.WorkerLost(worker))
             self._lose_runs(self._processes[worker])
             self._end(worker)
+
+    def _end_killed(self, worker: WorkerId) -> None:
+        self._tell(ev.WorkerLost(worker))
+        self._end(worker)
 
     def _end(self, worker: WorkerId) -> None:
         """End a process. A run that the cluster itself ends is not excused as a lost one."""

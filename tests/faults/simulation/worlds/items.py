@@ -85,7 +85,7 @@ class ItemSimulation:
         track = self._world.track("setup")
         self._kind = _draw_kind(track)
         self._slots = [f"{POOL}{number + 1}" for number in track.repeat(1, 5)]
-        self._limits = Limits(overtime=not track.chance(0.25))
+        self._limits = Limits(has_default_limit=not track.chance(0.25), has_default_deadline=True)
         self._once = track.chance(0.3)
         self._window = track.choice((64, 64, 4))
         # A submitted call is an item only with the default timeout.

@@ -47,6 +47,8 @@ class Launcher:
         """For each slot, how many of its next processes will die at once."""
         self._failed: set[str] = set()
         """The slots in which no process is ever started again."""
+        self._noticed: set[WorkerId] = set()
+        """The workers whose death is reported, now or soon."""
         self._static: dict[str, bool] = {}
         self._batching: dict[str, Batching] = {}
         self._older: dict[str, Process] = {}
@@ -77,10 +79,17 @@ class Launcher:
             delay_s = track.duration_s(0.5, 2.0)
         self._world.faults["killed"] += 1
         process = self.processes[order.worker]
-        self._world.later(delay_s, process.die)
+        self._world.later(delay_s, partial(self._end, process, order.worker))
         if not process.is_alive and self.current.get(order.worker.slot) is None:
             # The process has died unnoticed, and its slot is still empty. Refill the slot.
             self._world.later(delay_s, partial(self._start, order.worker.slot))
+
+    def _end(self, process: Process, worker: WorkerId) -> None:
+        """Kill the process, and report that even if its death would go unnoticed otherwise."""
+        process.die()
+        if worker not in self._noticed:
+            delay_s = self._world.track(worker.slot).steps_s(0, 1)
+            self._world.later(delay_s, partial(self.report_loss, worker, "killed"))
 
     def tell(self, event: Event) -> None:
         self._world.mail.append(event)
@@ -126,7 +135,7 @@ class Launcher:
             self._world.later(track.steps_s(0, 2), ready)
 
     def replace(self, order: Replace | WorkerFailing) -> None:
-        """Soon start a successor for a process that is failing or has been busy for too long."""
+        """Soon start a successor for a process that is failing or ignores a cancellation."""
         process = self.processes[order.worker]
         self._world.faults["replaced"] += 1
         self._world.later(
@@ -199,6 +208,7 @@ class Launcher:
         if self.is_drawn(Fault.LATE_NOTICE, slot, 0.5):
             delay_s = self._world.track(slot).duration_s(0.0, 2.0)
         self._world.later(delay_s, partial(self.report_loss, process.worker, "died"))
+        self._noticed.add(process.worker)
         return True
 
     def report_loss(self, worker: WorkerId, cause: str) -> None:

@@ -13,7 +13,6 @@ from tests.faults.simulation.worlds.tasks import Reply, Task, forwards_of, value
 from tests.faults.simulation.worlds.world import World
 
 _NO_ANSWER = {Behaviour.EMPTY, Behaviour.NOTHING, Behaviour.GARBLED, Behaviour.EXPIRED}
-_MOST_TIMEOUTS = 4
 _OVERLOAD_JOB_S = 0.25
 _EXECUTES_NOTHING = {Behaviour.DIES_BEFORE, Behaviour.EMPTY, Behaviour.EXPIRED}
 
@@ -187,9 +186,6 @@ class Process:
         soon_s, expires_in_s = track.steps_s(0, 2), task.expires_at - world.now
         if Fault.OVERLOAD in self._scenario.faults and not world.is_quiet:
             soon_s += _OVERLOAD_JOB_S
-        # After a long job, the core gives later attempts more time. Cap the duration, or the two
-        # would drive each other up without end.
-        expires_in_s = min(expires_in_s, _MOST_TIMEOUTS * self._scenario.limits.try_timeout_s)
         match behaviour:
             case Behaviour.NEAR_TIMEOUT:
                 return max(0.0, expires_in_s + track.choice((0, -1, 1)) * track.steps_s(1, 1))

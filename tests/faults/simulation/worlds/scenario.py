@@ -89,7 +89,7 @@ class Fault(StrEnum):
     FAILING = "failing process"
     LOST_HOST = "lost host"
     EXCLUSIVE = "exclusive"
-    KEPT = "slow workers are kept"
+    DEFAULT_DEADLINE = "default deadline"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -149,7 +149,7 @@ LATER_FAULTS = {
     Fault.FAILING: 0.05,
     Fault.LOST_HOST: 0.12,
     Fault.EXCLUSIVE: 0.15,
-    Fault.KEPT: 0.15,
+    Fault.DEFAULT_DEADLINE: 0.15,
 }
 """The probabilities of the faults that have their own random generator. Drawing them changes no
 other draw, so a seed without them keeps its world."""
@@ -195,9 +195,10 @@ def draw(track: Track) -> Scenario:
 def with_later_faults(scenario: Scenario, tape: Tape) -> Scenario:
     track = tape.track("later", is_apart=True)
     later = {fault for fault, rate in LATER_FAULTS.items() if track.chance(rate)}
-    if scenario.is_lasting:  # a worker that hangs would hold its slot for the long deadline
-        later -= {Fault.EXCLUSIVE, Fault.KEPT}
-    limits = keeping_slow_workers(scenario.limits) if Fault.KEPT in later else scenario.limits
+    if scenario.is_lasting:  # an exclusive request ends if a worker hangs that cannot be killed
+        later -= {Fault.EXCLUSIVE}
+    is_default = Fault.DEFAULT_DEADLINE in later
+    limits = with_default_deadline(scenario.limits) if is_default else scenario.limits
     return replace(scenario, faults=scenario.faults | later, limits=limits)
 
 
@@ -212,8 +213,13 @@ def perhaps_without_restarts(scenario: Scenario, tape: Tape) -> Scenario:
     return replace(scenario, settings=settings, restarts=False)
 
 
-def keeping_slow_workers(limits: Limits) -> Limits:
-    return replace(limits, keeps_slow_workers=True, overtime=True)
+def with_default_deadline(limits: Limits) -> Limits:
+    """Return limits whose deadline is longer than the 30 s that a request waits at first."""
+    deadline_s = max(limits.deadline_s, 32.0)
+    longest_s = max(limits.deadline_max_s, 2 * deadline_s)
+    return replace(
+        limits, has_default_deadline=True, deadline_s=deadline_s, deadline_max_s=longest_s
+    )
 
 
 def _draw_settings(track: Track, pools: tuple[str, ...]) -> dict[str, PoolSettings]:
@@ -267,12 +273,12 @@ def _draw_oddities(track: Track) -> Limits:
         retry_budget_per_worker=track.choice((100, 2, 0)),
         strikes=track.choice((10, 3, 2, 1)),
         revive_grace_s=track.choice((1.0, 0.25, 0.0, None, None)),
-        hang_kill_after_s=track.choice((1.0, 0.5, 0.25)),
+        cancel_grace_s=track.choice((1.0, 0.5, 0.25)),
         ejection_tries=track.choice((3, 1, 1000)),
         ejection_s=track.choice((1.0, 0.25, 5.0, 0.5, None)),
         ejection_max_s=track.choice((20.0, 2.0)),
         on_empty_next_pool=track.chance(0.3),
-        overtime=track.chance(0.5),
+        has_default_limit=track.chance(0.5),
         sticky_wait_s=track.choice((0.0, 0.25, 1.0, None)),
         **_draw_batches(track),
     )
@@ -288,12 +294,12 @@ def _draw_patience(track: Track) -> Limits:
         retry_budget_per_worker=1000,
         strikes=1000,
         revive_grace_s=track.choice((1.0, 0.25, 0.0, None, None)),
-        hang_kill_after_s=track.choice((1.0, 0.5, 0.25)),
+        cancel_grace_s=track.choice((1.0, 0.5, 0.25)),
         ejection_tries=track.choice((3, 1, 1000)),
         ejection_s=track.choice((1.0, 0.25, 5.0, 0.5, None)),
         ejection_max_s=track.choice((20.0, 2.0)),
         on_empty_next_pool=track.chance(0.3),
-        overtime=track.chance(0.5),
+        has_default_limit=track.chance(0.5),
         sticky_wait_s=track.choice((0.0, 0.25, 1.0, None)),
         **_draw_batches(track),
     )

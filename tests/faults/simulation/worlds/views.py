@@ -11,7 +11,7 @@ from math import inf
 from random import Random
 
 from balancer.core import events as ev
-from balancer.core.actions import Answer, AttemptFailed, Forget, Forward, Refuse
+from balancer.core.actions import Answer, AttemptFailed, Cancel, Forget, Forward, Kill, Refuse
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.pool_settings import APP_ROUTE, PoolSettings
@@ -70,8 +70,8 @@ class ViewSimulation:
         self._track = track = self._world.track("setup")
         self._own_s = track.choice((None, None, None, 3.0, _DEFAULT_S))
         is_default = self._own_s is None
-        own = {"try_timeout_s": self._own_s or _DEFAULT_S, "overtime": is_default}
-        own_limits = (*own.items(), ("keeps_slow_workers", is_default))
+        limit_s = self._own_s or _DEFAULT_S
+        own_limits = (("try_timeout_s", limit_s), ("has_default_limit", is_default))
         settings = {
             "app": PoolSettings(own_limits=own_limits),
             "model": PoolSettings(is_behind_app=True),
@@ -137,6 +137,10 @@ class ViewSimulation:
                     self._run_call(action)
                 case AttemptFailed(request=request) if request in self._views:
                     self._judge_timeout(self._views[request])
+                case Kill(worker):
+                    self._world.mail.append(ev.WorkerLost(worker))
+                case Cancel(lane):
+                    self._world.mail.append(ev.ReplyArrived(lane, WorkerReply(Outcome.EXPIRED)))
                 case Answer() | Refuse() | Forget() if action.request in self._calls:
                     self._on_call_ended(action.request)
 
