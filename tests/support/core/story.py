@@ -44,6 +44,7 @@ from balancer.core.vocabulary import (
     STATUS,
     Batching,
     ClientId,
+    Exit,
     FailedAttempt,
     Outcome,
     RequestId,
@@ -62,8 +63,9 @@ class Story:
 
     ``Story("a", "-b")`` has one pool where ``b`` is a slot that nobody fills yet;
     ``Story(pools={"x": "a b", "y": "c"})`` has several. A killed process ends at once, or with
-    ``ends_killed=False`` only by the event ``dies``. With ``is_ours=False``, no worker can be
-    killed. Further keywords are those of Limits.
+    ``ends_killed=False`` only by the event ``dies``. With ``replaces_killed=True``, the next
+    process of its slot is then ready at once. With ``is_ours=False``, no worker can be killed.
+    Further keywords are those of Limits.
     """
 
     def __init__(
@@ -74,12 +76,15 @@ class Story:
         lanes: int = 1,
         settings: Mapping[str, PoolSettings] = NO_SETTINGS,
         ends_killed: bool = True,
+        replaces_killed: bool = False,
         is_ours: bool = True,
         **limits: Any,
     ) -> None:
         pools = pools or {POOL: " ".join(workers)}
         self.core = Dispatcher(Limits(**LIMITS | limits), pools, settings)
         self._ends_killed = ends_killed
+        self._replaces_killed = replaces_killed
+        self._batching, self._lanes = batching, lanes
         self.actions: list[Action] = []
         """All actions of the latest call of ``at``, as objects."""
         self.now = START
@@ -112,6 +117,10 @@ class Story:
         for action in actions:
             if isinstance(action, Kill) and self._ends_killed:
                 self._record(self.core.step(WorkerLost(action.worker), now), now)
+                if self._replaces_killed:
+                    name = f"{action.worker.slot}#{action.worker.incarnation + 1}"
+                    for event in connects(name), ready(name, self._batching, self._lanes):
+                        self._record(self.core.step(event, now), now)
 
     def failed_attempts(self) -> list[AttemptFailed]:
         """Return the AttemptFailed actions of the latest call of ``at``."""
@@ -236,7 +245,12 @@ def expired(worker: str) -> ReplyArrived:
 
 
 def dies(worker: str) -> WorkerLost:
+    """Return a death whose cause is not known, which counts as a kill from outside."""
     return WorkerLost(worker_id(worker))
+
+
+def crashes(worker: str, how: str = "killed by SIGSEGV") -> WorkerLost:
+    return WorkerLost(worker_id(worker), is_crash=True, exit=Exit(how, "in parse (jobs.py:4)"))
 
 
 def undelivered(worker: str) -> WorkerLost:

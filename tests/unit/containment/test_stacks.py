@@ -2,7 +2,7 @@
 
 import pytest
 
-from balancer.containment.stacks import CrashStack, own_stack
+from balancer.containment.stacks import CrashStack, own_stack, place_in
 
 OURS = '  File "/env/lib/python3.11/site-packages/balancer/worker/handler.py", line 9 in handle'
 WAITS = '  File "/usr/lib/python3.11/subprocess.py", line 5 in wait'
@@ -83,3 +83,23 @@ def test_the_c_stack_of_each_crash_ends_where_python_code_runs():
     python = '  Binary file "/bin/python", at _PyEval_EvalFrameDefault+0x3 [0x4]'
     wanted = ["Current thread's C stack trace (most recent call first):", native, python]
     assert shown_of_crash(*[*wanted, native, python, ""] * 2) == wanted * 2
+
+
+@pytest.mark.parametrize(
+    ("stack", "place"),
+    [
+        ([CRASHED, WAITS, USERS, NAMESAKE], "in convert (jobs.py:3)"),
+        (['  File "/srv/jobs.py", line 2, in load'], "in load (jobs.py:2)"),
+        (['  File "/srv/jobs.py", line 2 in <lambda>', USERS], "in convert (jobs.py:3)"),
+        ([CRASHED, WAITS, "  <no Python frame>"], ""),
+    ],
+)
+def test_the_place_is_the_innermost_named_function_outside_the_standard_library(stack, place):
+    assert place_in(stack) == place
+
+
+def test_the_place_of_a_crash_is_in_the_latest_thread_that_has_crashed():
+    stack = CrashStack()
+    for line in [CRASHED, NAMESAKE, "", OTHER, NAMESAKE, "", CRASHED, USERS, "", OTHER, NAMESAKE]:
+        stack.add(line)
+    assert stack.crashed_thread == [USERS]

@@ -37,7 +37,7 @@ def test_a_failed_try_moves_to_the_next_worker_at_once(why: str) -> None:
 
 
 def test_a_silent_worker_costs_one_try_timeout() -> None:
-    story = Story("a", "b", try_timeout_s=1.0)
+    story = Story("a", "b", try_timeout_s=1.0, replaces_killed=True)
     story.at(1000.0, request(1))
     assert story.at(1000.999) == []
     assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
@@ -45,7 +45,7 @@ def test_a_silent_worker_costs_one_try_timeout() -> None:
 
 
 def test_a_client_may_ask_for_a_shorter_try() -> None:
-    story = Story("a", "b", try_timeout_s=1.0)
+    story = Story("a", "b", try_timeout_s=1.0, replaces_killed=True)
     story.at(1000.0, request(1, try_timeout_s=0.25))
     assert story.at(1000.25) == ["kill a for 1", "1 -> b (attempt 2)"]
 
@@ -94,7 +94,7 @@ def test_a_request_that_killed_three_workers_is_stopped() -> None:
     story = Story("a", "b", "c", "d")
     story.at(1000.0, request(1))
     assert story.at(1000.1, dies("a")) == ["1 -> b (attempt 2)"]
-    assert story.at(1000.2, dies("b")) == ["1 -> c (attempt 3)"]
+    assert story.at(1000.2, dies("b"), *comes_up("a#2")) == ["1 -> c (attempt 3)"]
     assert story.at(1000.3, dies("c")) == [
         "1 <- 500 poisoned after 3 attempts; a died, b died, c died; may have run"
     ]
@@ -102,7 +102,7 @@ def test_a_request_that_killed_three_workers_is_stopped() -> None:
 
 
 def test_a_request_that_hung_three_workers_is_stopped() -> None:
-    story = Story("a", "b", "c", "d", try_timeout_s=1.0)
+    story = Story("a", "b", "c", "d", try_timeout_s=1.0, replaces_killed=True)
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
     assert story.at(1002.0) == ["kill b for 1", "1 -> c (attempt 3)"]
@@ -113,7 +113,7 @@ def test_a_request_that_hung_three_workers_is_stopped() -> None:
 
 
 def test_deaths_and_timeouts_count_together_and_other_failures_do_not() -> None:
-    story = Story("a", "b", "c", "d", "e", "f", try_timeout_s=1.0)
+    story = Story("a", "b", "c", "d", "e", "f", try_timeout_s=1.0, replaces_killed=True)
     story.at(1000.0, request(1))
     assert story.at(1000.1, dies("a")) == ["1 -> b (attempt 2)"]
     assert story.at(1000.2, empty("b")) == ["1 -> c (attempt 3)"]
@@ -136,7 +136,7 @@ def test_a_restarted_worker_is_killed_by_poison_no_more_often_than_others() -> N
 
 
 def test_poison_with_nobody_left_to_ask_is_called_exhausted() -> None:
-    story = Story("a", "b", "c", try_timeout_s=1.0)
+    story = Story("a", "b", "c", try_timeout_s=1.0, replaces_killed=True)
     story.at(1000.0, request(1))
     assert story.at(1003.0)[-1] == (
         "1 <- 503 exhausted after 3 attempts; a timeout, b timeout, c timeout; may have run"

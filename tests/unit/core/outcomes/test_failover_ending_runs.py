@@ -38,17 +38,20 @@ each_fate = pytest.mark.parametrize(
 
 
 def killed_story(wishes=None, **limits) -> Story:
-    """The worker a was killed for request 1 at 1010, and has not ended yet. b is idle."""
-    story = Story("a", "b", ends_killed=False, **limits)
+    """The worker a was killed for request 1 at 1010, and has not ended yet. b is idle, and the
+    pool is large enough to spare it."""
+    story = Story("a", "b", "x", "y", ends_killed=False, **limits)
     story.at(1000.0, request(1, **wishes or {}))
     assert story.at(1010.0) == ["kill a for 1"]
     return story
 
 
 def cancelled_story(wishes=None, *neighbours, **options) -> Story:
-    """Request 1 was cancelled in lane 1 of a at 1010, and has not ended yet. b is idle."""
-    story = Story("a", "-b", lanes=4, ends_killed=False, **options)
+    """Request 1 was cancelled in lane 1 of a at 1010, and has not ended yet. b is idle, and the
+    pool is large enough to spare it."""
+    story = Story("a", "-b", "-x", "-y", lanes=4, ends_killed=False, **options)
     story.at(1000.0, request(1, **wishes or {}), *neighbours, *successor("b"))
+    story.at(1000.0, *successor("x"), *successor("y"))
     assert story.at(1010.0) == ["cancel 1 in a"]
     return story
 

@@ -12,9 +12,9 @@ from tests.unit.core.steps import answer_in, blocked, successor
 
 @pytest.mark.parametrize(("blocker", "is_poisoned"), [(0, False), (1, True), (2, False)])
 def test_a_timeout_in_a_blocked_loop_is_a_strike_only_for_the_blocker(blocker, is_poisoned) -> None:
-    story = Story("a", "-b", "-c", lanes=4, strikes=1)
+    story = Story("a", "-b", "-c", "-d", lanes=4, strikes=1)
     story.at(1000.0, request(1), request(2, once=True))
-    story.at(1002.0, blocked("a", blocker), *successor("b"), *successor("c"))
+    story.at(1002.0, blocked("a", blocker), *successor("b"), *successor("c"), *successor("d"))
     [said] = [line for line in story.at(1010.0) if line.startswith("1 ")]
     assert said.startswith("1 <- 500 poisoned" if is_poisoned else "1 -> b (attempt 2)")
 

@@ -113,7 +113,7 @@ def test_a_suspect_whose_work_is_done_still_asks_a_worker_that_has_come_back() -
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
     assert story.at(1001.1, done("b")) == []
-    assert story.at(1001.5, *comes_up("c")) == ["1 -> c (attempt 3)"]
+    assert story.at(1001.5, *comes_up("a#2"), *comes_up("c")) == ["1 -> c (attempt 3)"]
 
 
 def test_a_second_copy_that_fails_does_not_undo_work_that_is_done() -> None:

@@ -8,7 +8,7 @@ from tests.support.core.story import POOL, Story, answer, comes_up, dies, leaves
 
 
 def test_a_silent_worker_is_killed_at_its_limit() -> None:
-    story = Story("a", "b")
+    story = Story("a", "b", replaces_killed=True)
     story.at(1000.0, request(1))
     assert story.at(1009.999) == []
     assert story.at(1010.0) == ["kill a for 1", "1 -> b (attempt 2)"]
@@ -106,9 +106,10 @@ def test_a_request_that_hangs_on_both_of_two_workers_gets_a_503_with_the_default
     )
     story.at(1000.0, request(1))
     assert story.at(1029.999) == []
-    assert story.at(1030.0) == ["kill a for 1", "1 -> b (attempt 2)"]
-    assert story.at(1059.999, *comes_up("a#2")) == []
-    assert story.at(1060.0) == [
+    assert story.at(1030.0) == ["kill a for 1"]
+    assert story.at(1031.0, *comes_up("a#2")) == ["1 -> b (attempt 2)"]
+    assert story.at(1060.999) == []
+    assert story.at(1061.0) == [
         "kill b for 1",
         "1 <- 503 exhausted after 2 attempts; a timeout, b timeout; may have run",
     ]

@@ -22,7 +22,7 @@ def test_a_request_that_expires_in_the_queue_was_never_executed() -> None:
 
 
 def test_the_deadline_counts_as_a_failed_try_for_whoever_held_the_request() -> None:
-    story = Story("a", "b", try_timeout_s=2.0)
+    story = Story("a", "b", try_timeout_s=2.0, replaces_killed=True)
     story.at(1000.0, request(1, timeout_s=3.0))
     story.at(1002.0)
     assert story.at(1003.0) == [

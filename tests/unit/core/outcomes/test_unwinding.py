@@ -48,7 +48,7 @@ def hedged_story(**options) -> Story:
     ],
 )
 def test_only_the_last_attempt_unwinds(wishes, limits, expected):
-    story = Story("a", "b", "c", try_timeout_s=1.0, **limits)
+    story = Story("a", "b", "c", try_timeout_s=1.0, replaces_killed=True, **limits)
     story.at(1000.0, request(1, **wishes))
     assert unwinds(story, 1020.0) == expected
 
@@ -64,7 +64,7 @@ def test_only_the_last_attempt_unwinds(wishes, limits, expected):
     ],
 )
 def test_at_the_limit_of_a_task_only_the_last_run_unwinds(once, strikes, retries, expected):
-    story = Story("-a", "-b", strikes=strikes)
+    story = Story("-a", "-b", strikes=strikes, replaces_killed=True)
     for slot in "ab":
         ready = WorkerReady(worker_id(slot), task_timeouts_s={"": 1.0}, task_retries=retries)
         story.at(1000.0, connects(slot), ready)

@@ -2,10 +2,16 @@
 
 import pytest
 
-from balancer.core.events import DrainStarted, ReplyArrived, RequestsArrived, WorkerLost
+from balancer.core.events import (
+    DrainStarted,
+    ReplyArrived,
+    RequestsArrived,
+    SlotRemoved,
+    WorkerLost,
+)
 from balancer.core.pool_settings import PoolSettings, WorkerRange
 from balancer.core.requests.error_texts import LONGER_TRY_TIMEOUT
-from balancer.core.vocabulary import Outcome, RetryLater
+from balancer.core.vocabulary import Exit, Outcome, RetryLater
 from tests.support.core.failure_sequences import MODES
 from tests.support.core.story import (
     POOL,
@@ -13,6 +19,7 @@ from tests.support.core.story import (
     Story,
     answer,
     comes_up,
+    crashes,
     dies,
     empty,
     nothing,
@@ -52,7 +59,7 @@ def test_the_hint_explains_the_last_attempt(once, failure, hint):
 @pytest.mark.parametrize("once", [False, True])
 @pytest.mark.parametrize("workers", ["a", "abcd"])
 def test_every_end_of_a_slow_job_gives_the_same_fix(workers, once):
-    story = Story(*workers, try_timeout_s=2.0)
+    story = Story(*workers, try_timeout_s=2.0, replaces_killed=True)
     story.at(START, request(1, once=once))
     assert any("1 <- 50" in line for second in range(31) for line in story.at(START + second))
     assert story.refusal().detail.endswith("set try_timeout above your longest job")
@@ -232,3 +239,35 @@ def test_a_try_timeout_that_only_lengthens_is_named_only_if_it_has_counted(own_s
     story.at(START, request(1, try_timeout_s=own_s, only_lengthens=True))
     story.at(START + 20)
     assert story.refusal().detail == f"a took longer than try_timeout: {fix}"
+
+
+@pytest.mark.parametrize(
+    ("losses", "causes"),
+    [
+        (
+            [crashes("a"), crashes("b")],
+            "a and b died while they had the request (killed by SIGSEGV)",
+        ),
+        (
+            [crashes("a", "exited with code 7"), dies("b")],
+            "a died while it had the request (exited with code 7); b died while it had the request",
+        ),
+        (
+            [dies("a"), WorkerLost(worker_id("b"), is_over_memory=True, exit=Exit("killed"))],
+            "a died while it had the request; b was killed because it exceeded its memory limit",
+        ),
+    ],
+)
+def test_the_hint_says_how_each_worker_has_ended_but_not_where(losses, causes):
+    story = Story("a", "b", is_ours=False)
+    story.at(START, request(1), *losses)
+    story.at(START + 30)
+    assert causes in story.refusal().detail
+    assert "jobs.py" not in story.refusal().detail
+
+
+def test_a_death_is_not_described_by_the_end_of_the_slots_earlier_process():
+    story = Story("a")
+    story.at(START, crashes("a"), *comes_up("a#2"), request(1, once=True), SlotRemoved("a"))
+    assert "a died while it had the request" in story.refusal().detail
+    assert "SIGSEGV" not in story.refusal().detail

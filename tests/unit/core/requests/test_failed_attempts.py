@@ -35,9 +35,9 @@ def test_a_worker_that_gave_no_answer_is_not_asked_again_even_restarted(
 def test_a_worker_that_timed_out_is_not_asked_again_even_restarted() -> None:
     story = Story("a", "b", try_timeout_s=1.0)
     story.at(1000.0, request(1))
-    assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
-    assert story.at(1001.5, *comes_up("a#2")) == []
-    assert story.at(1002.0) == [
+    assert story.at(1001.0) == ["kill a for 1"]
+    assert story.at(1001.5, *comes_up("a#2")) == ["1 -> b (attempt 2)"]
+    assert story.at(1002.5) == [
         "kill b for 1",
         "1 <- 503 exhausted after 2 attempts; a timeout, b timeout; may have run",
     ]

@@ -82,7 +82,15 @@ def test_above_the_budget_a_second_death_is_not_retried() -> None:
 
 
 def test_above_the_budget_a_death_after_a_timeout_is_not_retried() -> None:
-    story = Story("a", "b", "c", try_timeout_s=1.0, retry_budget=1.0, retry_budget_per_worker=0)
+    story = Story(
+        "a",
+        "b",
+        "c",
+        try_timeout_s=1.0,
+        retry_budget=1.0,
+        retry_budget_per_worker=0,
+        replaces_killed=True,
+    )
     story.at(1000.0, request(1))
     assert story.at(1001.0) == ["kill a for 1", "1 -> b (attempt 2)"]
     assert story.at(1001.1, dies("b"))[0].startswith("1 <- 503 retry_budget")
@@ -105,7 +113,7 @@ def test_empty_and_undelivered_tries_cost_no_budget() -> None:
 
 
 def test_only_first_tries_earn_budget() -> None:
-    story = Story(*"abcde", strikes=9, retry_budget=1.0, retry_budget_per_worker=0)
+    story = Story(*"abcdefg", strikes=9, retry_budget=1.0, retry_budget_per_worker=0)
     story.at(1000.0, request(1))
     assert story.at(1000.1, empty("a")) == ["1 -> b (attempt 2)"]
     assert story.at(1000.2, dies("b")) == ["1 -> c (attempt 3)"]

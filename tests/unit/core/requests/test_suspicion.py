@@ -12,6 +12,7 @@ from balancer.core.requests.suspicion import Suspicion
         ({"deaths": 1}, False, False, False),
         ({"deaths": 2}, True, True, False),
         ({"deaths": 2, "strikes": 1}, True, True, True),
+        ({"deaths": 1, "has_crashed": True}, True, False, False),
         ({"has_hung": True}, True, False, False),
         ({"may_have_blocked": True}, True, True, False),
         ({"has_hung": True, "may_have_blocked": True}, True, True, True),

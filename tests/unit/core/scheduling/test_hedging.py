@@ -172,7 +172,7 @@ def test_both_attempts_of_a_hedged_request_get_their_whole_timeout() -> None:
 
 
 def test_a_hedged_request_goes_on_only_when_both_killed_workers_have_ended() -> None:
-    story = hedging_story("a", "b", "c", ends_killed=False)
+    story = hedging_story(*"abcdefg", ends_killed=False)
     story.at(1000.0, request(1))
     story.at(1000.01)
     assert story.at(1001.02) == ["kill a for 1", "kill b for 1"]

@@ -183,7 +183,7 @@ def test_a_death_after_retry_does_not_restart_the_clock():
 
 
 def test_a_death_after_its_own_timeout_does_not_restart_the_clock():
-    story = Story("a", "b", "c")
+    story = Story("a", "b", "c", replaces_killed=True)
     story.at(START, item(1, 12))
     assert story.at(START + 10) == ["kill a for 1", "1 -> b (attempt 2)"]
     story.at(START + 11, dies("b"))
@@ -236,7 +236,7 @@ def test_a_stop_for_long_jobs_begins_no_item_in_its_last_third():
 
 
 def test_an_item_that_times_out_in_the_last_fifth_of_a_stop_gets_no_further_attempt():
-    story = Story("a", "b")
+    story = Story("a", "b", replaces_killed=True)
     story.at(START, item(1, 30), DrainStarted(12))
     assert story.at(START + 9.9) == []
     assert story.at(START + 10) == [

@@ -13,7 +13,7 @@ from tests.unit.core.transcripts.transcript import TranscriptError, play
 PACKAGE = PROJECT / "balancer"
 PAGE = (PACKAGE / "README.md").read_text(encoding="utf-8")
 LINKED = re.findall(r"\]\((\S+/transcripts/\w+\.txt)\)", PAGE)
-EXAMPLES = [PACKAGE / path for path in LINKED if "defaults" not in path]
+EXAMPLES = [PACKAGE / path for path in LINKED if not re.search("defaults|suspect", path)]
 TABLES = "\n".join(
     line
     for line in PAGE.split("## A first reading")[1].split("\n## ")[0].splitlines()

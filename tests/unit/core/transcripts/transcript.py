@@ -204,6 +204,7 @@ _COMMANDS: dict[str, Callable[..., tuple[Event, ...]]] = {
     r"(\w+) replies with garbage": lambda s, slot: (story.garbled(s.worker(slot)),),
     r"(\w+) says it is too late": lambda s, slot: (story.expired(s.worker(slot)),),
     r"(\w+) dies": lambda s, slot: (story.dies(s.worker(slot)),),
+    r"(\w+) crashes": lambda s, slot: (story.crashes(s.worker(slot)),),
     r"(\w+) turns out to be gone": lambda s, slot: (story.undelivered(s.worker(slot)),),
     r"(\w+) connects": lambda s, slot: (story.connects(s.next_worker(slot)),),
     r"(\w+) is ready": lambda s, slot: (story.ready(s.worker(slot), s.batching, s.lanes),),

@@ -5,7 +5,7 @@ import time
 
 from balancer.core.actions import Forward, Released
 from balancer.core.events import Event, ReplyArrived, WorkerConnected, WorkerLost, WorkerReady
-from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
+from balancer.core.vocabulary import Exit, Outcome, WorkerId, WorkerReply
 from balancer.server.links.all_links import EXIT_GRACE_S
 from balancer.server.links.worker_socket import Target
 from tests.support.fakes.worker_peers import Peer
@@ -109,9 +109,9 @@ def test_an_exit_that_the_link_does_not_notice_loses_the_worker_after_a_grace_ti
     loop: Loop, worker: Peer
 ) -> None:
     """A child of the dead worker may still hold its connection."""
-    loop.connect(worker.address)
+    loop.connect(worker.address, is_ours=True)
     noted_at = time.monotonic()
-    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
+    loop.transport.links.record_exit(WORKER, Exit("killed by SIGKILL"), is_crash=False)
     assert loop.next() == WorkerLost(WORKER, "killed by SIGKILL")
     assert time.monotonic() - noted_at >= EXIT_GRACE_S
     loop.assert_idle()
@@ -120,21 +120,21 @@ def test_an_exit_that_the_link_does_not_notice_loses_the_worker_after_a_grace_ti
 def test_the_last_reply_comes_before_the_exit_that_the_launcher_reports(
     loop: Loop, clock: Clock, worker: Peer
 ) -> None:
-    loop.connect(worker.address)
+    loop.connect(worker.address, is_ours=True)
     loop.forward(loop.request("x"))
     worker.receive()
     worker.reply(b"\x01")
-    loop.transport.links.record_exit(WORKER, "exited with code 0")
+    loop.transport.links.record_exit(WORKER, Exit("exited with code 0"), is_crash=True)
     reply = WorkerReply(Outcome.ANSWER, value=b"\x01")
     assert loop.next() == ReplyArrived(WORKER, reply)
     clock.now += EXIT_GRACE_S
-    assert loop.next() == WorkerLost(WORKER, "exited with code 0")
+    assert loop.next() == WorkerLost(WORKER, "exited with code 0", is_crash=True)
 
 
 def test_an_exit_that_the_link_has_noticed_is_reported_once(loop: Loop, clock: Clock) -> None:
     worker = Peer()
-    loop.connect(worker.address)
-    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
+    loop.connect(worker.address, is_ours=True)
+    loop.transport.links.record_exit(WORKER, Exit("killed by SIGKILL"), is_crash=False)
     worker.close()
     assert loop.next() == WorkerLost(WORKER, "its connection closed")
     clock.now += EXIT_GRACE_S
@@ -146,7 +146,7 @@ def test_the_exit_of_an_old_process_does_not_affect_its_successor(
 ) -> None:
     successor = WorkerId("w-1", 2)
     loop.connect(worker.address, successor)
-    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
+    loop.transport.links.record_exit(WORKER, Exit("killed by SIGKILL"), is_crash=False)
     clock.now += EXIT_GRACE_S
     loop.assert_idle()
 

@@ -7,6 +7,7 @@ import pytest
 
 from balancer.core.actions import Continue, Forward, ForwardBatch
 from balancer.core.events import ReplyArrived, WorkerLost
+from balancer.core.vocabulary import Exit
 from balancer.net.begun_mark import create_mark
 from balancer.server.links import all_links
 from balancer.server.links.marked_link import HARMLESS_BYTES
@@ -41,15 +42,15 @@ def disconnect(loop, worker):
 def awaiting_exit(loop, mark, disconnect):
     """Leave a request unread on a link that is lost."""
     told = []
-    loop.transport.links.tell_launcher_of_loss = lambda *report: told.append(report)
+    loop.transport.links.on_awaiting_exit = told.append
     loop.forward(loop.request("x"))
     disconnect()
     loop.assert_idle()
-    assert told == [(WORKER, CLOSED)]
+    assert told == [UNDELIVERED]
 
 
 def report_exit(loop):
-    loop.transport.links.record_exit(WORKER, "killed by SIGKILL")
+    loop.transport.links.record_exit(WORKER, Exit("killed by SIGKILL"), is_crash=False)
 
 
 def test_an_unread_request_is_undelivered_once_its_worker_has_exited(loop, awaiting_exit):
@@ -75,9 +76,17 @@ def test_a_request_may_have_run_if_its_worker_outlives_the_wait(loop, awaiting_e
     assert loop.next() == DIED
 
 
-def test_a_begun_request_does_not_wait(loop, mark, disconnect):
+def test_a_begun_request_waits_to_learn_how_its_worker_has_ended(loop, mark, disconnect):
     loop.forward(loop.request("x"))
     mark[0] = 1
+    disconnect()
+    loop.assert_idle()
+    loop.transport.links.record_exit(WORKER, exit := Exit("killed by SIGSEGV"), is_crash=True)
+    lost = loop.next()
+    assert (lost, lost.exit) == (WorkerLost(WORKER, CLOSED, is_crash=True), exit)
+
+
+def test_the_loss_of_an_idle_worker_does_not_wait(loop, mark, disconnect):
     disconnect()
     assert loop.next() == DIED
 
@@ -100,13 +109,14 @@ def test_a_batch_counts_as_begun_if_its_requests_together_are_large(
     assert loop.next() == event
 
 
-def test_the_next_chunk_of_a_stream_does_not_wait(loop, worker, mark, disconnect):
+def test_the_next_chunk_of_a_stream_counts_as_begun(loop, worker, mark, disconnect):
     loop.forward(request := loop.request("x"))
     worker.receive()
     mark[0] = 1
     worker.reply(msgpack.packb("chunk"))
     assert isinstance(loop.next(), ReplyArrived)
     loop.transport.perform([Continue(Forward(WORKER, request, 1, 2.5, 9.5))])
+    report_exit(loop)
     disconnect()
     assert loop.next() == DIED
 
@@ -115,5 +125,6 @@ def test_the_empty_mark_of_a_full_disk_is_not_believed(loop, worker, disconnect,
     (path := tmp_path / "mark").touch()
     loop.connect(worker.address, mark_path=str(path))
     loop.forward(loop.request("x"))
+    report_exit(loop)
     disconnect()
     assert loop.next() == DIED

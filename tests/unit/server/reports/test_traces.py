@@ -11,6 +11,7 @@ from balancer.core.events import Event
 from balancer.core.vocabulary import (
     AttemptFailure,
     ClientId,
+    Exit,
     FailedAttempt,
     Outcome,
     Reason,
@@ -203,3 +204,18 @@ def test_the_log_and_the_trace_credit_a_late_answer_to_the_attempt_that_gave_it(
         f"attempt 2: {second.slot} was still running when the request ended, after 1000 ms",
         f"attempt 1: {slow.slot} answered after 11000 ms",
     ]
+
+
+def test_a_trace_tells_how_a_worker_has_ended_and_where_once_that_is_known(story: Story) -> None:
+    exit = Exit("killed by SIGSEGV")
+    story.at(NOW, arrived(), forward(A, 1))
+    died = AttemptFailed(A, R, 1, AttemptFailure.DIED, 0.1, exit=exit)
+    story.at(NOW + 0.1, None, died, forward(B, 2))
+    story.at(NOW + 0.2, None, answer(B, 2, FailedAttempt("a-1", AttemptFailure.DIED, 0.1, exit)))
+    (told,) = stories(story, NOW + 1)
+    assert [one.get("exit") for one in told["tries"]] == ["killed by SIGSEGV", None]
+    exit.where = "in parse (jobs.py:4)"
+    (told,) = stories(story, NOW + 2)
+    *_, first, second = format_trace(told)
+    assert first.endswith("after 100 ms: killed by SIGSEGV in parse (jobs.py:4)")
+    assert second.endswith("after 100 ms")
