@@ -32,6 +32,7 @@ from balancer.core.outcomes.workers import Workers
 from balancer.core.pools.pool import Pool, Worker
 from balancer.core.pools.spare_slots import Spare, by_number
 from balancer.core.pools.worker_states import IN_ROTATION, Signal, State
+from balancer.core.requests.containment import avoids
 from balancer.core.requests.queue import Queue
 from balancer.core.requests.request_lifecycle import Request
 from balancer.core.scheduling.overflow import may_overflow
@@ -85,7 +86,8 @@ class Scaling:
         places = {one.slot: bounds.concurrency for one in coming}
         for request in self._waiting_for(pool):
             excluded = request.placement.excluded
-            slot = next((one for one in chain(places, free) if one not in excluded), None)
+            usable = (one for one in places if not avoids(request, pool.workers[one]))
+            slot = next((one for one in chain(usable, free) if one not in excluded), None)
             if slot is None:
                 continue
             if slot not in places:
@@ -219,7 +221,8 @@ def _needs_new_worker(request: Request, pool: Pool) -> bool:
 
 
 def _has_idle_for(request: Request, pool: Pool) -> bool:
-    return any(slot not in request.placement.excluded for slot in pool.idle)
+    untried = (one for slot, one in pool.idle.items() if slot not in request.placement.excluded)
+    return any(not avoids(request, one) for one in untried)
 
 
 def _has_surplus(pool: Pool) -> bool:

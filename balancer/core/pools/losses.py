@@ -40,7 +40,7 @@ class Losses:
 
     def record_death(self, slot: str, *, is_explained: bool) -> None:
         """Record that a worker has died in a request. ``is_explained`` means that it ran only
-        suspects."""
+        suspects, or requests that are counted already."""
         self.crashed[slot] = self.crashed.get(slot, 0) + (not is_explained)
         if self.crashed[slot] >= BROKEN_FROM:
             self.broken.add(slot)

@@ -14,7 +14,7 @@ class WaitCause(StrEnum):
     RETRY_DELAY = "retry delay"
     """Its handler has raised ``Retry``, and the delay is not over."""
     SUSPECTED = "suspected"
-    """It may harm a worker, and its pool cannot spare one (``containment.py``)."""
+    """It may harm a worker, and so waits until its pool can spare one (``containment.py``)."""
     RUN_ENDING = "run ending"
     """Its worker is being killed, or its lane was told to cancel it, and that run has not ended."""
 
