@@ -25,7 +25,7 @@ APPS = "tests.system.concurrency.download_apps"
 TIMEOUTS = "--deadline", "3s", "--try-timeout", "2.5s"
 """A part that takes longer than try_timeout ends its download, and a busy machine may pause a
 worker for a second."""
-LIMITS = *TIMEOUTS, "--hang-kill-after", "0.3s", "--drain-timeout", "0.2s"
+LIMITS = *TIMEOUTS, "--drain-timeout", "0.2s"
 LANES = "--concurrency", "8", "--stop-grace", "0.5s"
 
 

@@ -12,7 +12,7 @@ from http.client import HTTPConnection, IncompleteRead
 import pytest
 
 from tests.support.cluster import LONG_TIMEOUTS, command_here
-from tests.support.waiting import NEVER_S, PATIENCE_S, wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web.gateway import pid_of
 from tests.support.web.servers import cluster
 
@@ -81,7 +81,7 @@ def replace_worker(site):
 
 @contextmanager
 def site_with_requests(folder, cause, has_lanes):
-    options = [*LONG_TIMEOUTS, "--hang-kill-after", f"{NEVER_S}s"]
+    options = [*LONG_TIMEOUTS]
     options += ["--concurrency", "8"] * has_lanes
     options += {
         stop: ["--drain-timeout", "0.1s"],

@@ -11,7 +11,7 @@ import zmq
 from balancer import Client
 from balancer.net.keys.curve import new_secret, protect_client
 from balancer.wire.lane_messages import CANCEL_LATE, PULSE
-from tests.support.cluster import LaunchedCluster
+from tests.support.cluster import LONG_TIMEOUTS, LaunchedCluster
 from tests.support.machines.key_files import write_keys
 from tests.support.machines.remote_worker import SECRET, Worker, wait_for_links
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -50,8 +50,7 @@ def test_a_task_is_cancelled_beside_others(tmp_path, secrets):
 
 @pytest.mark.short_limit
 def test_a_worker_with_a_key_in_which_all_requests_hang_is_killed_under_load(tmp_path):
-    limits = "--try-timeout", "0.5s", "--hang-kill-after", "0.5s"
-    with linked(tmp_path, (SECRET,), *limits) as (_, cluster, calls):
+    with linked(tmp_path, (SECRET,), "--try-timeout", "0.5s") as (_, cluster, calls):
 
         def has_second_process():
             calls.submit("wait", timeout=1)
@@ -74,13 +73,13 @@ def test_a_worker_that_gets_sigterm_finishes_its_requests(tmp_path, secrets):
 
 @pytest.mark.short_limit
 def test_a_hung_thread_is_killed_by_its_supervisor_after_the_other_requests(tmp_path):
-    limits = "--hang-kill-after", "0.3s", "--try-timeout", "20s"
-    with linked(tmp_path, (SECRET,), *limits) as (worker, cluster, calls):
+    with linked(tmp_path, (SECRET,), *LONG_TIMEOUTS) as (worker, cluster, calls):
         held = calls.hold("wait_in_thread", 2)
-        hung = calls.submit("wait_in_thread", {"do": "block"}, try_timeout=0.2)
-        assert hung.exception(PATIENCE_S).status == 503
+        hung = calls.submit("wait_in_thread", {"do": "block"}, try_timeout=0.2, once=True)
         wait_until(lambda: cluster.look()["workers"][0]["state"] == "draining", what="closing")
+        assert not hung.done()
         [before] = {(one["pid"], one["attempt"]) for one in calls.finish(held)}
+        assert hung.exception(PATIENCE_S).status == 503
         assert calls.submit("nap", once=True).result(PATIENCE_S)["pid"] != before[0]
         worker.wait_for_log("; its stack:")
     assert before[1] == 1

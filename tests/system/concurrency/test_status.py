@@ -11,7 +11,7 @@ from tests.support.clusters.steps import WORK
 from tests.support.waiting import NEVER_S, PATIENCE_S, Gate, wait_until
 from tests.system.concurrency.option_steps import EIGHT, JOBS, WAIT, command, hold
 
-SHORT_TRY = (*LONG_TIMEOUTS, "--try-timeout", "3s", "--hang-kill-after", "0.5s")
+SHORT_TRY = (*LONG_TIMEOUTS, "--try-timeout", "3s")
 
 
 def test_a_process_is_shown_once_and_its_death_is_logged_briefly(tmp_path):

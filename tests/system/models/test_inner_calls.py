@@ -73,8 +73,8 @@ def test_a_stopping_cluster_refuses_the_handlers_of_another(gate):
 @pytest.mark.short_limit
 @pytest.mark.parametrize(
     "options",
-    [("-w", "2"), ("-w", "2", "--overtime"), ("-w", "1", "--concurrency", "2")],
-    ids=["killed", "overtime", "lanes"],
+    [("-w", "2"), ("-w", "1", "--concurrency", "2")],
+    ids=["killed", "lanes"],
 )
 def test_the_log_names_a_pool_that_waits_for_itself_and_advises_no_longer_limit(options, gate):
     with (

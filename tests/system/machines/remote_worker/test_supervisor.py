@@ -15,8 +15,8 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 @pytest.mark.parametrize(
     ("options", "timeout_s"),
-    [((), 0.3), (("--try-timeout", "300ms", "--deadline", "300s"), 300)],
-    ids=["at the deadline", "without overtime"],
+    [(("--try-timeout", "1s"), 0.3), (("--try-timeout", "300ms", "--deadline", "300s"), 300)],
+    ids=["after the deadline", "before the deadline"],
 )
 def test_a_request_that_spins_in_c_code_costs_a_restart(tmp_path, options, timeout_s):
     def spins():
@@ -42,10 +42,9 @@ def test_the_limit_of_a_task_holds_whatever_the_handler_does_with_signals(tmp_pa
         worker.wait_for_log(" in hang_without_alarm\n")
 
 
-@pytest.mark.short_limit
-def test_a_long_job_finishes_in_overtime(tmp_path):
-    with linked(tmp_path, "--try-timeout", "200ms", "--overtime") as (worker, cluster):
-        assert is_alive(cluster.client.call.sleep(1.8))
+def test_a_long_job_may_use_the_timeout_that_its_call_names(tmp_path):
+    with linked(tmp_path, "--deadline", "200ms") as (worker, cluster):
+        assert is_alive(cluster.client.call.sleep(1.8, timeout=PATIENCE_S))
         assert "hangs" not in worker.log()
 
 
