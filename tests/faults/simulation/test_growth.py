@@ -10,7 +10,7 @@ from itertools import count
 import pytest
 
 from balancer.core import events as ev
-from balancer.core.actions import Answer, Forward, Refuse
+from balancer.core.actions import Answer, Forward, Kill, Refuse
 from balancer.core.default_limits import Limits
 from balancer.core.dispatcher import Dispatcher
 from balancer.core.vocabulary import Outcome, WorkerId, WorkerReply
@@ -26,11 +26,12 @@ class Core:
     """A core with one pool. It knows which workers have a request, and how requests have ended."""
 
     def __init__(self, workers, *, are_up=True, are_ours=True, lanes=1):
-        limits = Limits(queue_limit=10**6, client_limit=10**6)
+        limits = Limits(try_timeout_s=10.0, queue_limit=10**6, client_limit=10**6)
         self.dispatcher = Dispatcher(limits, ["pool"])
         self.slots = [f"w{number}" for number in range(workers)]
         self.now, self.ids = 1000.0, count(1)
         self.busy, self.answered, self.refused = {}, 0, 0
+        self.killed = []
         for slot in self.slots:
             self.step(ev.SlotAdded(slot, "pool", are_ours))
         for worker in self.generation(1) if are_up else ():
@@ -52,6 +53,8 @@ class Core:
         for action in actions:
             if isinstance(action, Forward):
                 self.busy[action.worker] = True
+            elif isinstance(action, Kill):
+                self.killed.append(action.worker)
             self.answered += isinstance(action, Answer)
             self.refused += isinstance(action, Refuse)
 
@@ -60,6 +63,10 @@ class Core:
             number = next(self.ids)
             key = f"key {number}" if have_keys else None
             self.step(ev.RequestArrived(number, b"client %d" % (number % 8), key=key, **wishes))
+
+    def end_killed(self):
+        while self.killed:
+            self.step(ev.WorkerLost(self.killed.pop()))
 
     def reply(self, worker, reply=ANSWER):
         del self.busy[worker]
@@ -132,11 +139,21 @@ def all_hang(workers, queue):
     assert not core.dispatcher.pools.serving()
 
 
+def killed_workers_end(workers, queue):
+    core = Core(workers)
+    core.send(workers)
+    core.wait(10.1)
+    yield
+    core.end_killed()
+    assert len(core.dispatcher.queue) + core.refused == workers
+
+
 def requests_beside_suspects(workers, queue):
     """Half of the workers have timed out, and a hundred ordinary requests follow."""
     core = Core(workers)
     core.send(workers // 2)
     core.wait(10.1)
+    core.end_killed()
     yield
     for _ in range(100):
         core.send(1)
@@ -190,6 +207,7 @@ SCENES = {
     "rolling restart, keys": (partial(rolling_restart, have_keys=True), 25),
     "all return None": (all_return_none, 25),
     "all hang": (all_hang, 25),
+    "killed workers end": (killed_workers_end, 11),
     "requests beside suspects": (requests_beside_suspects, 1.5),
     "requests for empty lanes": (requests_for_empty_lanes, 1.5),
 }
