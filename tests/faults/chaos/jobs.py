@@ -60,11 +60,11 @@ class Worker:
 
     def __init__(self) -> None:
         self._journal = Journal(os.environ[RUNS_VARIABLE])
-        self._locks = RequestLocks(os.environ[RUNS_VARIABLE])
 
     def setup(self) -> None:
         self._name = f"{os.getpid()}.{time.monotonic_ns()}"
         self._numbers = itertools.count(1)
+        self._locks = RequestLocks(os.environ[RUNS_VARIABLE])
         if LOCKS_VARIABLE in os.environ:
             _claim_slot(os.environ[LOCKS_VARIABLE])
 

@@ -189,10 +189,10 @@ SABOTAGES: dict[str, Sabotage] = {
         (
             Edit(
                 _FAILOVER,
-                "        if no_worker_left(request):\n",
+                "        if is_ending:\n",
                 "        if failure is AttemptFailure.DIED:\n"
                 "            return\n"
-                "        if no_worker_left(request):\n",
+                "        if is_ending:\n",
             ),
             # All workers are busy, so each kill hits a request.
             Edit("tests/faults/chaos/request_kinds.py", "WORK_MAX_S = 0.008", "WORK_MAX_S = 0.2"),
