@@ -16,8 +16,8 @@ from balancer.core.scheduling.attempts import count_declined
 
 
 def is_last_run(request: Request, worker: Worker) -> bool:
-    """Return True if an open request, whose attempt in this worker has just failed, runs nowhere
-    else and will not run again."""
+    """Return True if an open request, whose attempt in this worker has just failed, has no other
+    attempt and will get none. An earlier run that could not be ended does not count."""
     if request.runs.has_running_attempt:
         return False
     return request.runs.refusal is not None or has_used_retries(request, worker)
