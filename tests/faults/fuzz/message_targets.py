@@ -14,7 +14,7 @@ from balancer.wire.reply import decode_reply, read_welcome
 from balancer.wire.reply_encoding import encode_answer, encode_welcome, shorten
 from balancer.wire.request_names import suffix_for
 from balancer.wire.task import Task
-from balancer.wire.worker_messages import continues_stream, time_limit
+from balancer.wire.worker_messages import continues_stream, time_limit_s
 from tests.faults.fuzz import samples
 from tests.faults.fuzz.damage import damage_frame, damage_message
 
@@ -47,7 +47,7 @@ def workers(dice):
 def _read_task(dice):
     frames = damage_message(dice, samples.task(dice))
     continues_stream(frames)
-    time_limit(frames)
+    time_limit_s(frames)
     try:
         if len(frames) > worker_messages.LONE_FRAMES_MAX:
             tasks = worker_messages.decode_batch(frames)
